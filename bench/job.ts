@@ -28,7 +28,7 @@ export type JobEvent =
   | { readonly kind: 'remark'; readonly sentence: string }
   | { readonly kind: 'left out'; readonly what: string; readonly reason: string }
 
-export type Outcome =
+export type JobOutcome =
   | { readonly kind: 'done' }
   | { readonly kind: 'failed'; readonly reason: string }
 
@@ -55,7 +55,7 @@ export function reasonToSkip({ network, needs = [] }: Suite): string | undefined
   return missing.length > 0 ? `it needs ${missing.join(' and ')}` : undefined
 }
 
-export async function runJob(job: Job, onEvent: (event: JobEvent) => void): Promise<Outcome> {
+export async function runJob(job: Job, onEvent: (event: JobEvent) => void): Promise<JobOutcome> {
   const node = [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'runner.ts')]
   const [command, ...args] =
     suites[job.suite]!.network === 'namespaces' ? [...unshare, ...node] : node
@@ -69,8 +69,8 @@ export async function runJob(job: Job, onEvent: (event: JobEvent) => void): Prom
   process.prependListener('exit', kill)
   runner.send(job)
 
-  const outcome = await new Promise<Outcome>((resolve) => {
-    runner.on('message', (message: JobEvent | Outcome) => {
+  const outcome = await new Promise<JobOutcome>((resolve) => {
+    runner.on('message', (message: JobEvent | JobOutcome) => {
       if (message.kind === 'done' || message.kind === 'failed') resolve(message)
       else onEvent(message)
     })

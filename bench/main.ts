@@ -1,8 +1,8 @@
 /** The entry of `npm run bench`. See README.md in this folder. */
 import { readOptions } from './options.ts'
-import { Run } from './run.ts'
+import { BenchRun } from './run.ts'
 
-const run = new Run(readOptions())
+const run = new BenchRun(readOptions())
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => run.interrupt())
 

@@ -2,11 +2,11 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { canHoldKeys, entriesMax, type Sizes } from './harness/suite.ts'
+import { canHoldKeys, maxEntries, type Sizes } from './harness/suite.ts'
 import { productAliases, products } from './products.ts'
-import { defaultSuites, furtherSuites, publishedSuites, slowSuites, suites } from './suites.ts'
+import { defaultSuites, extraSuites, publishedSuites, slowSuites, suites } from './suites.ts'
 
-export interface Options {
+export interface BenchOptions {
   readonly suites: readonly string[]
   /** Undefined if the user has chosen none. */
   readonly products: readonly string[] | undefined
@@ -20,7 +20,7 @@ export interface Options {
   readonly readme: boolean
 }
 
-const namesOf = (table: object): string => Object.keys(table).join(', ')
+const listNames = (table: object): string => Object.keys(table).join(', ')
 
 const usage = `npm run bench -- [options]
 
@@ -34,9 +34,9 @@ Sizes. A LIST has commas. Each curve has a point for each value of its own list,
   --seed N             seed of the simulation (default 1)
   --heartbeat MS       heartbeat interval in the suite cost (default 5000)
 
-Suites. By default: ${namesOf(defaultSuites)}.
-  --all                also ${namesOf(furtherSuites)}
-  --only SUITE         only this suite: one of the above, or ${namesOf(slowSuites)}
+Suites. By default: ${listNames(defaultSuites)}.
+  --all                also ${listNames(extraSuites)}
+  --only SUITE         only this suite: one of the above, or ${listNames(slowSuites)}
   --product NAME       compare only this product: ${Object.keys(products).join('; ')}
   --rounds N           repeat each suite N times (default 1)
   --against SOURCE     also measure a git revision, or the directory of another checkout, by turns with this one
@@ -70,7 +70,7 @@ const flags = {
 
 const ranges = {
   nodes: { kind: 'whole number', min: 2, max: 200 },
-  keys: { kind: 'whole number', min: 1, max: entriesMax },
+  keys: { kind: 'whole number', min: 1, max: maxEntries },
   loss: { kind: 'number', min: 0, max: 50 },
   partition: { kind: 'number', min: 0.1, max: 3600 },
   seed: { kind: 'whole number', min: 0, max: 2 ** 32 - 1 },
@@ -80,10 +80,10 @@ const ranges = {
 
 const sizeFlags = ['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as const
 
-type Values = ReturnType<typeof parseFlags>
+type FlagValues = ReturnType<typeof parseFlags>
 
 /** Also creates the output directory. Exits after `--help`, and with status 2 after a mistake. */
-export function readOptions(): Options {
+export function readOptions(): BenchOptions {
   const values = parseFlags()
   if (values.help) {
     process.stdout.write(usage)
@@ -91,7 +91,7 @@ export function readOptions(): Options {
   }
 
   const { against, json, out, readme } = values
-  const options: Options = {
+  const options: BenchOptions = {
     sizes: parseSizes(values),
     suites: chooseSuites(values),
     products: chooseProducts(values),
@@ -114,11 +114,11 @@ function parseFlags() {
   try {
     return parseArgs({ options: flags }).values
   } catch (error) {
-    refuse(`${(error as Error).message}\n"npm run bench -- --help" lists the options`)
+    exitWithUsageError(`${(error as Error).message}\n"npm run bench -- --help" lists the options`)
   }
 }
 
-function parseSizes(values: Values): Sizes {
+function parseSizes(values: FlagValues): Sizes {
   return {
     nodes: parseList('nodes', values.nodes),
     keys: values.keys === undefined ? undefined : parseNumber('keys', values.keys),
@@ -144,63 +144,65 @@ function parseNumber(flag: keyof typeof ranges, input: string): number {
   const value = Number(input)
 
   if (!syntax.test(input.trim()) || value < min || value > max) {
-    refuse(`--${flag} is ${JSON.stringify(input)}: use a ${kind} from ${min} to ${max}`)
+    exitWithUsageError(`--${flag} is ${JSON.stringify(input)}: use a ${kind} from ${min} to ${max}`)
   }
   return value
 }
 
-function chooseSuites({ only, all, readme, product }: Values): string[] {
-  if (all && only !== undefined) refuse('--all and --only both choose the suites: leave out one')
+function chooseSuites({ only, all, readme, product }: FlagValues): string[] {
+  if (all && only !== undefined) {
+    exitWithUsageError('--all and --only both choose the suites: leave out one')
+  }
 
-  if (only !== undefined) return choose(only, suites)
-  if (all) return Object.keys({ ...defaultSuites, ...furtherSuites })
+  if (only !== undefined) return validateNames(only, suites)
+  if (all) return Object.keys({ ...defaultSuites, ...extraSuites })
   if (readme) return Object.keys(publishedSuites)
   return product === undefined ? Object.keys(defaultSuites) : ['versus']
 }
 
-function chooseProducts({ product }: Values): string[] | undefined {
+function chooseProducts({ product }: FlagValues): string[] | undefined {
   if (product === undefined) return undefined
 
   const names = product.map((name) => productAliases.get(name) ?? name)
-  return choose(names, products)
+  return validateNames(names, products)
 }
 
-function choose(names: readonly string[], table: object): string[] {
+function validateNames(names: readonly string[], table: object): string[] {
   const unknown = names.find((name) => !Object.hasOwn(table, name))
   if (unknown !== undefined) {
-    refuse(`there is no ${JSON.stringify(unknown)}: use one of ${namesOf(table)}`)
+    exitWithUsageError(`there is no ${JSON.stringify(unknown)}: use one of ${listNames(table)}`)
   }
   return [...new Set(names)]
 }
 
-function assertSizesFit({ suites: chosen, sizes }: Options, values: Values): void {
+function assertSizesFit({ suites: chosen, sizes }: BenchOptions, values: FlagValues): void {
   const plans = chosen.flatMap((name) => suites[name]!.plan?.(sizes) ?? [])
-  const given = sizeFlags.find((flag) => values[flag] !== undefined)
-  if (given !== undefined && plans.length === 0) {
-    refuse(`the sizes of ${chosen.join(', ')} are fixed: leave out --${given}`)
+  const givenFlag = sizeFlags.find((flag) => values[flag] !== undefined)
+  if (givenFlag !== undefined && plans.length === 0) {
+    exitWithUsageError(`the sizes of ${chosen.join(', ')} are fixed: leave out --${givenFlag}`)
   }
 
   const nodes = Math.max(0, ...plans.map(({ nodesMax }) => nodesMax))
   if (!canHoldKeys(nodes, sizes)) {
-    refuse(
-      `${nodes} nodes with ${sizes.keys} keys each exceed the limit of ${entriesMax} entries: use fewer --nodes or --keys`,
+    exitWithUsageError(
+      `${nodes} nodes with ${sizes.keys} keys each exceed the limit of ${maxEntries} entries: use fewer --nodes or --keys`,
     )
   }
 }
 
-function assertPublishable({ against }: Options): void {
+function assertPublishable({ against }: BenchOptions): void {
   if (against !== undefined) {
-    refuse('--readme writes the figures of this checkout: leave out --against')
+    exitWithUsageError('--readme writes the figures of this checkout: leave out --against')
   }
   if (git('status', '--porcelain', 'src', 'package-lock.json', ':!*.md') !== '') {
-    refuse('each published table states its revision: commit the changes in src first')
+    exitWithUsageError('each published table states its revision: commit the changes in src first')
   }
 }
 
 function assertSource(source: string): void {
   if (existsSync(`${source}/src`)) return
   if (git('cat-file', '-e', '--end-of-options', `${source}:src`) !== undefined) return
-  refuse(
+  exitWithUsageError(
     `--against is ${JSON.stringify(source)}: use a git revision, or the directory of another checkout`,
   )
 }
@@ -209,7 +211,7 @@ function createOutput(directory: string): void {
   try {
     mkdirSync(directory, { recursive: true })
   } catch (error) {
-    refuse(`--out is ${JSON.stringify(directory)}: ${(error as Error).message}`)
+    exitWithUsageError(`--out is ${JSON.stringify(directory)}: ${(error as Error).message}`)
   }
 }
 
@@ -219,7 +221,7 @@ function git(...args: readonly string[]): string | undefined {
   return status === 0 ? stdout.trim() : undefined
 }
 
-function refuse(message: string): never {
+function exitWithUsageError(message: string): never {
   process.stderr.write(`${message}\n`)
   process.exit(2)
 }

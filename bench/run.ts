@@ -4,16 +4,16 @@ import { join } from 'node:path'
 import { buildGossipsub, buildLampfield, buildWorker } from './harness/build.ts'
 import { sum } from './harness/numbers.ts'
 import { now } from './harness/time.ts'
-import { reasonToSkip, runJob, type Outcome } from './job.ts'
-import type { Options } from './options.ts'
+import { reasonToSkip, runJob, type JobOutcome } from './job.ts'
+import type { BenchOptions } from './options.ts'
 import { products } from './products.ts'
 import { installCommandsOf } from './products/product.ts'
-import { pageOf } from './report/page.ts'
-import { plotOf } from './report/plots.ts'
+import { renderHtmlPage } from './report/page.ts'
+import { renderPlot } from './report/plots.ts'
 import { publish } from './report/publish.ts'
-import { labelOf, Result } from './report/result.ts'
-import { format } from './report/statistics.ts'
-import { markdownOf } from './report/table.ts'
+import { labelOf, SuiteResult } from './report/result.ts'
+import { formatFigure } from './report/statistics.ts'
+import { renderMarkdownTable } from './report/table.ts'
 import { Terminal } from './report/terminal.ts'
 import { publishedSuites, suites } from './suites.ts'
 
@@ -25,18 +25,18 @@ interface Build {
 }
 
 /** Runs the chosen suites one after the other, prints and saves their results, and exits. */
-export class Run {
-  readonly #options: Options
-  readonly #machine: string
+export class BenchRun {
+  readonly #options: BenchOptions
+  readonly #machineDescription: string
   readonly #terminal: Terminal
   readonly #reasonsToSkip: ReadonlyMap<string, string | undefined>
-  readonly #results: Result[] = []
+  readonly #results: SuiteResult[] = []
   #stepsDone = 0
   #isExiting = false
 
-  constructor(options: Options) {
+  constructor(options: BenchOptions) {
     this.#options = options
-    this.#machine = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${options.revision}`
+    this.#machineDescription = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${options.revision}`
     this.#reasonsToSkip = new Map(options.suites.map((name) => [name, reasonToSkip(suites[name]!)]))
 
     const runnable = options.suites.filter((name) => this.#reasonsToSkip.get(name) === undefined)
@@ -46,13 +46,13 @@ export class Run {
   }
 
   async start(): Promise<void> {
-    this.#terminal.print(`${this.#machine}, load before: ${format(loadavg()[0]!)}`)
+    this.#terminal.print(`${this.#machineDescription}, load before: ${formatFigure(loadavg()[0]!)}`)
     const builds = await this.#build()
 
     let hasFailed = false
     for (const name of this.#options.suites) {
       const startedAt = now()
-      const result = new Result(name, suites[name]!, this.#options.sizes)
+      const result = new SuiteResult(name, suites[name]!, this.#options.sizes)
       this.#results.push(result)
       this.#terminal.printTitle(result)
 
@@ -60,7 +60,7 @@ export class Run {
       this.#report(result)
       if (outcome.kind === 'failed') hasFailed = true
       else if (this.#options.readme && !result.isEmpty) this.#publish(result)
-      this.#terminal.print(`\n${name} took ${format((now() - startedAt) / 1000)} s.`)
+      this.#terminal.print(`\n${name} took ${formatFigure((now() - startedAt) / 1000)} s.`)
     }
     this.#exit(hasFailed ? 'failed' : 'complete')
   }
@@ -81,12 +81,12 @@ export class Run {
     const { against } = this.#options
     await Promise.all([buildWorker(), buildGossipsub()])
 
-    const own = { lampfield: await buildLampfield('.', 'lampfield') }
-    if (against === undefined) return [own]
-    return [own, { lampfield: await buildLampfield(against, 'other'), baseline: against }]
+    const ownBuild = { lampfield: await buildLampfield('.', 'lampfield') }
+    if (against === undefined) return [ownBuild]
+    return [ownBuild, { lampfield: await buildLampfield(against, 'other'), baseline: against }]
   }
 
-  async #runSuite(result: Result, builds: readonly Build[]): Promise<Outcome> {
+  async #runSuite(result: SuiteResult, builds: readonly Build[]): Promise<JobOutcome> {
     const reason = this.#reasonsToSkip.get(result.name)
     if (reason !== undefined) {
       result.leftOut.set(result.name, reason)
@@ -94,8 +94,8 @@ export class Run {
     }
 
     // The builds take turns, so that both meet the same load of the machine.
-    const turns = Array.from({ length: this.#options.rounds }, () => builds).flat()
-    for (const build of turns) {
+    const interleavedBuilds = Array.from({ length: this.#options.rounds }, () => builds).flat()
+    for (const build of interleavedBuilds) {
       const outcome = await this.#runJob(result, build)
       if (outcome.kind === 'failed') {
         const rest = labelOf({ name: `the rest of ${result.name}`, baseline: build.baseline })
@@ -106,7 +106,7 @@ export class Run {
     return { kind: 'done' }
   }
 
-  async #runJob(result: Result, { lampfield, baseline }: Build): Promise<Outcome> {
+  async #runJob(result: SuiteResult, { lampfield, baseline }: Build): Promise<JobOutcome> {
     const { sizes, against } = this.#options
     const planned = this.#plannedRowsOf(result.name)
     const labelWidth = Math.max(
@@ -156,12 +156,12 @@ export class Run {
   }
 
   /** Returns the chosen products that are installed, and marks the others as left out. */
-  #selectProducts({ name: suiteName, suite, leftOut }: Result): string[] {
+  #selectProducts({ name: suiteName, suite, leftOut }: SuiteResult): string[] {
     const published = this.#options.readme ? publishedSuites[suiteName]?.products : undefined
     const chosen = this.#options.products ?? published ?? Object.keys(products)
 
     const installed: string[] = []
-    for (const name of chosen.filter((each) => suite.products?.includes(each))) {
+    for (const name of chosen.filter((productName) => suite.products?.includes(productName))) {
       const commands = installCommandsOf(products[name]!)
       if (commands.length === 0) installed.push(name)
       else leftOut.set(name, `it is not installed (${commands.join(' && ')})`)
@@ -178,29 +178,32 @@ export class Run {
   }
 
   /** Prints what is not printed yet, and writes the files of a suite. */
-  #report(result: Result): void {
+  #report(result: SuiteResult): void {
     if (!result.isEmpty) {
       const path = join(this.#options.out, result.name)
-      writeFileSync(`${path}.json`, JSON.stringify({ machine: this.#machine, ...result.toJSON() }))
-      writeFileSync(`${path}.svg`, plotOf(result))
-      if (result.suite.plan === undefined) this.#terminal.print(markdownOf(result))
+      writeFileSync(
+        `${path}.json`,
+        JSON.stringify({ machine: this.#machineDescription, ...result.toJSON() }),
+      )
+      writeFileSync(`${path}.svg`, renderPlot(result))
+      if (result.suite.plan === undefined) this.#terminal.print(renderMarkdownTable(result))
     }
     for (const message of result.footnotes) this.#terminal.print(message)
   }
 
-  #publish(result: Result): void {
-    const warnings = publish(result, { machine: this.#machine, load: loadavg()[0]! })
+  #publish(result: SuiteResult): void {
+    const warnings = publish(result, { machine: this.#machineDescription, load: loadavg()[0]! })
     for (const warning of warnings) this.#terminal.print(warning)
   }
 
   #exit(status: keyof typeof exitCodes): void {
     this.#isExiting = true
     const page = join(this.#options.out, 'index.html')
-    writeFileSync(page, pageOf(this.#results, this.#machine))
+    writeFileSync(page, renderHtmlPage(this.#results, this.#machineDescription))
     this.#terminal.print(`\nTables and plots: ${page}`)
 
     const data = {
-      machine: this.#machine,
+      machine: this.#machineDescription,
       isComplete: status === 'complete',
       suites: this.#results,
     }

@@ -2,11 +2,11 @@
 import { inspect } from 'node:util'
 import { prepareNamespaces } from './harness/namespace-host.ts'
 import { MeasurementError, type Row } from './harness/suite.ts'
-import type { Job, JobEvent, Outcome } from './job.ts'
+import type { Job, JobEvent, JobOutcome } from './job.ts'
 import { products } from './products.ts'
 import { suites } from './suites.ts'
 
-function send(message: JobEvent | Outcome): void {
+function send(message: JobEvent | JobOutcome): void {
   process.send!(message)
 }
 
@@ -14,7 +14,7 @@ function leaveOut(what: string, reason: string): void {
   send({ kind: 'left out', what, reason })
 }
 
-function begin(row: string): Row {
+function beginRow(row: string): Row {
   send({ kind: 'begin', row })
   let hasSamples = false
 
@@ -44,10 +44,10 @@ async function run(job: Job): Promise<void> {
     isBaseline: job.isBaseline,
     products: new Map(job.products.map((name) => [name, products[name]!])),
     sizes: job.sizes,
-    begin,
+    beginRow,
     leaveOut,
     remark: (sentence) => send({ kind: 'remark', sentence }),
-    draw: (timeline) => send({ kind: 'timeline', timeline }),
+    drawTimeline: (timeline) => send({ kind: 'timeline', timeline }),
   })
   send({ kind: 'done' })
 }

@@ -40,7 +40,7 @@ export const defaultSuites: Suites = {
 }
 
 /** `--all` adds these. */
-export const furtherSuites: Suites = {
+export const extraSuites: Suites = {
   healing,
   connection,
   partition,
@@ -67,16 +67,16 @@ export const slowSuites: Suites = {
   recovery,
 }
 
-export const suites: Suites = { ...defaultSuites, ...furtherSuites, ...slowSuites }
+export const suites: Suites = { ...defaultSuites, ...extraSuites, ...slowSuites }
 
-interface Publication {
+interface PublishOptions {
   /** Set it only if the plot shows more than the table. */
   readonly hasPlot?: boolean
   readonly products?: readonly string[]
 }
 
 /** The tables of measurements.md, which `--readme` measures. Each answers a user's question. */
-export const publishedSuites: Readonly<Record<string, Publication>> = {
+export const publishedSuites: Readonly<Record<string, PublishOptions>> = {
   headline: { products: ['Lampfield daemon', 'corosync'] },
   asterisk: {},
   recovery: {},

@@ -11,14 +11,22 @@ export const workerFile: string = resolve('bench/node_modules/.cache/worker.mjs'
 /** The modules of `src` that the built library exports. Releases up to 0.5 lack the last one. */
 const modules = ['index', 'testing', 'control/server', 'cli/daemon/heap']
 
-export type Built = typeof import('lampfield') &
+export type BuiltLibrary = typeof import('lampfield') &
   typeof import('lampfield/testing') &
   typeof import('../../src/control/server.ts') &
-  Partial<typeof import('../../src/cli/daemon/heap.ts')>
+  Partial<typeof import('../../src/cli/daemon/heap.ts')> & {
+    /** The name of `ApiServer` in releases up to 0.8. */
+    readonly ControlServer?: typeof import('../../src/control/server.ts').ApiServer
+  }
 
-const forNode: BuildOptions = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' }
-const withLibraries: BuildOptions = {
-  ...forNode,
+const nodeBuildOptions: BuildOptions = {
+  bundle: true,
+  platform: 'node',
+  format: 'esm',
+  logLevel: 'warning',
+}
+const bundledBuildOptions: BuildOptions = {
+  ...nodeBuildOptions,
   external: ['classic-level'],
   banner: {
     js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
@@ -33,20 +41,22 @@ const formerAliases = {
 
 export async function buildWorker(): Promise<void> {
   const entryPoints = ['bench/harness/worker/main.ts']
-  await build({ ...forNode, entryPoints, packages: 'external', outfile: workerFile })
+  await build({ ...nodeBuildOptions, entryPoints, packages: 'external', outfile: workerFile })
 }
 
 export async function buildGossipsub(): Promise<void> {
   const entryPoints = ['bench/products/gossipsub/node.ts']
-  await build({ ...withLibraries, entryPoints, outfile: gossipsubBundle })
+  await build({ ...bundledBuildOptions, entryPoints, outfile: gossipsubBundle })
 }
 
 /** `source` is the directory of a checkout, or a git revision. Returns the path of the library. */
 export async function buildLampfield(source: string, name: string): Promise<string> {
   const isDirectory = existsSync(`${source}/src`)
-  const checkout = isDirectory ? source : unpack(source)
+  const checkout = isDirectory ? source : unpackRevision(source)
   // Another checkout has its own libraries.
-  const options = isDirectory ? withLibraries : { ...withLibraries, alias: formerAliases }
+  const options = isDirectory
+    ? bundledBuildOptions
+    : { ...bundledBuildOptions, alias: formerAliases }
   const library = resolve(`node_modules/.cache/lampfield-bench/${name}.mjs`)
   const contents = modules
     .filter((module) => existsSync(`${checkout}/src/${module}.ts`))
@@ -76,7 +86,7 @@ export function executableOf(library: string): string {
 }
 
 /** The sources lie inside this checkout until the process exits, and so use its libraries. */
-function unpack(revision: string): string {
+function unpackRevision(revision: string): string {
   const directory = `.artifacts/revision-${process.pid}`
   mkdirSync(directory, { recursive: true })
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }))

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Place } from '../products/product.ts'
+import type { ParticipantOptions } from '../products/product.ts'
 import { executableOf } from './build.ts'
-import type { Host, ResultOf } from './host.ts'
+import type { Host, CommandResult } from './host.ts'
 import { NamespaceHost, serverAddress, tls } from './namespace-host.ts'
 import { sum } from './numbers.ts'
 import type { Bench } from './suite.ts'
@@ -10,9 +10,9 @@ import { repeatUntil } from './time.ts'
 /** libp2p and gossipsub finish the setup of a connection within this time. */
 export const settleMs = 1000
 
-export type Usage = ResultOf<'usage'>
+export type Usage = CommandResult<'usage'>
 
-export interface ClusterOptions extends Pick<Place, 'group' | 'mdns'> {
+export interface ClusterOptions extends Pick<ParticipantOptions, 'group' | 'mdns'> {
   /** The default is the library. */
   readonly product?: string
 }
@@ -60,11 +60,11 @@ export class Cluster implements AsyncDisposable {
   async start(hosts = this.hosts): Promise<number> {
     if (this.#server?.isRunning === false) {
       this.#server.start()
-      await this.#server.call('serve', this.#product, this.#placeOf(this.#server))
+      await this.#server.call('serve', this.#product, this.#participantOptionsOf(this.#server))
     }
 
     await Promise.all(hosts.map((host) => this.join(host)))
-    const metAt = await this.meet()
+    const metAt = await this.exchangePresence()
     await sleep(settleMs)
     return metAt
   }
@@ -72,16 +72,16 @@ export class Cluster implements AsyncDisposable {
   /** Starts one participant. Returns the time at which its worker began to load the product. */
   join(host: Host): Promise<number> {
     host.start()
-    return host.call('join', this.#product, this.#placeOf(host))
+    return host.call('join', this.#product, this.#participantOptionsOf(host))
   }
 
   /** Each participant publishes its presence until all others see it. Returns that time. */
-  async meet(): Promise<number> {
-    const met = latest(this.running, (host) => this.untilSeesOthers(host))
+  async exchangePresence(): Promise<number> {
+    const met = latestTime(this.running, (host) => this.untilSeesOthers(host))
 
     // Some products lose what is published before all are connected.
     await repeatUntil(met, () =>
-      latest(this.running, (host) => host.call('set', this.#presenceKeyOf(host), 'INUSE')),
+      latestTime(this.running, (host) => host.call('set', this.#presenceKeyOf(host), 'INUSE')),
     )
     return met
   }
@@ -90,13 +90,13 @@ export class Cluster implements AsyncDisposable {
    * Nodes of Lampfield converge through relays, and go on with their handshakes afterwards. This
    * waits until each pair has a direct connection.
    */
-  async completeMesh(): Promise<void> {
+  async untilFullMesh(): Promise<void> {
     const others = this.running.length - 1
     await Promise.all(this.running.map((host) => host.call('untilConnected', others)))
   }
 
   untilSeesOthers(host: Host): Promise<number> {
-    return latest(this.othersThan(host), (other) =>
+    return latestTime(this.othersThan(host), (other) =>
       host.call('untilValue', this.#presenceKeyOf(other), 'INUSE'),
     )
   }
@@ -109,24 +109,24 @@ export class Cluster implements AsyncDisposable {
   /** Waits until an isolated host and the others have dropped each other's states. */
   async untilSplit(isolated: Host): Promise<number> {
     const droppedAt = await this.untilDropped(isolated)
-    const aloneAt = await latest(this.othersThan(isolated), (other) =>
+    const aloneAt = await latestTime(this.othersThan(isolated), (other) =>
       this.untilDropped(other, [isolated]),
     )
     return Math.max(droppedAt, aloneAt)
   }
 
   untilValue(key: string, value: string | undefined, hosts = this.running): Promise<number> {
-    return latest(hosts, (host) => host.call('untilValue', key, value))
+    return latestTime(hosts, (host) => host.call('untilValue', key, value))
   }
 
   /** `keys` is the total of all bursts so far. */
   untilBurst(keys: number, hosts = this.running): Promise<number> {
-    return latest(hosts, (host) => host.call('untilBurst', keys))
+    return latestTime(hosts, (host) => host.call('untilBurst', keys))
   }
 
   /** Waits until exactly this many keys have the value of the round. */
   untilRound(round: number, keys: number, hosts = this.running): Promise<number> {
-    return latest(hosts, (host) => host.call('untilRound', round, keys))
+    return latestTime(hosts, (host) => host.call('untilRound', round, keys))
   }
 
   /** Each host gives its own keys the value of the round. Returns when the first one began. */
@@ -155,7 +155,7 @@ export class Cluster implements AsyncDisposable {
     return `Node/${this.hosts.indexOf(host)}`
   }
 
-  #placeOf(host: Host): Place {
+  #participantOptionsOf(host: Host): ParticipantOptions {
     return {
       ...this.#options,
       number: this.hosts.indexOf(host),
@@ -171,7 +171,7 @@ export class Cluster implements AsyncDisposable {
   }
 }
 
-async function latest(
+async function latestTime(
   hosts: readonly Host[],
   timeOf: (host: Host) => Promise<number>,
 ): Promise<number> {

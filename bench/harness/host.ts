@@ -2,7 +2,7 @@ import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { once } from 'node:events'
 import { workerFile } from './build.ts'
 import { MeasurementError } from './suite.ts'
-import { now, within } from './time.ts'
+import { now, withTimeout } from './time.ts'
 import type { Commands } from './worker/commands.ts'
 import type { Request, Response } from './worker/main.ts'
 
@@ -15,12 +15,12 @@ const commandTimeoutMs = 180_000
 const joinTimeoutMs = 600_000
 
 /** The default serialization would turn an undefined argument into null. */
-export const withIpc: SpawnOptions = {
+export const ipcSpawnOptions: SpawnOptions = {
   stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
   serialization: 'advanced',
 }
 
-export type ResultOf<Command extends keyof Commands> = Awaited<ReturnType<Commands[Command]>>
+export type CommandResult<Command extends keyof Commands> = Awaited<ReturnType<Commands[Command]>>
 
 /** A place on a network, and the worker process that runs there. */
 export abstract class Host {
@@ -60,16 +60,16 @@ export abstract class Host {
   async call<Command extends keyof Commands>(
     command: Command,
     ...args: Parameters<Commands[Command]>
-  ): Promise<ResultOf<Command>> {
+  ): Promise<CommandResult<Command>> {
     this.#lastId += 1
     const request: Request = { id: this.#lastId, command, args }
     const responded = new Promise<Response>((resolve) => this.#pending.set(request.id, resolve))
     this.#worker!.send(request)
 
     const timeoutMs = command === 'join' ? joinTimeoutMs : commandTimeoutMs
-    const response = await within(timeoutMs, `the command ${command}`, responded)
+    const response = await withTimeout(timeoutMs, `the command ${command}`, responded)
     if ('error' in response) throw new MeasurementError(response.error)
-    return response.result as ResultOf<Command>
+    return response.result as CommandResult<Command>
   }
 
   /** Sends `SIGKILL` to all processes of the host. Returns the time. */

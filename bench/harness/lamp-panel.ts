@@ -1,4 +1,4 @@
-import type { ManagerMessage } from '../../test/support/pbx/manager.ts'
+import type { AmiMessage } from '../../test/support/pbx/manager.ts'
 import type { PbxServer } from '../../test/support/pbx/server.ts'
 import { now } from './time.ts'
 
@@ -53,7 +53,7 @@ export class LampPanel {
     return this.#lamps.get(name) ?? this.#lamps.get(`MWI:${name}`)
   }
 
-  #record({ Event, Device = '', State, Mailbox = '', New }: ManagerMessage): void {
+  #record({ Event, Device = '', State, Mailbox = '', New }: AmiMessage): void {
     if (Event === 'MessageWaiting') this.#lamps.set(Mailbox, Number(New) > 0)
     if (Event === 'DeviceStateChange') this.#lamps.set(Device, State === 'INUSE')
   }

@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { devNull } from 'node:os'
-import { Host, withIpc } from './host.ts'
+import { Host, ipcSpawnOptions } from './host.ts'
 import { range } from './numbers.ts'
 import { hasCode } from './processes.ts'
 import { now } from './time.ts'
@@ -18,7 +18,7 @@ let lastPort = randomInt(24_000, 32_000)
  * partition resets its connections, like a firewall that rejects packets.
  */
 export class LoopbackHost extends Host {
-  static async several(count: number): Promise<LoopbackHost[]> {
+  static async createMany(count: number): Promise<LoopbackHost[]> {
     const ports = await Promise.all(range(count).map(findFreePort))
     return ports.map((port) => new LoopbackHost(address, port, devNull))
   }
@@ -41,7 +41,7 @@ export class LoopbackHost extends Host {
   }
 
   protected spawnNode(args: readonly string[]): ChildProcess {
-    return spawn(process.execPath, args, withIpc)
+    return spawn(process.execPath, args, ipcSpawnOptions)
   }
 
   protected killProcess(child: ChildProcess): void {

@@ -5,14 +5,14 @@ import { MeasurementError } from './suite.ts'
 import { now } from './time.ts'
 
 /** With more processes, a suite would only measure how the machine shares its cores. */
-const processesMax = 16
+const maxProcesses = 16
 /** Healing depends on when a partition ends within a dial, which lasts this long. */
 const dialMs = 1500
 
 export function assertFitsMachine(nodes: number): void {
-  if (nodes > processesMax) {
+  if (nodes > maxProcesses) {
     throw new MeasurementError(
-      `this suite runs at most ${processesMax} nodes: --only cost runs more`,
+      `this suite runs at most ${maxProcesses} nodes: --only cost runs more`,
     )
   }
 }
@@ -43,8 +43,8 @@ export async function timeSingleChanges(
   }
 
   // The first samples are discarded, because a slow product still works on earlier changes.
-  await sample(timeChange, { count: 0.3 * count, withinMs: 1000 })
-  return sample(timeChange, { count, withinMs: 4000 })
+  await collectSamples(timeChange, { count: 0.3 * count, withinMs: 1000 })
+  return collectSamples(timeChange, { count, withinMs: 4000 })
 }
 
 /** All participants change their keys at the same moment, until each shows all changes. */
@@ -55,7 +55,7 @@ export async function timeRound(cluster: Cluster, round: number, keys: number): 
 }
 
 /** The first participant sets new keys, until all show them. */
-export class Bursts {
+export class BurstWriter {
   #written = 0
 
   constructor(readonly cluster: Cluster) {}
@@ -97,11 +97,11 @@ export function timePartitions(
 
     const healedAt = cluster.last.reconnect()
     const convergedAt = await cluster.untilBurst(written + 2 * keys)
-    await cluster.meet()
+    await cluster.exchangePresence()
     return convergedAt - healedAt
   }
 
-  return sample(timePartition, { count })
+  return collectSamples(timePartition, { count })
 }
 
 interface SampleLimits {
@@ -111,14 +111,14 @@ interface SampleLimits {
 }
 
 /** Takes one sample after the other. */
-export async function sample<Sample>(
-  take: (index: number) => Promise<Sample>,
+export async function collectSamples<TSample>(
+  takeSample: (index: number) => Promise<TSample>,
   { count, withinMs = Infinity }: SampleLimits,
-): Promise<Sample[]> {
+): Promise<TSample[]> {
   const deadline = now() + withinMs
-  const samples: Sample[] = []
+  const samples: TSample[] = []
   while (samples.length < count) {
-    samples.push(await take(samples.length))
+    samples.push(await takeSample(samples.length))
     if (samples.length >= 3 && now() > deadline) break
   }
   return samples

@@ -1,15 +1,15 @@
 /** Hosts in Linux network namespaces, on a bridge that has no link to any other network. */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
-import { Host, withIpc } from './host.ts'
+import { Host, ipcSpawnOptions } from './host.ts'
 import { range } from './numbers.ts'
 import { killGroup } from './processes.ts'
 import { now } from './time.ts'
 
-const root = '/mnt'
+const mountPoint = '/mnt'
 /** The host of a product's central server. */
 export const serverAddress = '10.77.0.250'
-export const tls = { certificate: `${root}/certificate.pem`, key: `${root}/key.pem` }
+export const tls = { certificate: `${mountPoint}/certificate.pem`, key: `${mountPoint}/key.pem` }
 const workerEnv: NodeJS.ProcessEnv = { ...process.env, NODE_EXTRA_CA_CERTS: tls.certificate }
 
 /** No name is used twice, because the kernel removes a namespace with a delay. */
@@ -17,7 +17,7 @@ let hostCount = 0
 
 /** Call it only inside the namespaces of a job, because it mounts over `/mnt` and `/run`. */
 export function prepareNamespaces(): void {
-  run(`mount -t tmpfs none ${root}`)
+  run(`mount -t tmpfs none ${mountPoint}`)
   run('mount -t tmpfs none /run')
   run('ip link add switch up type bridge forward_delay 0 mcast_snooping 0')
 
@@ -32,14 +32,14 @@ export class NamespaceHost extends Host {
   readonly #ownsNamespace: boolean
 
   /** New hosts with the addresses 10.77.0.1, 10.77.0.2 and so on. */
-  static several(count: number): NamespaceHost[] {
+  static createMany(count: number): NamespaceHost[] {
     return range(count).map((number) => new NamespaceHost(`10.77.0.${number + 1}`))
   }
 
   /** Without `namespace`, the host gets a new one on the bridge. */
   constructor(address: string, namespace?: string) {
     hostCount += 1
-    super(address, 4001, `${root}/host${hostCount}`)
+    super(address, 4001, `${mountPoint}/host${hostCount}`)
     this.#namespace = namespace ?? `host${hostCount}`
     this.#ownsNamespace = namespace === undefined
 
@@ -79,7 +79,7 @@ export class NamespaceHost extends Host {
   /** The process leads a group, so that `killGroup` also kills its children. */
   spawnNode(args: readonly string[], env = workerEnv): ChildProcess {
     return spawn('ip', ['netns', 'exec', this.#namespace, process.execPath, ...args], {
-      ...withIpc,
+      ...ipcSpawnOptions,
       detached: true,
       env,
     })

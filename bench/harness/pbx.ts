@@ -1,8 +1,8 @@
 /** What the suites with real Asterisk servers have in common. */
 import { relative } from 'node:path'
-import { has } from '../../test/support/machine.ts'
+import { hasPrerequisites } from '../../test/support/machine.ts'
 import { hasAsterisk } from '../../test/support/pbx/debian.ts'
-import { plain } from '../../test/support/pbx/plain.ts'
+import { plainAsterisk } from '../../test/support/pbx/plain.ts'
 import type { PbxServer } from '../../test/support/pbx/server.ts'
 import { executableOf } from './build.ts'
 
@@ -11,7 +11,7 @@ export const asteriskRequirement =
 
 /** The namespaces of a suite have no route to Debian's mirrors, so the system must exist. */
 export function canRunAsterisk(): boolean {
-  return has('root') && hasAsterisk(plain.suite)
+  return hasPrerequisites('root') && hasAsterisk(plainAsterisk.suite)
 }
 
 /** Connects each Asterisk to a node of the build that is measured. */

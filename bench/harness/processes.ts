@@ -25,10 +25,10 @@ export function cpuMsOf(pid: number): number {
 
 /** The CPU time of all other processes, or of those that run one executable. */
 export function cpuMs(executable?: string): number {
-  const chosen = otherProcesses().filter(
+  const selected = otherProcesses().filter(
     ({ name }) => executable === undefined || name === executable,
   )
-  return sum(chosen.flatMap(({ pid }) => unlessExited(() => cpuMsOf(pid))))
+  return sum(selected.flatMap(({ pid }) => unlessExited(() => cpuMsOf(pid))))
 }
 
 export interface Memory {
@@ -50,8 +50,8 @@ export function largestResidentBytes(): number {
   // tsx runs esbuild to compile the bench.
   const all = otherProcesses().filter(({ name }) => name !== 'esbuild')
   const daemons = all.filter(({ pid }) => !isWorker(pid))
-  const chosen = daemons.length > 0 ? daemons : all
-  return Math.max(...chosen.flatMap(({ pid }) => unlessExited(() => memoryOf(pid).residentBytes)))
+  const selected = daemons.length > 0 ? daemons : all
+  return Math.max(...selected.flatMap(({ pid }) => unlessExited(() => memoryOf(pid).residentBytes)))
 }
 
 function isWorker(pid: number): boolean {

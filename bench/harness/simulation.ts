@@ -2,8 +2,8 @@
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
-import { allAlive } from '../../test/support/virtual-wait.ts'
-import type { Built } from './build.ts'
+import { waitUntilAllAlive } from '../../test/support/virtual-wait.ts'
+import type { BuiltLibrary } from './build.ts'
 import { range, sum } from './numbers.ts'
 import { MeasurementError, type Bench, type Row, type Sizes } from './suite.ts'
 
@@ -11,7 +11,7 @@ const timeoutMs = 120_000
 const resolutionMs = 0.5
 const states = ['INUSE', 'RINGING', 'BUSY'] as const
 
-export const lossModel =
+export const lossModelNote =
   'A lost gossip message is repaired by anti-entropy, whereas TCP would retransmit it'
 
 /** One point of a curve. */
@@ -31,7 +31,7 @@ export function scenarioOf({ nodes, keys = 10, lossPercent }: Sizes): Scenario {
 export function describeNetwork(sizes: Sizes): string {
   const { lossPercent } = scenarioOf(sizes)
   if (lossPercent === 0) return `A message takes 0.2 to 2.2 ms. Seed ${sizes.seed}`
-  return `${lossPercent} % of the messages are lost. ${lossModel}. Seed ${sizes.seed}`
+  return `${lossPercent} % of the messages are lost. ${lossModelNote}. Seed ${sizes.seed}`
 }
 
 /** The sum of a node's traffic over some time. */
@@ -43,12 +43,12 @@ interface Traffic {
 
 export class Simulation {
   /** The values that the nodes have written last, by key. */
-  readonly #written = new Map<string, string>()
+  readonly #writtenValues = new Map<string, string>()
 
   static async start(bench: Bench, scenario: Scenario): Promise<Simulation> {
     const { nodes, lossPercent, canConnect = () => true } = scenario
-    const built = (await import(bench.lampfield)) as Built
-    const cluster = new built.VirtualCluster({ seed: bench.sizes.seed })
+    const library = (await import(bench.lampfield)) as BuiltLibrary
+    const cluster = new library.VirtualCluster({ seed: bench.sizes.seed })
 
     const servers = await cluster.add(nodes)
     for (const [a, server] of servers.entries()) {
@@ -56,7 +56,7 @@ export class Simulation {
       for (const other of unreachable) cluster.hub.cut(server.name, other.name)
     }
 
-    await allAlive(cluster, 60_000)
+    await waitUntilAllAlive(cluster, 60_000)
     await cluster.pass(5000)
     cluster.hub.loss = lossPercent / 100
     return new Simulation(cluster, scenario)
@@ -84,21 +84,21 @@ export class Simulation {
       for (const number of range(this.scenario.keys)) {
         const key = `${name}/${number}`
         void node.set('device_state', key, value)
-        this.#written.set(key, value)
+        this.#writtenValues.set(key, value)
       }
     }
   }
 
   /** Returns the time until all nodes show all that was written. */
   async converge(): Promise<number> {
-    const written = [...this.#written]
+    const written = [...this.#writtenValues]
     const isBehind = (node: Node): boolean =>
       written.some(([key, value]) => node.get('device_state', key) !== value)
 
-    let behind = this.cluster.servers.map(({ node }) => node)
+    let laggingNodes = this.cluster.servers.map(({ node }) => node)
     const hasConverged = (): boolean => {
-      behind = behind.filter(isBehind)
-      return behind.length === 0
+      laggingNodes = laggingNodes.filter(isBehind)
+      return laggingNodes.length === 0
     }
     const elapsedMs = await this.cluster.until(hasConverged, timeoutMs, resolutionMs)
 

@@ -17,18 +17,18 @@ export interface Sizes {
 }
 
 /** The limit of a cluster, as in the manual. */
-export const entriesMax = 100_000
+export const maxEntries = 100_000
 
 /** A curve leaves out those of its default points that cannot hold the user's keys. */
 export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
-  return nodes * keys <= entriesMax
+  return nodes * keys <= maxEntries
 }
 
-export type Network = 'simulated' | 'loopback' | 'namespaces'
+export type NetworkKind = 'simulated' | 'loopback' | 'namespaces'
 
 export interface Suite {
   readonly title: string | ((sizes: Sizes) => string)
-  readonly network: Network
+  readonly network: NetworkKind
   /** The commands that it needs, beside those for namespaces. */
   readonly needs?: readonly string[]
   /** The names of the products that it compares. */
@@ -64,11 +64,11 @@ export interface Bench {
   readonly products: ReadonlyMap<string, Product>
   readonly sizes: Sizes
   /** Reports that the work on a row of the table begins. */
-  begin(row: string): Row
+  beginRow(row: string): Row
   /** Plots this timeline instead of the rows. */
-  draw(timeline: Timeline): void
+  drawTimeline(timeline: Timeline): void
   /** Adds a sentence below the table, for a condition that is known only at run time. */
-  remark(sentence: string): void
+  remark(message: string): void
   leaveOut(what: string, reason: string): void
 }
 
@@ -82,13 +82,13 @@ export interface Row {
 /** The keys that differ between nodes around a network partition. Times are in milliseconds. */
 export interface Timeline {
   readonly title: string
-  readonly moments: readonly Moment[]
+  readonly moments: readonly TimelinePoint[]
   readonly partitionedAt: number
   readonly healedAt: number
   readonly convergedAt: number
 }
 
-export interface Moment {
+export interface TimelinePoint {
   readonly at: number
   readonly keys: number
 }
@@ -97,26 +97,26 @@ export interface Moment {
 export class MeasurementError extends Error {}
 
 /** For names of rows and titles: `counted(20000, 'key')` is "20,000 keys". */
-export function counted(count: number, noun: string): string {
+export function formatCount(count: number, noun: string): string {
   return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 }
 
 /** The plan of a curve with a point for each size of the cluster. */
 export function planOfClusters(counts: readonly number[]): Plan {
-  return { rows: counts.map((count) => counted(count, 'node')), nodesMax: Math.max(...counts) }
+  return { rows: counts.map((count) => formatCount(count, 'node')), nodesMax: Math.max(...counts) }
 }
 
 /** The plan and the run of such a curve. A size that fails is reported, and the next one follows. */
 export function byClusterSize(
-  countsOf: (sizes: Sizes) => readonly number[],
+  nodeCountsOf: (sizes: Sizes) => readonly number[],
   measure: (bench: Bench, row: Row, count: number) => Promise<void>,
 ): Pick<Suite, 'plan' | 'run'> {
   return {
-    plan: (sizes) => planOfClusters(countsOf(sizes)),
+    plan: (sizes) => planOfClusters(nodeCountsOf(sizes)),
 
     async run(bench) {
-      for (const count of countsOf(bench.sizes)) {
-        const row = bench.begin(counted(count, 'node'))
+      for (const count of nodeCountsOf(bench.sizes)) {
+        const row = bench.beginRow(formatCount(count, 'node'))
         await row.attempt(() => measure(bench, row, count))
       }
     },

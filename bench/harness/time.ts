@@ -5,25 +5,25 @@ import { MeasurementError } from './suite.ts'
 export const now = (): number => Number(process.hrtime.bigint()) / 1e6
 
 /** `what` is the subject of the error message: "a burst" took more than 10 s. */
-export function within<Value>(
+export function withTimeout<Value>(
   timeoutMs: number,
-  what: string,
+  description: string,
   work: Promise<Value>,
 ): Promise<Value> {
   return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => reject(timeoutError(timeoutMs, what)), timeoutMs)
+    const timer = setTimeout(() => reject(timeoutError(timeoutMs, description)), timeoutMs)
     work.finally(() => clearTimeout(timer)).then(resolve, reject)
   })
 }
 
 export async function poll(
   timeoutMs: number,
-  what: string,
+  description: string,
   isDone: () => Promise<boolean>,
 ): Promise<void> {
   const deadline = now() + timeoutMs
   while (!(await isDone())) {
-    if (now() > deadline) throw timeoutError(timeoutMs, what)
+    if (now() > deadline) throw timeoutError(timeoutMs, description)
     await sleep(200)
   }
 }
@@ -31,12 +31,12 @@ export async function poll(
 /** Repeats an action that can be lost, with growing pauses, until it has had its effect. */
 export async function repeatUntil(effect: Promise<unknown>, action: () => unknown): Promise<void> {
   const done = effect.then(() => true)
-  for (let pauseMs = 500; ; pauseMs *= 2) {
+  for (let retryDelayMs = 500; ; retryDelayMs *= 2) {
     await action()
-    if (await Promise.race([done, sleep(pauseMs, false)])) return
+    if (await Promise.race([done, sleep(retryDelayMs, false)])) return
   }
 }
 
-function timeoutError(timeoutMs: number, what: string): MeasurementError {
-  return new MeasurementError(`${what} took more than ${timeoutMs / 1000} s`)
+function timeoutError(timeoutMs: number, description: string): MeasurementError {
+  return new MeasurementError(`${description} took more than ${timeoutMs / 1000} s`)
 }

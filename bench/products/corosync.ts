@@ -26,11 +26,11 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
     const key = join(directory, 'key')
     const configuration = join(directory, 'corosync.conf')
     writeFileSync(key, Buffer.alloc(128, 'bench'))
-    writeFileSync(configuration, configure(addresses, key))
+    writeFileSync(configuration, formatConfiguration(addresses, key))
 
     // Each daemon needs its own lock file, shared memory and state. The mounts are the worker's.
-    for (const place of ['/run', '/dev/shm', '/var/lib/corosync']) {
-      execFileSync('mount', ['-t', 'tmpfs', 'none', place])
+    for (const mountPoint of ['/run', '/dev/shm', '/var/lib/corosync']) {
+      execFileSync('mount', ['-t', 'tmpfs', 'none', mountPoint])
     }
     spawn(executable, ['-f', '-c', configuration], { stdio: 'ignore' })
 
@@ -53,7 +53,7 @@ export const corosync: Product = corosyncWith('single')
 export const corosyncPacked: Product = corosyncWith('packed')
 
 /** The defaults, but for real-time priority, which the bench may not use. */
-const configure = (addresses: readonly string[], key: string): string => `totem {
+const formatConfiguration = (addresses: readonly string[], key: string): string => `totem {
   version: 2
   cluster_name: bench
   transport: knet

@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram'
 import { writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { runDaemon, type Place, type Product } from './product.ts'
+import { runDaemon, type ParticipantOptions, type Product } from './product.ts'
 
 const executable = '/usr/sbin/kamailio'
 const modules = '/usr/lib/x86_64-linux-gnu/kamailio/modules'
@@ -21,8 +21,8 @@ export const kamailio: Product = {
   supportsBursts: true,
   reportsFailure: false,
 
-  async join(place, onValue) {
-    const { address, directory, number } = place
+  async join(participant, onValue) {
+    const { address, directory, number } = participant
     const events = createSocket('udp4', (message) => {
       const body = message.toString().replace(/^[^]*?\r\n\r\n/, '') || '{}'
       const { cname, strval } = JSON.parse(body) as { cname?: string; strval?: string }
@@ -31,23 +31,23 @@ export const kamailio: Product = {
     await new Promise<void>((resolve) => events.bind(eventPort, address, resolve))
 
     const configuration = join(directory, 'kamailio.cfg')
-    writeFileSync(configuration, configure(place))
+    writeFileSync(configuration, formatConfiguration(participant))
     const args = `-DD -E -f ${configuration} -w ${directory} -Y ${directory}`
-    await runDaemon(place, port, executable, args.split(' '))
+    await runDaemon(participant, port, executable, args.split(' '))
 
     const socket = connect({ port, host: address, noDelay: true }).resume()
-    let count = 0
+    let sequenceNumber = 0
     return (key, value) => {
-      count += 1
+      sequenceNumber += 1
       onValue(key, value)
 
       const lines = [
         `PUBLISH sip:state@${address} SIP/2.0`,
-        `Via: SIP/2.0/TCP ${address};branch=z9hG4bK${number}-${count}`,
+        `Via: SIP/2.0/TCP ${address};branch=z9hG4bK${number}-${sequenceNumber}`,
         `From: <sip:${number}@${address}>;tag=${number}`,
         `To: <sip:state@${address}>`,
-        `Call-ID: ${count}@${address}`,
-        `CSeq: ${count} PUBLISH`,
+        `Call-ID: ${sequenceNumber}@${address}`,
+        `CSeq: ${sequenceNumber} PUBLISH`,
         `X-Key: ${key}`,
         `X-Value: ${value}`,
         'Content-Length: 0',
@@ -57,7 +57,7 @@ export const kamailio: Product = {
   },
 }
 
-const configure = ({ address, addresses, tls }: Place): string => `#!KAMAILIO
+const formatConfiguration = ({ address, addresses, tls }: ParticipantOptions): string => `#!KAMAILIO
 debug=-3
 children=2
 tcp_children=2

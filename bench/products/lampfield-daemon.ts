@@ -5,7 +5,7 @@ import { get, type IncomingMessage } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { OnValue, Place, Product, Publish } from './product.ts'
+import type { ValueListener, ParticipantOptions, Product, Publish } from './product.ts'
 
 type StreamEvent =
   | { readonly type: 'change'; readonly key: string; readonly after?: string | null }
@@ -19,15 +19,20 @@ export const lampfieldDaemon: Product = {
   supportsBursts: true,
   reportsFailure: true,
 
-  async join(place, onValue) {
-    const socketPath = await startDaemon(place)
+  async join(participant, onValue) {
+    const socketPath = await startDaemon(participant)
     await subscribe(socketPath, onValue)
-    return publisherOn(socketPath)
+    return createPublisher(socketPath)
   },
 }
 
 /** Returns the path of the control socket. The daemon is killed with the worker. */
-async function startDaemon({ number, addresses, directory, executable }: Place): Promise<string> {
+async function startDaemon({
+  number,
+  addresses,
+  directory,
+  executable,
+}: ParticipantOptions): Promise<string> {
   const configuration = `${directory}/lampfield.conf`
   const peers = addresses.slice(0, number).map((address) => `peer = ${address}`)
   const settings = ['[general]', `name = node${number}`, 'key_file = key', 'log_level = error']
@@ -50,7 +55,7 @@ async function startDaemon({ number, addresses, directory, executable }: Place):
   return socketPath
 }
 
-async function subscribe(socketPath: string, onValue: OnValue): Promise<void> {
+async function subscribe(socketPath: string, onValue: ValueListener): Promise<void> {
   const path = '/api/v1/events?types=change&channel=device_state&snapshot=true&gatherMs=0'
   const [events] = (await once(get({ socketPath, path }), 'response')) as [IncomingMessage]
   if (events.statusCode !== 200) throw new Error(`GET ${path} returned ${events.statusCode}`)
@@ -67,7 +72,7 @@ async function subscribe(socketPath: string, onValue: OnValue): Promise<void> {
 }
 
 /** Pipelines a request for each change. The HTTP client of Node.js would wait for each response. */
-function publisherOn(socketPath: string): Publish {
+function createPublisher(socketPath: string): Publish {
   let socket: Socket | undefined
 
   return (key, value) => {

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DeviceState, Node, NodeOptions } from 'lampfield'
-import type { Built } from '../harness/build.ts'
-import type { Group, OnValue, Place, Product, Publish } from './product.ts'
+import type { BuiltLibrary } from '../harness/build.ts'
+import type { NodeGroup, ValueListener, ParticipantOptions, Product, Publish } from './product.ts'
 
 /** A node that has opened no connection for this time has stopped dialling. */
-const diallingPauseMs = 2000
+const diallingQuietMs = 2000
 
 const nodesOfProcess: Node[] = []
 
@@ -14,11 +14,18 @@ export const lampfield: Product = {
   supportsBursts: true,
   reportsFailure: true,
 
-  async join(place, onValue) {
-    const built = (await import(place.lampfield)) as Built
-    if (place.group !== undefined) return joinGroup(built, place, place.group, onValue)
+  async join(participant, onValue) {
+    const library = (await import(participant.lampfield)) as BuiltLibrary
+    if (participant.group !== undefined) {
+      return joinGroup(library, participant, participant.group, onValue)
+    }
 
-    const node = await startNode(built, place.number, networkOf(place), onValue)
+    const node = await startNode(
+      library,
+      participant.number,
+      networkOptionsOf(participant),
+      onValue,
+    )
     return (key, value) => publish(node, key, value)
   },
 }
@@ -31,13 +38,14 @@ export const lampfieldWithServer: Product = {
   ...lampfield,
   reportsFailure: false,
 
-  async join(place, onValue) {
-    const built = (await import(place.lampfield)) as Built
-    const dataDirectory = place.directory
-    const options = { ...networkOf(place), dataDirectory }
-    const node = await startNode(built, place.number, options, onValue)
+  async join(participant, onValue) {
+    const library = (await import(participant.lampfield)) as BuiltLibrary
+    const dataDirectory = participant.directory
+    const options = { ...networkOptionsOf(participant), dataDirectory }
+    const node = await startNode(library, participant.number, options, onValue)
 
-    const server = new built.ControlServer(node, {
+    const ApiServer = library.ControlServer ?? library.ApiServer
+    const server = new ApiServer(node, {
       dataDirectory,
       version: '0',
       log: { error: (message) => process.emitWarning(message), warn() {}, info() {}, debug() {} },
@@ -47,21 +55,26 @@ export const lampfieldWithServer: Product = {
       hints: () => new Map(),
     })
     await server.start()
-    built.keepHeapSmall?.()
+    library.keepHeapSmall?.()
 
     return (key, value) => publish(node, key, value)
   },
 }
 
 /** Waits until each node of this process has a direct connection to this many others. */
-export async function untilConnected(others: number): Promise<void> {
+export async function untilConnected(otherCount: number): Promise<void> {
   const isConnected = (node: Node): boolean =>
     node.members().filter(({ status, connected }) => status === 'alive' && connected).length >=
-    others
+    otherCount
   while (!nodesOfProcess.every(isConnected)) await sleep(100)
 }
 
-function networkOf({ number, addresses, ports, mdns = false }: Place): NodeOptions {
+function networkOptionsOf({
+  number,
+  addresses,
+  ports,
+  mdns = false,
+}: ParticipantOptions): NodeOptions {
   const endpoints = addresses.map((address, index) => `${address}:${ports[index]}`)
   return mdns ? { mdns } : { listen: [endpoints[number]!], peers: endpoints.slice(0, number) }
 }
@@ -74,16 +87,16 @@ function publish(node: Node, key: string, value: string): void {
 
 /** Beside the states, the node reports its own events as `Started`, `Contact` and `Suspicion`. */
 async function startNode(
-  built: Built,
+  library: BuiltLibrary,
   number: number,
   options: NodeOptions,
-  onValue: OnValue,
+  onValue: ValueListener,
 ): Promise<Node> {
-  const node = built.createNode({
+  const node = library.createNode({
     cluster: 'bench',
     clusterKey: new Uint8Array(32).fill(1),
     name: `node${number}`,
-    entityId: built.entityIdOf(number + 1),
+    entityId: library.entityIdOf(number + 1),
     mdns: false,
     ...options,
   })
@@ -107,15 +120,15 @@ async function startNode(
  * shows a value when all its nodes do. The number at the end of a key chooses the writer.
  */
 async function joinGroup(
-  built: Built,
-  place: Place,
-  group: Group,
-  onValue: OnValue,
+  library: BuiltLibrary,
+  participant: ParticipantOptions,
+  group: NodeGroup,
+  onValue: ValueListener,
 ): Promise<Publish> {
-  const { number, address, addresses, ports } = place
+  const { number, address, addresses, ports } = participant
   const nodes: Node[] = []
 
-  const onValueOfOne: OnValue = (key, value) => {
+  const onNodeValue: ValueListener = (key, value) => {
     const isShownByAll = nodes.every((node) => node.get('device_state', key) === value)
     if (isShownByAll || key === 'Suspicion') onValue(key, value)
   }
@@ -127,7 +140,7 @@ async function joinGroup(
       peers: earlierNodes === 0 ? [] : [`${addresses[0]}:${ports[0]}`],
       heartbeatMs: group.heartbeatMs,
     }
-    const node = await startNode(built, earlierNodes, options, onValueOfOne)
+    const node = await startNode(library, earlierNodes, options, onNodeValue)
     nodes.push(node)
     await untilJoined(node, earlierNodes)
   }
@@ -139,14 +152,14 @@ async function joinGroup(
 }
 
 /** Waits until a node sees the others alive, and is connected with all or has stopped dialling. */
-async function untilJoined(node: Node, others: number): Promise<void> {
+async function untilJoined(node: Node, otherCount: number): Promise<void> {
   let last = { connections: 0, at: performance.now() }
   for (;;) {
     const { members_alive: alive = 0, connections = 0 } = node.stats()
     if (connections !== last.connections) last = { connections, at: performance.now() }
 
-    const isDialling = connections < others && performance.now() < last.at + diallingPauseMs
-    if (alive > others && !isDialling) return
+    const isDialling = connections < otherCount && performance.now() < last.at + diallingQuietMs
+    if (alive > otherCount && !isDialling) return
     await sleep(50)
   }
 }

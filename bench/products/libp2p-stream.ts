@@ -32,18 +32,18 @@ export const libp2pStream: Product = {
     })
 
     const streams: Stream[] = []
-    async function use(stream: Stream): Promise<void> {
+    async function readStream(stream: Stream): Promise<void> {
       streams.push(stream)
       for await (const message of lp.decode(stream)) {
         const [key = '', value] = Buffer.from(message.subarray()).toString().split(' ')
         onValue(key, value)
       }
     }
-    await node.handle(protocol, use)
+    await node.handle(protocol, readStream)
 
     for (const other of addresses.slice(0, number)) {
       const target = multiaddr(`/ip4/${other}/tcp/4001`)
-      void use(await retry(() => node.dialProtocol(target, protocol)))
+      void readStream(await retry(() => node.dialProtocol(target, protocol)))
     }
 
     return (key, value) => {

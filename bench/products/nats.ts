@@ -12,11 +12,11 @@ export const nats: Product = {
   supportsBursts: true,
   reportsFailure: false,
 
-  serve(place) {
-    const { certificate, key } = place.tls
+  serve(participant) {
+    const { certificate, key } = participant.tls
     const tls = `--tls --tlscert ${certificate} --tlskey ${key}`
-    const args = `-a ${place.address} -p ${port} -js -sd ${place.directory} ${tls}`
-    return runDaemon(place, port, executable, args.split(' '))
+    const args = `-a ${participant.address} -p ${port} -js -sd ${participant.directory} ${tls}`
+    return runDaemon(participant, port, executable, args.split(' '))
   },
 
   async join({ server, tls }, onValue) {

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { hasCode } from '../harness/processes.ts'
 
 /** Where a participant runs: on a host of its own, with an empty directory. */
-export interface Place {
+export interface ParticipantOptions {
   /** Participants are numbered from 0. */
   readonly number: number
   readonly address: string
@@ -23,13 +23,13 @@ export interface Place {
   readonly lampfield: string
   /** The path of the built `lampfield` command. */
   readonly executable: string
-  readonly group?: Group
+  readonly group?: NodeGroup
   /** Whether Lampfield finds its peers by mDNS. Otherwise it gets their addresses. */
   readonly mdns?: boolean
 }
 
 /** Several nodes of Lampfield in one process, which act as one participant. */
-export interface Group {
+export interface NodeGroup {
   readonly nodes: number
   readonly heartbeatMs: number
 }
@@ -38,7 +38,7 @@ export interface Group {
  * Reports that this participant shows a value. `Node/1` has a value while participant 1 is
  * present.
  */
-export type OnValue = (key: string, value: string | undefined) => void
+export type ValueListener = (key: string, value: string | undefined) => void
 
 /**
  * Publishes a value. No writer waits for an acknowledgement: a change is complete when all
@@ -60,8 +60,8 @@ export interface Product {
   /** Whether it reports a silent host within a minute. Only one variant of a product sets it. */
   readonly reportsFailure: boolean
   /** Starts the server that all participants share. */
-  serve?(place: Place): Promise<void>
-  join(place: Place, onValue: OnValue): Promise<Publish>
+  serve?(options: ParticipantOptions): Promise<void>
+  join(options: ParticipantOptions, onValue: ValueListener): Promise<Publish>
 }
 
 /** The commands that install what a product lacks on this machine. */
@@ -79,7 +79,7 @@ export function installCommandsOf({ files = {}, packages = [] }: Product): strin
 
 /** Starts a daemon that is killed with the worker, and waits until it listens on a TCP port. */
 export async function runDaemon(
-  { address, directory }: Place,
+  { address, directory }: ParticipantOptions,
   port: number,
   executable: string,
   args: readonly string[],

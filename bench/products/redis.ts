@@ -12,10 +12,10 @@ export const redis: Product = {
   supportsBursts: true,
   reportsFailure: false,
 
-  serve(place) {
-    const { certificate, key } = place.tls
+  serve(participant) {
+    const { certificate, key } = participant.tls
     const settings = {
-      bind: place.address,
+      bind: participant.address,
       port: '0',
       'protected-mode': 'no',
       'tls-port': `${port}`,
@@ -27,7 +27,7 @@ export const redis: Product = {
       appendonly: 'no',
     }
     const args = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value])
-    return runDaemon(place, port, executable, args)
+    return runDaemon(participant, port, executable, args)
   },
 
   async join({ server }, onValue) {

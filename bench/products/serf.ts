@@ -21,21 +21,21 @@ export const serf: Product = {
   supportsBursts: true,
   reportsFailure: true,
 
-  async join(place, onValue) {
-    const { address, addresses, number } = place
+  async join(participant, onValue) {
+    const { address, addresses, number } = participant
     const key = Buffer.alloc(16, 'bench').toString('base64')
-    const own = `agent -log-level err -node ${number} -bind ${address} -rpc-addr ${address}:${port} -encrypt ${key} -retry-interval 1s`
-    const others = addresses
+    const agentArgs = `agent -log-level err -node ${number} -bind ${address} -rpc-addr ${address}:${port} -encrypt ${key} -retry-interval 1s`
+    const joinArgs = addresses
       .filter((other) => other !== address)
       .map((other) => `-retry-join ${other}`)
-    await runDaemon(place, port, executable, [own, ...others].join(' ').split(' '))
+    await runDaemon(participant, port, executable, [agentArgs, ...joinArgs].join(' ').split(' '))
 
     const { encode, decodeMultiStream } = await import('@msgpack/msgpack')
     const socket = connect({ port, host: address, noDelay: true })
-    let count = 0
+    let sequenceNumber = 0
     const call = (Command: string, body: unknown): void => {
-      count += 1
-      socket.write(Buffer.concat([encode({ Command, Seq: count }), encode(body)]))
+      sequenceNumber += 1
+      socket.write(Buffer.concat([encode({ Command, Seq: sequenceNumber }), encode(body)]))
     }
     call('handshake', { Version: 1 })
     call('stream', { Type: '*' })

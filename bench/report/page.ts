@@ -1,12 +1,12 @@
 /** The results of a run as one HTML file, which needs no other file and runs no script. */
-import { plotOf } from './plots.ts'
-import type { Result } from './result.ts'
-import { cellsOf, headOf } from './table.ts'
+import { renderPlot } from './plots.ts'
+import type { SuiteResult } from './result.ts'
+import { cellsOf, headerCellsOf } from './table.ts'
 
 const legend =
   'A cell has the median, and the spread in brackets. A plot has a dot for the median, and a bar for the spread.'
 
-export function pageOf(results: readonly Result[], machine: string): string {
+export function renderHtmlPage(results: readonly SuiteResult[], machine: string): string {
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -22,13 +22,15 @@ figure > svg { max-width: 100%; height: auto }
 </style>
 <h1>Lampfield bench</h1>
 ${element('p', `${machine}. ${legend}`)}
-${results.map(sectionOf).join('\n')}
+${results.map(renderSection).join('\n')}
 </html>
 `
 }
 
-function sectionOf(result: Result): string {
-  const figures = result.isEmpty ? [] : [tableOf(result), `<figure>${plotOf(result)}</figure>`]
+function renderSection(result: SuiteResult): string {
+  const figures = result.isEmpty
+    ? []
+    : [renderTable(result), `<figure>${renderPlot(result)}</figure>`]
   return [
     element('h2', result.name),
     element('p', `${result.title}.`),
@@ -37,13 +39,13 @@ function sectionOf(result: Result): string {
   ].join('\n')
 }
 
-function tableOf(result: Result): string {
-  const head = rowOf('th', headOf(result))
-  const body = result.rows.map((row) => rowOf('td', cellsOf(result, row)))
+function renderTable(result: SuiteResult): string {
+  const head = renderRow('th', headerCellsOf(result))
+  const body = result.rows.map((row) => renderRow('td', cellsOf(result, row)))
   return ['<table>', head, ...body, '</table>'].join('\n')
 }
 
-function rowOf(tag: 'th' | 'td', cells: readonly string[]): string {
+function renderRow(tag: 'th' | 'td', cells: readonly string[]): string {
   return `<tr>${cells.map((cell) => element(tag, cell)).join('')}</tr>`
 }
 

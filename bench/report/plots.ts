@@ -2,13 +2,13 @@
 import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
 import type { Axis, Timeline } from '../harness/suite.ts'
-import { labelOf, type Result, type RowId } from './result.ts'
-import { format, formatUpTo, summarise, type Summary } from './statistics.ts'
+import { labelOf, type SuiteResult, type RowId } from './result.ts'
+import { formatFigure, formatCapped, summarise, type Summary } from './statistics.ts'
 
 const width = 900
 const fontSize = 13
 /** A line through two points would suggest a trend that was not measured. */
-const curvePointsMin = 3
+const minCurvePoints = 3
 const blue = '#3b82f6'
 const orange = '#d97706'
 
@@ -29,16 +29,16 @@ interface HorizontalAxis {
 }
 
 /** Returns an SVG document with a panel for each measure. */
-export function plotOf(result: Result): string {
+export function renderPlot(result: SuiteResult): string {
   const {
     timeline,
     measures,
     suite: { axis, limitMs },
   } = result
-  if (timeline !== undefined) return figureOf([timelinePanel(timeline)], 1)
+  if (timeline !== undefined) return renderFigure([timelinePanel(timeline)], 1)
 
   const isCurve =
-    axis !== undefined && new Set(result.rows.map(({ name }) => name)).size >= curvePointsMin
+    axis !== undefined && new Set(result.rows.map(({ name }) => name)).size >= minCurvePoints
   const labelLength = Math.max(...result.rows.map((row) => labelOf(row).length))
   const panels = measures.map((measure) => {
     const points = pointsOf(result, measure)
@@ -47,10 +47,10 @@ export function plotOf(result: Result): string {
       : rowsPanel(measure, points, labelLength, limitMs)
   })
   const curveColumns = [1, 2, 4].includes(panels.length) ? 2 : 3
-  return figureOf(panels, isCurve ? curveColumns : 1)
+  return renderFigure(panels, isCurve ? curveColumns : 1)
 }
 
-function pointsOf({ rows }: Result, measure: string): Point[] {
+function pointsOf({ rows }: SuiteResult, measure: string): Point[] {
   return rows.flatMap(({ samples, ...id }) => {
     const values = samples.get(measure) ?? []
     return values.length === 0 ? [] : [{ ...id, ...summarise(values) }]
@@ -95,7 +95,7 @@ function rowsPanel(
   const horizontal = isWide
     ? logAxis(measure, decadesAround(lowest, highest))
     : linearAxis(measure, domainFromZero(points))
-  const text = ({ median }: Point): string => formatUpTo(median, limitMs)
+  const text = ({ median }: Point): string => formatCapped(median, limitMs)
 
   return {
     height: 70 + 34 * points.length,
@@ -137,7 +137,7 @@ function timelinePanel({ title, moments, partitionedAt, healedAt, convergedAt }:
       Plot.line(steps, { curve: 'step-after', stroke: blue, strokeWidth: 2 }),
       note('network partition', partitionedAt, 8),
       note('states dropped', peak.at, 40),
-      note(`converged after ${format(convergedAt - healedAt)} ms`, healedAt, 8),
+      note(`converged after ${formatFigure(convergedAt - healedAt)} ms`, healedAt, 8),
     ],
   }
 }
@@ -172,7 +172,7 @@ function decadesAround(lowest: number, highest: number): number[] {
 }
 
 /** Plot's facets share their scales, so panels with different units are placed here. */
-function figureOf(panels: readonly Panel[], columns: number): string {
+function renderFigure(panels: readonly Panel[], columns: number): string {
   const { document } = parseHTML('<html></html>')
   const common = {
     document,
@@ -184,12 +184,12 @@ function figureOf(panels: readonly Panel[], columns: number): string {
   let height = 0
 
   for (let first = 0; first < panels.length; first += columns) {
-    const line = panels.slice(first, first + columns)
-    for (const [column, panel] of line.entries()) {
+    const panelRow = panels.slice(first, first + columns)
+    for (const [column, panel] of panelRow.entries()) {
       const { outerHTML } = Plot.plot({ ...common, ...panel })
       groups.push(`<g transform="translate(${column * common.width} ${height})">${outerHTML}</g>`)
     }
-    height += Math.max(...line.map((panel) => panel.height))
+    height += Math.max(...panelRow.map((panel) => panel.height))
   }
 
   return `<svg xmlns="http://www.w3.org/2000/svg" class="figure" width="${width}" height="${height}" viewBox="-8 -8 ${width + 16} ${height + 16}">

@@ -2,24 +2,24 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { publishedSuites } from '../suites.ts'
-import { plotOf } from './plots.ts'
+import { renderPlot } from './plots.ts'
 import { MissingFigureError, quotations } from './quotations.ts'
-import type { Result } from './result.ts'
+import type { SuiteResult } from './result.ts'
 import { withSection } from './sections.ts'
-import { format } from './statistics.ts'
-import { markdownOf } from './table.ts'
+import { formatFigure } from './statistics.ts'
+import { renderMarkdownTable } from './table.ts'
 
 export const tablesFile = 'bench/measurements.md'
 
-export interface Conditions {
+export interface RunConditions {
   /** The processor, the version of Node.js and the revision. */
   readonly machine: string
   readonly load: number
 }
 
 /** Returns a message for each page whose quotation could not be updated. */
-export function publish(result: Result, conditions: Conditions): string[] {
-  if (hasPublishedPlot(result)) writeFileSync(`bench/plots/${result.name}.svg`, plotOf(result))
+export function publish(result: SuiteResult, conditions: RunConditions): string[] {
+  if (hasPublishedPlot(result)) writeFileSync(`bench/plots/${result.name}.svg`, renderPlot(result))
 
   const tables = withResult(readFileSync(tablesFile, 'utf8'), result, conditions)
   writeFileSync(tablesFile, tables)
@@ -38,20 +38,25 @@ export function publish(result: Result, conditions: Conditions): string[] {
   return warnings
 }
 
-export function withResult(page: string, result: Result, { machine, load }: Conditions): string {
+export function withResult(
+  page: string,
+  result: SuiteResult,
+  { machine, load }: RunConditions,
+): string {
   const { name, title, suite } = result
-  const conditions = suite.network === 'simulated' ? machine : `${machine}, load ${format(load)}`
+  const conditions =
+    suite.network === 'simulated' ? machine : `${machine}, load ${formatFigure(load)}`
   const plot = hasPublishedPlot(result) ? [`![Plot of the suite ${name}](plots/${name}.svg)`] : []
 
   return withSection(page, name, [
     `${title}.`,
-    markdownOf(result),
+    renderMarkdownTable(result),
     `Suite \`${name}\`: ${conditions}.`,
     ...plot,
     ...result.footnotes,
   ])
 }
 
-function hasPublishedPlot({ name }: Result): boolean {
+function hasPublishedPlot({ name }: SuiteResult): boolean {
   return publishedSuites[name]?.hasPlot === true
 }

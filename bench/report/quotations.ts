@@ -1,7 +1,7 @@
 /** The figures that other pages quote. They are read from the published tables, and so agree. */
 import { limitMs } from '../suites/recovery.ts'
 import { readSection } from './sections.ts'
-import { format, formatUpTo, type Summary } from './statistics.ts'
+import { formatFigure, formatCapped, type Summary } from './statistics.ts'
 import { readSummary } from './table.ts'
 
 /** A table was published with other sizes or products than a quotation needs. */
@@ -10,8 +10,8 @@ export class MissingFigureError extends Error {}
 /** The content of the section `<!-- bench -->` of each page. */
 export const quotations: Readonly<Record<string, (tables: string) => string>> = {
   'README.md': recoveryOf,
-  'bench/README.md': findingsOf,
-  'src/manual/limits.md': extrapolationOf,
+  'bench/README.md': formatFindings,
+  'src/manual/limits.md': formatExtrapolation,
 }
 
 const daemon = 'Lampfield daemon'
@@ -20,7 +20,7 @@ function recoveryOf(tables: string): string {
   const rows = ['Lampfield', 'SIP publication', 'res_corosync']
   const columns = ['a change', 'Asterisk crashes', 'power loss', 'a partition heals', 'a restart']
   const cellsOf = (row: string): string[] =>
-    columns.map((column) => describeTime(figureOf(tables, 'recovery', row, `${column} (ms)`)))
+    columns.map((column) => describeTime(readFigure(tables, 'recovery', row, `${column} (ms)`)))
 
   const table = tableOf(
     ['', ...columns],
@@ -32,22 +32,22 @@ function recoveryOf(tables: string): string {
 
 /** A median alone would hide that some repetitions never recovered. */
 export function describeTime({ median, high }: Summary): string {
-  const overLimit = formatUpTo(Infinity, limitMs)
+  const overLimit = formatCapped(Infinity, limitMs)
   if (median === Infinity) return overLimit
 
-  const time = median < 1000 ? `${format(median)} ms` : `${format(median / 1000)} s`
+  const time = median < 1000 ? `${formatFigure(median)} ms` : `${formatFigure(median / 1000)} s`
   return high === Infinity ? `${time}, at times ${overLimit}` : time
 }
 
-function findingsOf(tables: string): string {
-  const change = columnOf(tables, 'headline', 'single change (ms)')
-  const memory = columnOf(tables, 'memory', 'resident (MB)')
+function formatFindings(tables: string): string {
+  const change = columnReader(tables, 'headline', 'single change (ms)')
+  const memory = columnReader(tables, 'memory', 'resident (MB)')
   const nodeVersion = readSection(tables, 'memory')?.match(/Node\sv(\d+)/)?.[1]
-  const dropped = columnOf(tables, 'headline', 'silent host detected (ms)')
-  const found = columnOf(tables, 'discovery', 'it has found all others (ms)')
-  const received = columnOf(tables, 'convergence', 'received by each node (kB)')
-  const idle = columnOf(tables, 'versus', 'idle: processor (% of a core)')
-  const rate = columnOf(tables, 'versus', '20,000 at once (changes/s)')
+  const dropped = columnReader(tables, 'headline', 'silent host detected (ms)')
+  const found = columnReader(tables, 'discovery', 'it has found all others (ms)')
+  const received = columnReader(tables, 'convergence', 'received by each node (kB)')
+  const idle = columnReader(tables, 'versus', 'idle: processor (% of a core)')
+  const rate = columnReader(tables, 'versus', '20,000 at once (changes/s)')
 
   return [
     `- [Convergence](measurements.md#convergence): three daemons converge ${change(daemon)} ms after a change, and corosync after ${change('corosync')} ms.`,
@@ -61,9 +61,9 @@ function findingsOf(tables: string): string {
 }
 
 /** In a full mesh, these costs grow with the number of nodes. The mesh is full up to 200 nodes. */
-function extrapolationOf(tables: string): string {
+function formatExtrapolation(tables: string): string {
   const measured = (suite: string, row: string, measure: string): number =>
-    figureOf(tables, suite, row, measure).median
+    readFigure(tables, suite, row, measure).median
 
   const pairMs = measured('connection', 'each later one', 'processor time at both ends (ms)')
   const changeMicroseconds = measured('scale', '16 nodes', 'processor for a change (µs)')
@@ -76,10 +76,10 @@ function extrapolationOf(tables: string): string {
   }
   const sizes = [50, 100, 200]
   return tableOf(
-    ['cost of one node, extrapolated', ...sizes.map((nodes) => `${format(nodes)} nodes`)],
+    ['cost of one node, extrapolated', ...sizes.map((nodes) => `${formatFigure(nodes)} nodes`)],
     Object.entries(costsPerMember).map(([name, cost]) => [
       name,
-      ...sizes.map((nodes) => format(nodes * cost)),
+      ...sizes.map((nodes) => formatFigure(nodes * cost)),
     ]),
   )
 }
@@ -90,11 +90,11 @@ function tableOf(head: readonly string[], body: readonly (readonly string[])[]):
 }
 
 /** Returns a function that gives the median of a row. */
-function columnOf(tables: string, suite: string, measure: string): (row: string) => string {
-  return (row) => format(figureOf(tables, suite, row, measure).median)
+function columnReader(tables: string, suite: string, measure: string): (row: string) => string {
+  return (row) => formatFigure(readFigure(tables, suite, row, measure).median)
 }
 
-function figureOf(tables: string, suite: string, row: string, measure: string): Summary {
+function readFigure(tables: string, suite: string, row: string, measure: string): Summary {
   const figure = readSummary(readSection(tables, suite) ?? '', row, measure)
   if (figure === undefined) {
     throw new MissingFigureError(`the table of ${suite} lacks "${measure}" for "${row}"`)

@@ -1,6 +1,6 @@
-import type { Network, Sizes, Suite, Timeline } from '../harness/suite.ts'
+import type { NetworkKind, Sizes, Suite, Timeline } from '../harness/suite.ts'
 
-const networkTitles: Readonly<Record<Network, string>> = {
+const networkTitles: Readonly<Record<NetworkKind, string>> = {
   simulated: 'Simulated clock and network',
   loopback: 'Real nodes on loopback',
   namespaces: 'Real, in network namespaces',
@@ -22,7 +22,7 @@ export function labelOf({ name, baseline }: RowId): string {
 }
 
 /** The samples of one suite, from all rounds and builds. */
-export class Result {
+export class SuiteResult {
   readonly title: string
   /** The reasons, by what could not be measured. */
   readonly leftOut = new Map<string, string>()
@@ -54,7 +54,9 @@ export class Result {
 
   /** The remarks, and a message for each thing that was left out. */
   get footnotes(): string[] {
-    const omissions = [...this.leftOut].map(([what, why]) => `Left out: ${what}, because ${why}.`)
+    const omissions = [...this.leftOut].map(
+      ([what, reason]) => `Left out: ${what}, because ${reason}.`,
+    )
     return [...this.remarks, ...omissions]
   }
 

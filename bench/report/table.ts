@@ -1,29 +1,33 @@
-import { labelOf, type Result, type ResultRow } from './result.ts'
-import { formatUpTo, summarise, type Summary } from './statistics.ts'
+import { labelOf, type SuiteResult, type ResultRow } from './result.ts'
+import { formatCapped, summarise, type Summary } from './statistics.ts'
 
-export function headOf({ measures, suite }: Result): string[] {
+export function headerCellsOf({ measures, suite }: SuiteResult): string[] {
   return ['', ...measures, ...Object.keys(suite.notes ?? {})]
 }
 
-export function cellsOf({ measures, suite }: Result, row: ResultRow): string[] {
-  const figures = measures.map((measure) => cellOf(row.samples.get(measure) ?? [], suite.limitMs))
+export function cellsOf({ measures, suite }: SuiteResult, row: ResultRow): string[] {
+  const figures = measures.map((measure) =>
+    formatCell(row.samples.get(measure) ?? [], suite.limitMs),
+  )
   const notes = Object.values(suite.notes ?? {}).map((noteOf) => noteOf(row.name))
   return [labelOf(row), ...figures, ...notes]
 }
 
 /** The columns are aligned, so that the table is also readable in a terminal. */
-export function markdownOf(result: Result): string {
-  const head = headOf(result)
+export function renderMarkdownTable(result: SuiteResult): string {
+  const head = headerCellsOf(result)
   const body = result.rows.map((row) => cellsOf(result, row))
   const widths = head.map((title, column) =>
     Math.max(3, title.length, ...body.map((cells) => cells[column]!.length)),
   )
 
   const rule = widths.map((width) => '-'.repeat(width))
-  return [head, rule, ...body].map((cells) => `| ${pad(cells, widths).join(' | ')} |`).join('\n')
+  return [head, rule, ...body]
+    .map((cells) => `| ${padCells(cells, widths).join(' | ')} |`)
+    .join('\n')
 }
 
-export function pad(cells: readonly string[], widths: readonly number[]): string[] {
+export function padCells(cells: readonly string[], widths: readonly number[]): string[] {
   return cells.map((cell, column) => cell.padEnd(widths[column]!))
 }
 
@@ -40,13 +44,13 @@ export function readSummary(markdown: string, row: string, measure: string): Sum
   return { median, low: low ?? median, high: high ?? median }
 }
 
-function cellOf(samples: readonly number[], limitMs = Infinity): string {
+function formatCell(samples: readonly number[], limitMs = Infinity): string {
   if (samples.length === 0) return '-'
 
   // The true time of a sample at the limit is unknown, so it must not be averaged with another.
   const summary = summarise(samples.map((sample) => (sample < limitMs ? sample : Infinity)))
   const [low, median, high] = [summary.low, summary.median, summary.high].map((value) =>
-    formatUpTo(value, limitMs),
+    formatCapped(value, limitMs),
   )
   return low === high ? median! : `${median} (${low} to ${high})`
 }

@@ -1,5 +1,5 @@
-import { labelOf, type Result, type RowId } from './result.ts'
-import { cellsOf, headOf, pad } from './table.ts'
+import { labelOf, type SuiteResult, type RowId } from './result.ts'
+import { cellsOf, headerCellsOf, padCells } from './table.ts'
 
 /** A cell such as "1,600 (1,200 to 1,600)" fits, although later rows are still unknown. */
 const cellWidth = 22
@@ -7,7 +7,7 @@ const eraseLine = process.stderr.isTTY ? '\r\u001B[K' : ''
 
 /** Prints the progress of a run, and its tables row by row. */
 export class Terminal {
-  #lastHead = ''
+  #lastHeader = ''
 
   constructor(
     readonly output: NodeJS.WritableStream,
@@ -19,13 +19,13 @@ export class Terminal {
     this.output.write(`${text}\n`)
   }
 
-  printTitle({ title }: Result): void {
-    this.#lastHead = ''
+  printTitle({ title }: SuiteResult): void {
+    this.#lastHeader = ''
     this.print(`\n${title}.\n`)
   }
 
   /** On a terminal, the last line shows what is running, until the next output replaces it. */
-  showProgress(step: number, { name, suite }: Result, row: RowId): void {
+  showProgress(step: number, { name, suite }: SuiteResult, row: RowId): void {
     const { stderr } = process
     const line = `${this.#stepLabel(step)}, ${name}: ${labelOf(row)}`
 
@@ -34,22 +34,23 @@ export class Terminal {
   }
 
   /** Prints a row if it has samples, after the head of its table if that is new. */
-  printRow(step: number, result: Result, id: RowId, labelWidth: number): void {
+  printRow(step: number, result: SuiteResult, id: RowId, labelWidth: number): void {
     const row = result.find(id)
     if (row === undefined) return
 
-    const titles = headOf(result)
+    const titles = headerCellsOf(result)
     const widths = [
       this.#stepLabel(this.stepCount).length,
       labelWidth,
       ...titles.slice(1).map(({ length }) => Math.max(length, cellWidth)),
     ]
-    const lineOf = (cells: readonly string[]): string => pad(cells, widths).join('  ').trimEnd()
+    const formatLine = (cells: readonly string[]): string =>
+      padCells(cells, widths).join('  ').trimEnd()
 
-    const head = lineOf(['', ...titles])
-    if (head !== this.#lastHead) this.print(head)
-    this.#lastHead = head
-    this.print(lineOf([this.#stepLabel(step), ...cellsOf(result, row)]))
+    const head = formatLine(['', ...titles])
+    if (head !== this.#lastHeader) this.print(head)
+    this.#lastHeader = head
+    this.print(formatLine([this.#stepLabel(step), ...cellsOf(result, row)]))
   }
 
   #stepLabel(step: number): string {

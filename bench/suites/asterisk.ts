@@ -1,18 +1,18 @@
 /** Two real Asterisk servers that share states through Lampfield, or by SIP PUBLISH. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { plain, publication } from '../../test/support/pbx/plain.ts'
-import { startPbxServers, type Kind, type PbxServer } from '../../test/support/pbx/server.ts'
+import { plainAsterisk, sipPublicationConfig } from '../../test/support/pbx/plain.ts'
+import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
 import { Cleanup } from '../harness/cleanup.ts'
 import { range } from '../harness/numbers.ts'
 import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
 import { cpuMs } from '../harness/processes.ts'
-import { counted, type Bench, type Row, type Suite } from '../harness/suite.ts'
-import { now, repeatUntil, within } from '../harness/time.ts'
+import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
+import { now, repeatUntil, withTimeout } from '../harness/time.ts'
 
 /** Under load, one of these devices changes every millisecond. */
 const load = { devices: 1000, changes: 10_000 }
 
-interface Pair {
+interface ServerPair {
   readonly writer: PbxServer
   readonly reader: PbxServer
 }
@@ -25,35 +25,38 @@ export const asterisk: Suite = {
   async run(bench) {
     if (!canRunAsterisk()) return bench.leaveOut('asterisk', asteriskRequirement)
 
-    const bridged = bench.begin('through Lampfield')
+    const bridged = bench.beginRow('through Lampfield')
     await bridged.attempt(() => measureWithLampfield(bench, bridged))
     if (bench.isBaseline) return
 
-    const direct = bench.begin('Asterisk directly')
+    const direct = bench.beginRow('Asterisk directly')
     await direct.attempt(() => measureDirectly(direct))
   },
 }
 
 async function measureWithLampfield(bench: Bench, row: Row): Promise<void> {
   await using cleanup = new Cleanup()
-  const servers = await startPbxServers(cleanup, [plain, plain])
+  const servers = await startPbxServers(cleanup, [plainAsterisk, plainAsterisk])
   await setUpLampfield(servers, bench.lampfield)
-  await measure({ writer: servers[0]!, reader: servers[1]! }, row)
+  await measurePair({ writer: servers[0]!, reader: servers[1]! }, row)
 }
 
 async function measureDirectly(row: Row): Promise<void> {
   await using cleanup = new Cleanup()
 
-  const servers = await startPbxServers(cleanup, ['10.77.0.2', '10.77.0.1'].map(publishingTo))
+  const servers = await startPbxServers(
+    cleanup,
+    ['10.77.0.2', '10.77.0.1'].map(templatePublishingTo),
+  )
   const pair = { writer: servers[0]!, reader: servers[1]! }
 
   // An Asterisk that is refused once publishes nothing more, so the writer must start last.
   await killAsterisk(pair.writer)
   await pair.writer.startAsterisk()
-  await measure(pair, row)
+  await measurePair(pair, row)
 }
 
-async function measure(pair: Pair, row: Row): Promise<void> {
+async function measurePair(pair: ServerPair, row: Row): Promise<void> {
   // Nothing reads the events of the writer, and they take CPU time.
   await pair.writer.manager.action('Events', { EventMask: 'off' })
 
@@ -67,16 +70,16 @@ async function measure(pair: Pair, row: Row): Promise<void> {
   await measureLoad(pair, row)
   for (const count of [1000, 6000]) {
     row.add(
-      `a start until it shows ${counted(count, 'device')} (ms)`,
+      `a start until it shows ${formatCount(count, 'device')} (ms)`,
       await timeRestart(pair, count),
     )
   }
 }
 
-async function measureLatency(pair: Pair, row: Row): Promise<void> {
+async function measureLatency(pair: ServerPair, row: Row): Promise<void> {
   const timesMs: number[] = []
   for (const change of range(300)) {
-    timesMs.push(await timeChange(pair, 'Custom:single', alternating(change)))
+    timesMs.push(await timeChange(pair, 'Custom:single', alternatingState(change)))
     await sleep(10)
   }
 
@@ -84,7 +87,7 @@ async function measureLatency(pair: Pair, row: Row): Promise<void> {
   row.add('single change (ms)', ...timesMs.slice(100))
 }
 
-async function measureLoad(pair: Pair, row: Row): Promise<void> {
+async function measureLoad(pair: ServerPair, row: Row): Promise<void> {
   // In the first run V8 compiles the code, on the same cores.
   row.add('behind after the first 10 s of 1,000 changes/s (ms)', await timeBacklog(pair, 0))
 
@@ -102,20 +105,20 @@ async function measureLoad(pair: Pair, row: Row): Promise<void> {
 }
 
 /** Applies the load, and times the change that follows it. */
-async function timeBacklog(pair: Pair, run: number): Promise<number> {
+async function timeBacklog(pair: ServerPair, run: number): Promise<number> {
   const startedAt = now()
   for (let sent = 0; sent < load.changes; sent += 1) {
     if (sent > now() - startedAt) await sleep(5)
 
     const pass = Math.floor(sent / load.devices)
-    setState(pair.writer, deviceOf(sent % load.devices), alternating(pass))
+    setState(pair.writer, deviceOf(sent % load.devices), alternatingState(pass))
   }
 
   await sleep(5)
   return timeChange(pair, `Custom:last${run}`, 'INUSE')
 }
 
-async function timeRestart(pair: Pair, count: number): Promise<number> {
+async function timeRestart(pair: ServerPair, count: number): Promise<number> {
   const { writer, reader } = pair
   const devices = range(count).map(deviceOf)
   for (const device of devices) setState(writer, device, 'BUSY')
@@ -136,7 +139,7 @@ async function killAsterisk(server: PbxServer): Promise<void> {
 }
 
 async function timeChange(
-  { writer, reader }: Pair,
+  { writer, reader }: ServerPair,
   device: string,
   state: string,
 ): Promise<number> {
@@ -159,13 +162,13 @@ function untilShown(
       if (missing.size === 0) resolve(now())
     }
   })
-  return within(180_000, 'a change', shown)
+  return withTimeout(180_000, 'a change', shown)
 }
 
 const deviceOf = (number: number): string => `Custom:bench${number}`
-const alternating = (number: number): string => (number % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+const alternatingState = (number: number): string => (number % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
 
-function publishingTo(address: string): Kind {
-  const pjsip = `${plain.files['pjsip.conf']}${publication(address)}`
-  return { ...plain, files: { ...plain.files, 'pjsip.conf': pjsip } }
+function templatePublishingTo(address: string): PbxTemplate {
+  const pjsip = `${plainAsterisk.files['pjsip.conf']}${sipPublicationConfig(address)}`
+  return { ...plainAsterisk, files: { ...plainAsterisk.files, 'pjsip.conf': pjsip } }
 }

@@ -2,10 +2,10 @@
 import { Daemon } from '../harness/daemon.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
-import { counted, type Bench, type Suite } from '../harness/suite.ts'
+import { formatCount, type Bench, type Suite } from '../harness/suite.ts'
 
-const few = 5000
-const many = 10 * few
+const smallCount = 5000
+const largeCount = 10 * smallCount
 
 interface Cost {
   readonly cpuMs: number
@@ -18,22 +18,22 @@ export const bulk: Suite = {
   network: 'namespaces',
 
   async run(bench) {
-    const costsOfFew = await runCommands(bench, few)
-    const costsOfMany = await runCommands(bench, many)
+    const smallCosts = await runCommands(bench, smallCount)
+    const largeCosts = await runCommands(bench, largeCount)
 
-    for (const [command, small] of costsOfFew) {
-      const large = costsOfMany.get(command)!
-      const row = bench.begin(command)
-      row.add(`${counted(few, 'value')} (s)`, small.cpuMs / 1000)
-      row.add(`${counted(many, 'value')} (s)`, large.cpuMs / 1000)
+    for (const [command, small] of smallCosts) {
+      const large = largeCosts.get(command)!
+      const row = bench.beginRow(command)
+      row.add(`${formatCount(smallCount, 'value')} (s)`, small.cpuMs / 1000)
+      row.add(`${formatCount(largeCount, 'value')} (s)`, large.cpuMs / 1000)
       row.add('ratio', large.cpuMs / small.cpuMs)
       row.add('peak resident memory so far (MB)', large.peakBytes / 1e6)
     }
   },
 }
 
-async function runCommands(bench: Bench, values: number): Promise<Map<string, Cost>> {
-  const hosts = NamespaceHost.several(2)
+async function runCommands(bench: Bench, valueCount: number): Promise<Map<string, Cost>> {
+  const hosts = NamespaceHost.createMany(2)
   await using writer = await Daemon.start(bench, hosts[0]!)
   await using reader = await Daemon.start(bench, hosts[1]!, writer)
   const costs = new Map<string, Cost>()
@@ -49,11 +49,11 @@ async function runCommands(bench: Bench, values: number): Promise<Map<string, Co
   }
 
   const { directory } = writer.host
-  await measure('db import', [writePhoneBook(directory, values)], values)
-  await measure('db show --json', [], values)
+  await measure('db import', [writePhoneBook(directory, valueCount)], valueCount)
+  await measure('db show --json', [], valueCount)
 
-  const halfNew = writePhoneBook(directory, values, values / 2)
-  await measure('db import --replace', [halfNew, phoneBookFamily], values)
+  const halfNew = writePhoneBook(directory, valueCount, valueCount / 2)
+  await measure('db import --replace', [halfNew, phoneBookFamily], valueCount)
   await measure('db deltree', [phoneBookFamily], 0)
   return costs
 }

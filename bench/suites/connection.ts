@@ -1,37 +1,40 @@
 /** What a new connection costs. Both ends run in this process, and their start is not measured. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Node } from 'lampfield'
-import type { Built } from '../harness/build.ts'
+import type { BuiltLibrary } from '../harness/build.ts'
 import { findFreePort } from '../harness/loopback-host.ts'
-import { sample } from '../harness/measures.ts'
+import { collectSamples } from '../harness/measures.ts'
 import type { Suite } from '../harness/suite.ts'
 
-const pairs = 10
+const pairCount = 10
 /** Identify, the streams of gossipsub and the last syncs finish within this time. */
-const afterMs = 500
+const settleMs = 500
 const timeoutMs = 30_000
 
 export const connection: Suite = {
-  title: `Two running nodes connect for the first time, until ${afterMs} ms after each shows the key of the other. ${pairs} pairs take turns in one process`,
+  title: `Two running nodes connect for the first time, until ${settleMs} ms after each shows the key of the other. ${pairCount} pairs take turns in one process`,
   network: 'loopback',
 
   async run(bench) {
-    const built = (await import(bench.lampfield)) as Built
+    const library = (await import(bench.lampfield)) as BuiltLibrary
     const measure = 'processor time at both ends (ms)'
 
-    const first = bench.begin('the first connection of a process')
-    first.add(measure, await connectPair(built))
+    const first = bench.beginRow('the first connection of a process')
+    first.add(measure, await connectPair(library))
 
-    const later = bench.begin('each later one')
-    later.add(measure, ...(await sample(() => connectPair(built), { count: pairs - 1 })))
+    const later = bench.beginRow('each later one')
+    later.add(
+      measure,
+      ...(await collectSamples(() => connectPair(library), { count: pairCount - 1 })),
+    )
   },
 }
 
 /** Returns the CPU time in milliseconds. */
-async function connectPair(built: Built): Promise<number> {
+async function connectPair(library: BuiltLibrary): Promise<number> {
   const port = await findFreePort()
-  const listener = await startNode(built, 1, port)
-  const dialler = await startNode(built, 2, 0)
+  const listener = await startNode(library, 1, port)
+  const dialler = await startNode(library, 2, 0)
   const nodes = [listener, dialler]
   await sleep(200)
 
@@ -41,19 +44,19 @@ async function connectPair(built: Built): Promise<number> {
   for (const node of nodes) {
     await node.until(() => node.list('device_state').length === 2, { signal })
   }
-  await sleep(afterMs)
+  await sleep(settleMs)
   const { user, system } = process.cpuUsage(before)
 
   await Promise.all(nodes.map((node) => node.stop()))
   return (user + system) / 1000
 }
 
-async function startNode(built: Built, number: number, port: number): Promise<Node> {
-  const node = built.createNode({
+async function startNode(library: BuiltLibrary, number: number, port: number): Promise<Node> {
+  const node = library.createNode({
     cluster: 'bench',
     clusterKey: new Uint8Array(32).fill(1),
     name: `node${number}`,
-    entityId: built.entityIdOf(number),
+    entityId: library.entityIdOf(number),
     mdns: false,
     listen: [`127.0.0.1:${port}`],
   })

@@ -2,24 +2,24 @@
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
 import {
   byClusterSize,
-  counted,
+  formatCount,
   type Bench,
   type Row,
   type Sizes,
   type Suite,
 } from '../harness/suite.ts'
 
-function countsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
+function nodeCountsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
   if (isPublished) return nodes ?? [10, 30, 100]
   return nodes ?? (isQuick ? [3, 10, 25, 50] : [3, 10, 30, 100, 200])
 }
 
 export const convergence: Suite = {
   title: (sizes) =>
-    `What one node receives until the cluster has converged, after each node has changed ${counted(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
+    `What one node receives until the cluster has converged, after each node has changed ${formatCount(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',
   axis: { label: 'simulated nodes', scale: 'linear' },
-  ...byClusterSize(countsOf, measureTraffic),
+  ...byClusterSize(nodeCountsOf, measureTraffic),
 }
 
 async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<void> {

@@ -1,11 +1,11 @@
 /** What a node of a large real cluster spends. The kernel counts, so headers are included. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
-import { Bursts, sample, timeRound } from '../harness/measures.ts'
+import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import { spendingDuring, withoutIdle } from '../harness/spending.ts'
+import { usageDuring, subtractIdle } from '../harness/spending.ts'
 import {
-  counted,
+  formatCount,
   planOfClusters,
   type Bench,
   type Row,
@@ -17,7 +17,7 @@ import { now, poll } from '../harness/time.ts'
 /** It is the same at each size, because the nodes of a process share compiled code and wake-ups. */
 const nodesPerProcess = 8
 const defaultKeys = 10
-const idleMinMs = 10_000
+const minIdleMs = 10_000
 const quietMs = 3000
 const warmUpChanges = 300
 const changesPerSample = 100
@@ -26,66 +26,67 @@ const samples = 5
 interface Layout {
   readonly nodes: number
   readonly processes: number
-  readonly nodesEach: number
+  readonly groupSize: number
 }
 
 /** Rounds each size, so that all processes have the same number of nodes. */
 function layoutsOf({ nodes = [16, 64] }: Sizes): Layout[] {
   return nodes.map((count) => {
     const processes = Math.ceil(count / nodesPerProcess)
-    const nodesEach = Math.round(count / processes)
-    return { nodes: processes * nodesEach, processes, nodesEach }
+    const groupSize = Math.round(count / processes)
+    return { nodes: processes * groupSize, processes, groupSize }
   })
 }
 
 export const cost: Suite = {
   title: ({ keys = defaultKeys, heartbeatMs }) =>
-    `Nodes start one after the other, up to ${nodesPerProcess} in a process, with a heartbeat of ${heartbeatMs / 1000} s. In a burst each changes ${counted(keys, 'key')}. Costs are for one node, and those of a change are without the idle ones`,
+    `Nodes start one after the other, up to ${nodesPerProcess} in a process, with a heartbeat of ${heartbeatMs / 1000} s. In a burst each changes ${formatCount(keys, 'key')}. Costs are for one node, and those of a change are without the idle ones`,
   network: 'namespaces',
   axis: { label: 'nodes', scale: 'linear' },
   plan: (sizes) => planOfClusters(layoutsOf(sizes).map(({ nodes }) => nodes)),
 
   async run(bench) {
     for (const layout of layoutsOf(bench.sizes)) {
-      const row = bench.begin(counted(layout.nodes, 'node'))
+      const row = bench.beginRow(formatCount(layout.nodes, 'node'))
       await row.attempt(() => measureCluster(bench, row, layout))
     }
   },
 }
 
 async function measureCluster(bench: Bench, row: Row, layout: Layout): Promise<void> {
-  const { nodes, processes, nodesEach } = layout
+  const { nodes, processes, groupSize } = layout
   const { keys = defaultKeys, heartbeatMs } = bench.sizes
-  const group = { nodes: nodesEach, heartbeatMs }
-  await using cluster = new Cluster(bench, NamespaceHost.several(processes), { group })
+  const group = { nodes: groupSize, heartbeatMs }
+  await using cluster = new Cluster(bench, NamespaceHost.createMany(processes), { group })
 
   for (const host of cluster.hosts.slice(0, -1)) await cluster.join(host)
   const startedAt = await cluster.join(cluster.last)
-  row.add('a new node connects with all (s)', (now() - startedAt) / nodesEach / 1000)
+  row.add('a new node connects with all (s)', (now() - startedAt) / groupSize / 1000)
   await untilDiallingStops(cluster)
 
   // Each change waits for the one before it, so each has its own message.
-  const bursts = new Bursts(cluster)
-  const timeChanges = (count: number): Promise<number[]> => sample(() => bursts.time(1), { count })
-  await timeRound(cluster, 0, keys * nodesEach)
+  const bursts = new BurstWriter(cluster)
+  const timeChanges = (count: number): Promise<number[]> =>
+    collectSamples(() => bursts.time(1), { count })
+  await timeRound(cluster, 0, keys * groupSize)
   await timeChanges(warmUpChanges)
   await sleep(quietMs)
 
   const suspicionsBefore = await cluster.total('suspicions')
-  const idle = await spendingDuring(cluster, nodes, () => sleep(idleMsOf(nodes, heartbeatMs)))
+  const idle = await usageDuring(cluster, nodes, () => sleep(idleMsOf(nodes, heartbeatMs)))
 
-  for (let taken = 0; taken < samples; taken += 1) {
-    const busy = await spendingDuring(cluster, nodes, async () => {
+  for (let sampleIndex = 0; sampleIndex < samples; sampleIndex += 1) {
+    const busy = await usageDuring(cluster, nodes, async () => {
       row.add('single change (ms)', ...(await timeChanges(changesPerSample)))
     })
-    const { bytes, cpuMs } = withoutIdle(busy, idle)
+    const { bytes, cpuMs } = subtractIdle(busy, idle)
     row.add('sent for a change (bytes)', bytes / changesPerSample)
     row.add('processor for a change (µs)', (1000 * cpuMs) / changesPerSample)
   }
 
   for (let round = 1; round <= samples; round += 1) {
     await sleep(300)
-    row.add('burst, time to converge (ms)', await timeRound(cluster, round, keys * nodesEach))
+    row.add('burst, time to converge (ms)', await timeRound(cluster, round, keys * groupSize))
   }
 
   row.add('idle: sent (kbit/s)', (8 * idle.bytes) / idle.elapsedMs)
@@ -108,5 +109,5 @@ function untilDiallingStops(cluster: Cluster): Promise<void> {
  */
 function idleMsOf(nodes: number, heartbeatMs: number): number {
   const intervalMs = heartbeatMs * Math.max(1, nodes / 10)
-  return intervalMs * Math.ceil(idleMinMs / intervalMs)
+  return intervalMs * Math.ceil(minIdleMs / intervalMs)
 }

@@ -1,9 +1,9 @@
 /** Whether a longer network partition takes longer to heal. */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { counted, type Sizes, type Suite } from '../harness/suite.ts'
+import { formatCount, type Sizes, type Suite } from '../harness/suite.ts'
 
 const writeIntervalSeconds = 10
-const rowOf = (seconds: number): string => `${seconds} s partition`
+const rowName = (seconds: number): string => `${seconds} s partition`
 
 function durationsOf({ partitionSeconds, isQuick }: Sizes): readonly number[] {
   return partitionSeconds ?? (isQuick ? [1, 10, 60] : [1, 10, 60, 600])
@@ -12,15 +12,15 @@ function durationsOf({ partitionSeconds, isQuick }: Sizes): readonly number[] {
 export const cuts: Suite = {
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
-    return `A network partition splits ${nodes} nodes in half, and each changes ${counted(keys, 'key')} every ${writeIntervalSeconds} s. Times are from its end. ${describeNetwork(sizes)}`
+    return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. Times are from its end. ${describeNetwork(sizes)}`
   },
   network: 'simulated',
   axis: { label: 'duration of the partition (s)', scale: 'log' },
-  plan: (sizes) => ({ rows: durationsOf(sizes).map(rowOf), nodesMax: scenarioOf(sizes).nodes }),
+  plan: (sizes) => ({ rows: durationsOf(sizes).map(rowName), nodesMax: scenarioOf(sizes).nodes }),
 
   async run(bench) {
     for (const seconds of durationsOf(bench.sizes)) {
-      const row = bench.begin(rowOf(seconds))
+      const row = bench.beginRow(rowName(seconds))
       const simulation = await Simulation.start(bench, scenarioOf(bench.sizes))
 
       await row.attempt(async () => {
@@ -44,9 +44,13 @@ async function writeDuringPartition(
   cluster.hub.partition(half.map(({ name }) => name))
 
   // The last value differs from that of the round before, so an old copy cannot pass for a new one.
-  for (let left = seconds; left > 0; left -= writeIntervalSeconds) {
-    simulation.writeRound(round + Math.ceil(left / writeIntervalSeconds))
-    await cluster.pass(1000 * Math.min(writeIntervalSeconds, left))
+  for (
+    let remainingSeconds = seconds;
+    remainingSeconds > 0;
+    remainingSeconds -= writeIntervalSeconds
+  ) {
+    simulation.writeRound(round + Math.ceil(remainingSeconds / writeIntervalSeconds))
+    await cluster.pass(1000 * Math.min(writeIntervalSeconds, remainingSeconds))
   }
   cluster.hub.heal()
 }

@@ -11,20 +11,20 @@ export const death: Suite = {
   network: 'namespaces',
 
   async run(bench) {
-    await using cluster = new Cluster(bench, NamespaceHost.several(3))
+    await using cluster = new Cluster(bench, NamespaceHost.createMany(3))
     await cluster.start()
 
-    const killed = bench.begin('process killed')
+    const killed = bench.beginRow('process killed')
     for (let round = 0; round < 3; round += 1) {
       killed.add(measure, await timeFailure(cluster, 'kill'))
       await cluster.start([cluster.last])
     }
 
-    const isolated = bench.begin('network cable pulled')
+    const isolated = bench.beginRow('network cable pulled')
     for (let round = 0; round < 2; round += 1) {
       isolated.add(measure, await timeFailure(cluster, 'isolate'))
       cluster.last.reconnect()
-      await cluster.meet()
+      await cluster.exchangePresence()
       await sleep(settleMs)
     }
   },

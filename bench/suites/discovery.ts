@@ -5,7 +5,7 @@ import { assertFitsMachine } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { byClusterSize, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 
-function countsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
+function nodeCountsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
   if (isPublished) return nodes ?? [8]
   return nodes ?? (isQuick ? [3] : [2, 4, 8])
 }
@@ -15,14 +15,14 @@ export const discovery: Suite = {
     'The last node of a cluster starts without any address, and finds the others by mDNS. Times are from its start',
   network: 'namespaces',
   axis: { label: 'nodes', scale: 'log' },
-  ...byClusterSize(countsOf, measureCluster),
+  ...byClusterSize(nodeCountsOf, measureCluster),
 }
 
 async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
   assertFitsMachine(count)
   const members = count - 1
   const samples = bench.sizes.isQuick ? 2 : 4
-  const hosts = NamespaceHost.several(members + samples)
+  const hosts = NamespaceHost.createMany(members + samples)
   await using cluster = new Cluster(bench, hosts, { mdns: true })
   await cluster.start(hosts.slice(0, members))
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import { counted, type Suite } from '../harness/suite.ts'
+import { formatCount, type Suite } from '../harness/suite.ts'
 
 const workloads = [
   { changes: 50_000, keys: 50_000 },
@@ -15,8 +15,8 @@ export const growth: Suite = {
 
   async run(bench) {
     for (const { changes, keys } of workloads) {
-      const row = bench.begin(`${counted(changes, 'change')} of ${counted(keys, 'key')}`)
-      await using cluster = new Cluster(bench, NamespaceHost.several(2))
+      const row = bench.beginRow(`${formatCount(changes, 'change')} of ${formatCount(keys, 'key')}`)
+      await using cluster = new Cluster(bench, NamespaceHost.createMany(2))
       const { first: writer, last: reader } = cluster
       await cluster.start()
       const bytesBefore = await reader.call('heapBytes')

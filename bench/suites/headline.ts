@@ -18,7 +18,7 @@ export const headline: Suite = {
 
   async run(bench) {
     for (const name of bench.products.keys()) {
-      const row = bench.begin(name)
+      const row = bench.beginRow(name)
       await row.attempt(() => measureConvergence(bench, row, name))
       await row.attempt(() => measureCrashes(bench, row, name))
     }
@@ -26,7 +26,7 @@ export const headline: Suite = {
 }
 
 async function measureConvergence(bench: Bench, row: Row, product: string): Promise<void> {
-  await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
+  await using cluster = new Cluster(bench, NamespaceHost.createMany(3), { product })
   await cluster.start()
   await warmUp(cluster)
   await measureSingleChanges(cluster, row)
@@ -41,7 +41,7 @@ async function measureConvergence(bench: Bench, row: Row, product: string): Prom
 }
 
 async function measureCrashes(bench: Bench, row: Row, product: string): Promise<void> {
-  await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
+  await using cluster = new Cluster(bench, NamespaceHost.createMany(3), { product })
 
   let spentMs = 0
   for (let crash = 0; crash < crashes.count && spentMs < crashes.withinMs; crash += 1) {

@@ -4,26 +4,26 @@ import { Cluster, settleMs } from '../harness/cluster.ts'
 import type { Host } from '../harness/host.ts'
 import { LoopbackHost } from '../harness/loopback-host.ts'
 import { timeRound } from '../harness/measures.ts'
-import { MeasurementError, type Moment, type Suite } from '../harness/suite.ts'
+import { MeasurementError, type TimelinePoint, type Suite } from '../harness/suite.ts'
 import type { Observation } from '../harness/worker/observer.ts'
 
 const nodes = 3
-const keysEach = 100
+const keysPerNode = 100
 /** It is longer than a change takes, so that connected nodes converge between two changes. */
 const changeIntervalMs = 100
 /** The plot omits the warm-up, in which a new neighbour can still have the timeout of a far one. */
 const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 
 export const healing: Suite = {
-  title: `Each of ${nodes} processes has ${keysEach} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
+  title: `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
   network: 'loopback',
 
   async run(bench) {
-    const row = bench.begin('a partition')
-    await using cluster = new Cluster(bench, await LoopbackHost.several(nodes))
+    const row = bench.beginRow('a partition')
+    await using cluster = new Cluster(bench, await LoopbackHost.createMany(nodes))
     await cluster.start()
     for (const host of cluster.hosts) await host.call('startRecording')
-    await timeRound(cluster, 0, keysEach)
+    await timeRound(cluster, 0, keysPerNode)
 
     const timer = keepChanging(cluster.hosts)
     await sleep(phasesMs.warmUp + phasesMs.before)
@@ -33,13 +33,13 @@ export const healing: Suite = {
     await sleep(phasesMs.split)
 
     const healedAt = cluster.first.reconnect()
-    await cluster.meet()
+    await cluster.exchangePresence()
     await sleep(phasesMs.after)
     clearInterval(timer)
     await sleep(settleMs)
 
     const recordings = await Promise.all(cluster.hosts.map((host) => host.call('stopRecording')))
-    const moments = differencesOf(recordings).filter(
+    const moments = countDifferingKeys(recordings).filter(
       ({ at }) => at >= partitionedAt - phasesMs.before,
     )
     const convergedAt = moments.find(({ at, keys }) => at > healedAt && keys === 0)?.at
@@ -49,7 +49,7 @@ export const healing: Suite = {
     row.add('time to converge (ms)', convergedAt - healedAt)
 
     const title = `${nodes} real nodes, each changing ${1000 / changeIntervalMs} keys a second`
-    bench.draw({ title, moments, partitionedAt, healedAt, convergedAt })
+    bench.drawTimeline({ title, moments, partitionedAt, healedAt, convergedAt })
   },
 }
 
@@ -57,9 +57,9 @@ export const healing: Suite = {
 function keepChanging(hosts: readonly Host[]): NodeJS.Timeout {
   let changes = 0
   return setInterval(() => {
-    const round = 1 + Math.floor(changes / keysEach)
+    const round = 1 + Math.floor(changes / keysPerNode)
     for (const [number, host] of hosts.entries()) {
-      const first = number * keysEach + (changes % keysEach)
+      const first = number * keysPerNode + (changes % keysPerNode)
       void host.call('writeRound', round, { first, keys: 1 })
     }
     changes += 1
@@ -67,14 +67,18 @@ function keepChanging(hosts: readonly Host[]): NodeJS.Timeout {
 }
 
 /** Counts, after each change on any node, the keys for which not all nodes show the same. */
-export function differencesOf(recordings: readonly (readonly Observation[])[]): Moment[] {
+export function countDifferingKeys(
+  recordings: readonly (readonly Observation[])[],
+): TimelinePoint[] {
   const states = recordings.map(() => new Map<string, string | undefined>())
   const observations = recordings
-    .flatMap((recording, node) => recording.map((each) => ({ ...each, state: states[node]! })))
+    .flatMap((recording, node) =>
+      recording.map((observation) => ({ ...observation, state: states[node]! })),
+    )
     .sort((a, b) => a.at - b.at)
 
   const differing = new Set<string>()
-  const moments: Moment[] = []
+  const moments: TimelinePoint[] = []
   for (const { at, key, value, state } of observations) {
     state.set(key, value)
     if (states.every((other) => other.get(key) === value)) differing.delete(key)

@@ -8,10 +8,16 @@ import { Daemon } from '../harness/daemon.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { writePhoneBook } from '../harness/phone-book.ts'
 import { linkSettleMs, openSites } from '../harness/sites.ts'
-import { counted, MeasurementError, type Bench, type Row, type Suite } from '../harness/suite.ts'
-import { now, within } from '../harness/time.ts'
+import {
+  formatCount,
+  MeasurementError,
+  type Bench,
+  type Row,
+  type Suite,
+} from '../harness/suite.ts'
+import { now, withTimeout } from '../harness/time.ts'
 
-const values = 50_000
+const valueCount = 50_000
 const kbitPerSecond = 2000
 /** The second link is as slow as the first, but its round trip looks like that of a LAN. */
 const roundTripsMs = [40, 2]
@@ -21,7 +27,7 @@ const lampTimeoutMs = 60_000
 const drainMs = 2000
 
 /** Two hosts with a slow link between them. */
-interface Hosts {
+interface LinkedHosts {
   readonly office: NamespaceHost
   readonly branch: NamespaceHost
   /** What each has sent so far, with all headers. */
@@ -29,32 +35,32 @@ interface Hosts {
 }
 
 export const bulkImport: Suite = {
-  title: `The daemon of a head office runs \`db import\` with ${counted(values, 'value')} (1.8 MB), and changes ${1000 / lampIntervalMs} BLF lamps a second. The WAN link to the daemon of a branch has ${kbitPerSecond / 1000} Mbit/s`,
+  title: `The daemon of a head office runs \`db import\` with ${formatCount(valueCount, 'value')} (1.8 MB), and changes ${1000 / lampIntervalMs} BLF lamps a second. The WAN link to the daemon of a branch has ${kbitPerSecond / 1000} Mbit/s`,
   network: 'namespaces',
   needs: ['perl'],
 
   async run(bench) {
     for (const roundTripMs of roundTripsMs) {
-      const row = bench.begin(`round trip of ${roundTripMs} ms`)
+      const row = bench.beginRow(`round trip of ${roundTripMs} ms`)
       await using sites = await openSites({ kbitPerSecond, roundTripMs })
       const { office, branch, link } = sites
       const sentBytes = () => ({ office: link.bytes.down, branch: link.bytes.up })
       await row.attempt(() => measureImport(bench, row, { office, branch, sentBytes }))
     }
 
-    const row = bench.begin('no delay, limited by `tc tbf`')
+    const row = bench.beginRow('no delay, limited by `tc tbf`')
     await using cleanup = new Cleanup()
     await row.attempt(() => measureImport(bench, row, openShapedLan(cleanup)))
   },
 }
 
 /** A token bucket passes pings without delay, so the nodes take this link for a LAN. */
-function openShapedLan(cleanup: Cleanup): Hosts {
+function openShapedLan(cleanup: Cleanup): LinkedHosts {
   if (spawnSync('tc', ['-V']).status !== 0) throw new MeasurementError('it needs tc')
 
   const [office, branch] = new Lan(cleanup, 2).hosts as [string, string]
-  const bucket = `rate ${kbitPerSecond}kbit burst 16kb latency 200ms`
-  runIn(office, `tc qdisc add dev eth0 root tbf ${bucket}`)
+  const tokenBucket = `rate ${kbitPerSecond}kbit burst 16kb latency 200ms`
+  runIn(office, `tc qdisc add dev eth0 root tbf ${tokenBucket}`)
 
   return {
     office: new NamespaceHost('10.77.0.1', office),
@@ -74,8 +80,8 @@ function runIn(namespace: string, commandLine: string): string {
   return execFileSync('ip', args, { encoding: 'utf8' })
 }
 
-async function measureImport(bench: Bench, row: Row, hosts: Hosts): Promise<void> {
-  const file = writePhoneBook(hosts.office.directory, values)
+async function measureImport(bench: Bench, row: Row, hosts: LinkedHosts): Promise<void> {
+  const file = writePhoneBook(hosts.office.directory, valueCount)
   await using office = await Daemon.start(bench, hosts.office)
   await using branch = await Daemon.start(bench, hosts.branch, office)
   await sleep(linkSettleMs)
@@ -84,7 +90,7 @@ async function measureImport(bench: Bench, row: Row, hosts: Hosts): Promise<void
   const delaysMs = await lampDelaysDuring(office, branch, async () => {
     const startedAt = now()
     await office.run('db', 'import', file)
-    await branch.untilValues(values)
+    await branch.untilValues(valueCount)
     row.add('until the branch has all (s)', (now() - startedAt) / 1000)
   })
   await sleep(drainMs)
@@ -113,7 +119,7 @@ async function lampDelaysDuring(
     const shown = new Promise<number>((resolve) => waiting.set(device, resolve))
     const setAt = now()
     await writer.request('PUT', `deviceStates/${device}?deviceState=INUSE`)
-    return (await within(lampTimeoutMs, 'a lamp', shown)) - setAt
+    return (await withTimeout(lampTimeoutMs, 'a lamp', shown)) - setAt
   }
 
   // Each change has its own device, so a later one cannot hide it.

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import { counted, type Suite } from '../harness/suite.ts'
+import { formatCount, type Suite } from '../harness/suite.ts'
 
 export const join: Suite = {
   title: 'A new node joins two others, until it shows all their keys',
@@ -9,8 +9,8 @@ export const join: Suite = {
 
   async run(bench) {
     for (const keys of [10_000, 100_000]) {
-      const row = bench.begin(counted(keys, 'key'))
-      await using cluster = new Cluster(bench, NamespaceHost.several(3))
+      const row = bench.beginRow(formatCount(keys, 'key'))
+      await using cluster = new Cluster(bench, NamespaceHost.createMany(3))
       await cluster.start(cluster.hosts.slice(0, -1))
       await cluster.first.call('writeBurst', { first: 0, keys })
       await cluster.untilBurst(keys)

@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { linkSettleMs, openSites, type LinkOptions, type Sites } from '../harness/sites.ts'
-import { counted, type Bench, type Row, type Suite } from '../harness/suite.ts'
-import { within } from '../harness/time.ts'
+import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
+import { withTimeout } from '../harness/time.ts'
 
-const watchMs = 10_000
+const observationMs = 10_000
 const joinKeys = 5000
 const joinTimeoutMs = 120_000
 
@@ -16,8 +16,8 @@ interface Scenario {
 
 const scenarios: Readonly<Record<string, Scenario>> = {
   'an idle link': {},
-  'after an outage of 5 s': { disturb: (sites) => interrupt(sites, 5000) },
-  'after an outage of 10 s': { disturb: (sites) => interrupt(sites, 10_000) },
+  'after an outage of 5 s': { disturb: (sites) => causeOutage(sites, 5000) },
+  'after an outage of 10 s': { disturb: (sites) => causeOutage(sites, 10_000) },
   'a backup fills 1 Mbit/s and 3 s of buffer': {
     link: { kbitPerSecond: 1000, bufferMs: 3000 },
     disturb: (sites) => sites.startBackup(),
@@ -34,20 +34,20 @@ export const lines: Suite = {
     // The rows mostly wait, so they run side by side.
     await Promise.all(
       Object.entries(scenarios).map(([name, scenario]) => {
-        const row = bench.begin(name)
+        const row = bench.beginRow(name)
         return row.attempt(() => measureScenario(bench, row, scenario))
       }),
     )
     await Promise.all(
       [256, 64].map((kbitPerSecond) => {
-        const row = bench.begin(`${counted(joinKeys, 'device')} at ${kbitPerSecond} kbit/s`)
+        const row = bench.beginRow(`${formatCount(joinKeys, 'device')} at ${kbitPerSecond} kbit/s`)
         return row.attempt(() => measureJoin(bench, row, kbitPerSecond))
       }),
     )
   },
 }
 
-async function interrupt({ link }: Sites, durationMs: number): Promise<void> {
+async function causeOutage({ link }: Sites, durationMs: number): Promise<void> {
   link.isOut = true
   await sleep(durationMs)
   link.isOut = false
@@ -63,10 +63,10 @@ async function measureScenario(bench: Bench, row: Row, scenario: Scenario): Prom
 
   await scenario.disturb?.(sites)
   const bytesBefore = link.bytes.up
-  await sleep(watchMs)
+  await sleep(observationMs)
   if (scenario.disturb === undefined) {
     const bits = 8 * (link.bytes.up - bytesBefore)
-    row.add('sent by the branch, with all headers (kbit/s)', bits / watchMs)
+    row.add('sent by the branch, with all headers (kbit/s)', bits / observationMs)
   }
 
   for (const value of ['INUSE', 'RINGING', 'INUSE', 'RINGING', 'INUSE']) {
@@ -86,7 +86,11 @@ async function measureJoin(bench: Bench, row: Row, kbitPerSecond: number): Promi
   await office.call('writeBurst', { first: 0, keys: joinKeys })
 
   const startedAt = await cluster.join(branch)
-  const completeAt = await within(joinTimeoutMs, 'the join', cluster.untilBurst(joinKeys, [branch]))
+  const completeAt = await withTimeout(
+    joinTimeoutMs,
+    'the join',
+    cluster.untilBurst(joinKeys, [branch]),
+  )
   row.add('join (s)', (completeAt - startedAt) / 1000)
   row.add('join, with all headers (kB)', link.bytes.down / 1000)
 }

@@ -6,14 +6,14 @@ import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
 import type { Row, Suite } from '../harness/suite.ts'
 
 /** V8 returns unused memory to the system in several steps, which take about 30 s. */
-const restMs = 40_000
+const idleMs = 40_000
 
 export const memory: Suite = {
-  title: `Two daemons, of which one writes the shared values. Resident memory is read after ${restMs / 1000} s of rest, and then the heap after a garbage collection`,
+  title: `Two daemons, of which one writes the shared values. Resident memory is read after ${idleMs / 1000} s of rest, and then the heap after a garbage collection`,
   network: 'namespaces',
 
   async run(bench) {
-    const hosts = NamespaceHost.several(2)
+    const hosts = NamespaceHost.createMany(2)
     await using writer = await Daemon.start(bench, hosts[0]!)
     await using reader = await Daemon.start(bench, hosts[1]!, writer)
 
@@ -23,7 +23,7 @@ export const memory: Suite = {
     }
 
     async function measure(row: Row): Promise<void> {
-      await sleep(restMs)
+      await sleep(idleMs)
       for (const daemon of [writer, reader]) {
         const { residentBytes, peakBytes } = daemon.memory()
         row.add('resident (MB)', residentBytes / 1e6)
@@ -33,14 +33,14 @@ export const memory: Suite = {
       }
     }
 
-    await measure(bench.begin('idle'))
+    await measure(bench.beginRow('idle'))
 
-    const filled = bench.begin('with 50,000 shared values')
+    const filled = bench.beginRow('with 50,000 shared values')
     await importValues(50_000, 0)
     await measure(filled)
     if (bench.sizes.isPublished) return
 
-    const emptied = bench.begin('after 120,000 were set and deleted')
+    const emptied = bench.beginRow('after 120,000 were set and deleted')
     await importValues(70_000, 50_000)
     await writer.run('db', 'deltree', phoneBookFamily)
     await reader.untilValues(0)

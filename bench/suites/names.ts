@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import { counted, type Suite } from '../harness/suite.ts'
+import { formatCount, type Suite } from '../harness/suite.ts'
 
 const keysPerCommand = 10_000
 const compactionMs = 3000
@@ -12,12 +12,12 @@ export const names: Suite = {
   network: 'namespaces',
 
   async run(bench) {
-    await using cluster = new Cluster(bench, NamespaceHost.several(3))
+    await using cluster = new Cluster(bench, NamespaceHost.createMany(3))
     await cluster.start()
 
     let deleted = 0
     for (const total of [10_000, 300_000]) {
-      const row = bench.begin(`after ${counted(total, 'deleted key')}`)
+      const row = bench.beginRow(`after ${formatCount(total, 'deleted key')}`)
       while (deleted < total) {
         await cluster.first.call('writeTransient', { first: deleted, keys: keysPerCommand })
         deleted += keysPerCommand

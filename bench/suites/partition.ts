@@ -11,8 +11,8 @@ export const partition: Suite = {
   network: 'namespaces',
 
   async run(bench) {
-    const row = bench.begin(`${keys} changes on each side`)
-    await using cluster = new Cluster(bench, NamespaceHost.several(3))
+    const row = bench.beginRow(`${keys} changes on each side`)
+    await using cluster = new Cluster(bench, NamespaceHost.createMany(3))
     await cluster.start()
 
     row.add('time to converge (ms)', ...(await timePartitions(cluster, { count: 8, keys })))

@@ -2,13 +2,13 @@
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
 import { Cluster } from '../harness/cluster.ts'
-import { Bursts, sample } from '../harness/measures.ts'
+import { BurstWriter, collectSamples } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { sum } from '../harness/numbers.ts'
-import { counted, type Suite } from '../harness/suite.ts'
+import { formatCount, type Suite } from '../harness/suite.ts'
 
 /** The parts, by the paths of their sources. The first match wins. */
-const parts: Readonly<Record<string, RegExp>> = {
+const componentPatterns: Readonly<Record<string, RegExp>> = {
   'garbage collector': /^\(garbage collector\)/,
   'Yjs and lib0': /node_modules\/(yjs|lib0)\//,
   'cluster state and checks': /src\/model\//,
@@ -22,30 +22,30 @@ const warmUps = 2
 const profiledBursts = 5
 
 export const profile: Suite = {
-  title: `One of 2 nodes sets new keys, in ${profiledBursts} bursts of ${counted(keys, 'key')}. The samples of V8's profiler in the main thread of each`,
+  title: `One of 2 nodes sets new keys, in ${profiledBursts} bursts of ${formatCount(keys, 'key')}. The samples of V8's profiler in the main thread of each`,
   network: 'namespaces',
 
   async run(bench) {
-    await using cluster = new Cluster(bench, NamespaceHost.several(2))
+    await using cluster = new Cluster(bench, NamespaceHost.createMany(2))
     await cluster.start()
 
-    const bursts = new Bursts(cluster)
-    await sample(() => bursts.time(keys), { count: warmUps })
+    const bursts = new BurstWriter(cluster)
+    await collectSamples(() => bursts.time(keys), { count: warmUps })
     for (const host of cluster.hosts) await host.call('startProfiler')
-    await sample(() => bursts.time(keys), { count: profiledBursts })
+    await collectSamples(() => bursts.time(keys), { count: profiledBursts })
 
-    const writer = percentsOf(await cluster.first.call('stopProfiler'), bench.lampfield)
-    const reader = percentsOf(await cluster.last.call('stopProfiler'), bench.lampfield)
-    for (const part of Object.keys(parts)) {
-      const row = bench.begin(part)
-      row.add('writer (%)', writer.get(part) ?? 0)
-      row.add('reader (%)', reader.get(part) ?? 0)
+    const writer = percentsByComponent(await cluster.first.call('stopProfiler'), bench.lampfield)
+    const reader = percentsByComponent(await cluster.last.call('stopProfiler'), bench.lampfield)
+    for (const component of Object.keys(componentPatterns)) {
+      const row = bench.beginRow(component)
+      row.add('writer (%)', writer.get(component) ?? 0)
+      row.add('reader (%)', reader.get(component) ?? 0)
     }
   },
 }
 
 /** The share of each part in the samples that are not idle. */
-function percentsOf({ nodes }: Profiler.Profile, bundle: string): Map<string, number> {
+function percentsByComponent({ nodes }: Profiler.Profile, bundle: string): Map<string, number> {
   const sources = sourcesByLine(bundle)
   const nodesById = new Map(nodes.map((node) => [node.id, node]))
   const hits = new Map<string, number>()
@@ -61,14 +61,16 @@ function percentsOf({ nodes }: Profiler.Profile, bundle: string): Map<string, nu
     const source = sourceOf(node) ?? caller
     if (source === '(idle)') return
 
-    const [part] = Object.entries(parts).find(([, pattern]) => pattern.test(source))!
-    hits.set(part, (hits.get(part) ?? 0) + (node.hitCount ?? 0))
+    const [component] = Object.entries(componentPatterns).find(([, pattern]) =>
+      pattern.test(source),
+    )!
+    hits.set(component, (hits.get(component) ?? 0) + (node.hitCount ?? 0))
     for (const child of node.children ?? []) visit(nodesById.get(child)!, source)
   }
 
   visit(nodes[0]!, '')
   const total = sum([...hits.values()])
-  return new Map([...hits].map(([part, count]) => [part, (100 * count) / total]))
+  return new Map([...hits].map(([component, count]) => [component, (100 * count) / total]))
 }
 
 /** esbuild puts the path of each source into a comment before its code. */

@@ -8,7 +8,7 @@ import { range } from '../harness/numbers.ts'
 import {
   byClusterSize,
   canHoldKeys,
-  counted,
+  formatCount,
   type Bench,
   type Row,
   type Sizes,
@@ -20,30 +20,30 @@ const defaultKeys = 100
 /** A quick run starts at most this many nodes for each core, since handshakes take long. */
 const quickNodesPerCore = 4
 /** Nodes dial a lost member at this interval, so healing depends on when a partition ends. */
-const redialMs = 1000
+const redialIntervalMs = 1000
 
-function countsOf(sizes: Sizes): readonly number[] {
+function nodeCountsOf(sizes: Sizes): readonly number[] {
   const { nodes, isQuick, isPublished } = sizes
-  const nodesMax = isQuick ? quickNodesPerCore * cores : Infinity
+  const maxNodes = isQuick ? quickNodesPerCore * cores : Infinity
   const counts = isPublished ? [4, 8] : [4, 8, 16]
-  const larger = counts.filter((count) => count <= nodesMax && canHoldKeys(count, sizes))
+  const larger = counts.filter((count) => count <= maxNodes && canHoldKeys(count, sizes))
   return nodes ?? [2, ...larger]
 }
 
 export const real: Suite = {
   title: ({ keys = defaultKeys }) =>
-    `Time to converge. Each node is a process with ${counted(keys, 'key')}, and all share the ${counted(cores, 'core')} of this machine`,
+    `Time to converge. Each node is a process with ${formatCount(keys, 'key')}, and all share the ${formatCount(cores, 'core')} of this machine`,
   network: 'loopback',
-  axis: { label: `nodes sharing ${counted(cores, 'core')}`, scale: 'log' },
-  ...byClusterSize(countsOf, measureCluster),
+  axis: { label: `nodes sharing ${formatCount(cores, 'core')}`, scale: 'log' },
+  ...byClusterSize(nodeCountsOf, measureCluster),
 }
 
 async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
   const { keys = defaultKeys, isQuick } = bench.sizes
   assertFitsMachine(count)
-  await using cluster = new Cluster(bench, await LoopbackHost.several(count))
+  await using cluster = new Cluster(bench, await LoopbackHost.createMany(count))
   await cluster.start()
-  await cluster.completeMesh()
+  await cluster.untilFullMesh()
 
   row.add('single change (ms)', ...(await timeSingleChanges(cluster, { count: isQuick ? 20 : 50 })))
 
@@ -59,9 +59,9 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
   const partitions = isQuick ? 2 : 3
   for (const index of range(partitions)) {
     round += 1
-    const durationMs = redialMs * (0.5 + index / partitions)
+    const durationMs = redialIntervalMs * (0.5 + index / partitions)
     row.add('after a partition (ms)', await timeHealing(cluster, round, keys, durationMs))
-    await cluster.completeMesh()
+    await cluster.untilFullMesh()
   }
 
   const crashes = isQuick ? 1 : 3
@@ -69,7 +69,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     await sleep(settleMs)
     row.add('after a crash (ms)', await timeCrash(cluster, round, keys))
     row.add('a node joins (ms)', await timeJoin(cluster, round, keys))
-    await cluster.completeMesh()
+    await cluster.untilFullMesh()
   }
 }
 

@@ -6,13 +6,23 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Lan } from '../../test/support/lan.ts'
 import { corosyncRequirement, hasCorosync, startCorosync } from '../../test/support/pbx/corosync.ts'
-import { notifyMailbox, plain, publication } from '../../test/support/pbx/plain.ts'
-import { startPbxServers, type Kind, type PbxServer } from '../../test/support/pbx/server.ts'
+import {
+  notifyMailboxCommand,
+  plainAsterisk,
+  sipPublicationConfig,
+} from '../../test/support/pbx/plain.ts'
+import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
 import { Cleanup } from '../harness/cleanup.ts'
 import { LampPanel, type Lamps } from '../harness/lamp-panel.ts'
 import { range } from '../harness/numbers.ts'
 import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
-import { counted, MeasurementError, type Bench, type Row, type Suite } from '../harness/suite.ts'
+import {
+  formatCount,
+  MeasurementError,
+  type Bench,
+  type Row,
+  type Suite,
+} from '../harness/suite.ts'
 import { now, repeatUntil } from '../harness/time.ts'
 
 /** Each repetition has its own pair of servers, so that no fault inherits an earlier one's damage. */
@@ -33,7 +43,10 @@ const mechanisms: Readonly<Record<string, Mechanism>> = {
 
   async 'SIP publication'(servers) {
     for (const [index, server] of servers.entries()) {
-      await server.write('/etc/asterisk/publication.conf', publication(`10.77.0.${2 - index}`))
+      await server.write(
+        '/etc/asterisk/publication.conf',
+        sipPublicationConfig(`10.77.0.${2 - index}`),
+      )
       await server.startAsterisk()
     }
   },
@@ -50,7 +63,7 @@ interface Side {
   readonly mailbox: string
 }
 
-interface Pair {
+interface ServerPair {
   readonly row: Row
   readonly lan: Lan
   /** The server that crashes and loses its network. */
@@ -59,7 +72,7 @@ interface Pair {
 }
 
 export const recovery: Suite = {
-  title: `How long lamps stay wrong, in ${counted(repetitions, 'pair')} of Asterisk servers for each row`,
+  title: `How long lamps stay wrong, in ${formatCount(repetitions, 'pair')} of Asterisk servers for each row`,
   network: 'namespaces',
   limitMs,
 
@@ -74,24 +87,24 @@ export const recovery: Suite = {
     bench.remark(`All servers ran ${version}.`)
 
     for (const pair of pairs) await pair.row.attempt(() => measureChanges(pair))
-    await staggered(pairs, 1000, measureCrash)
-    await staggered(pairs, 5000, measureRestart)
-    await staggered(pairs, 1000, measurePartition)
+    await runStaggered(pairs, 1000, measureCrash)
+    await runStaggered(pairs, 5000, measureRestart)
+    await runStaggered(pairs, 1000, measurePartition)
   },
 }
 
 /** The mechanisms alternate in the result, so that all meet the same load of the machine. */
-async function startPairs(bench: Bench, cleanup: Cleanup): Promise<Pair[]> {
-  const rows = chooseMechanisms(bench).map((name) => ({ name, row: bench.begin(name) }))
+async function startPairs(bench: Bench, cleanup: Cleanup): Promise<ServerPair[]> {
+  const rows = chooseMechanisms(bench).map((name) => ({ name, row: bench.beginRow(name) }))
 
-  const pairs: Pair[] = []
+  const pairs: ServerPair[] = []
   for (const { name, row } of range(repetitions).flatMap(() => rows)) {
     await row.attempt(async () => {
       const lan = new Lan(cleanup, 2)
-      const servers = await startPbxServers(cleanup, range(2).map(kindOf), lan.hosts, false)
+      const servers = await startPbxServers(cleanup, range(2).map(createTemplate), lan.hosts, false)
       await mechanisms[name]!(servers, bench)
 
-      const [faulty, healthy] = servers.map((server, index) => sideOf(server, lan, index))
+      const [faulty, healthy] = servers.map((server, index) => createSide(server, lan, index))
       const pair = { row, lan, faulty: faulty!, healthy: healthy! }
       await prepareLamps(pair)
       pairs.push(pair)
@@ -112,10 +125,10 @@ function chooseMechanisms(bench: Bench): string[] {
  * Most of a measurement is waiting, so the pairs run side by side. Each has a head start on the
  * next one, which keeps the bursts of work apart.
  */
-async function staggered(
-  pairs: readonly Pair[],
+async function runStaggered(
+  pairs: readonly ServerPair[],
   headStartMs: number,
-  measure: (pair: Pair) => Promise<void>,
+  measure: (pair: ServerPair) => Promise<void>,
 ): Promise<void> {
   const measurements: Promise<void>[] = []
   for (const pair of pairs) {
@@ -127,7 +140,7 @@ async function staggered(
 }
 
 /** Leaves the devices and the mailbox of each side lit on both servers. */
-async function prepareLamps({ faulty, healthy }: Pair): Promise<void> {
+async function prepareLamps({ faulty, healthy }: ServerPair): Promise<void> {
   for (const side of [faulty, healthy]) await side.panel.connect(side.server)
 
   for (const [side, other] of [
@@ -145,12 +158,12 @@ async function prepareLamps({ faulty, healthy }: Pair): Promise<void> {
     // server has an idle state of its own, as it does when a phone is configured on both.
     setLamps(other, lampsOf(side.devices, false))
     setLamps(side, lampsOf(side.devices, true))
-    await side.server.run(notifyMailbox(1, 0))
+    await side.server.run(notifyMailboxCommand(1, 0))
     await expectShown(other, allLampsOf(side))
   }
 }
 
-async function measureChanges({ row, faulty, healthy }: Pair): Promise<void> {
+async function measureChanges({ row, faulty, healthy }: ServerPair): Promise<void> {
   const timesMs: number[] = []
   for (const change of range(200)) {
     const lamp = lampsOf(['Custom:single'], change % 2 === 0)
@@ -164,7 +177,7 @@ async function measureChanges({ row, faulty, healthy }: Pair): Promise<void> {
   row.add('a change (ms)', ...timesMs.slice(100))
 }
 
-async function measureCrash({ row, faulty, healthy }: Pair): Promise<void> {
+async function measureCrash({ row, faulty, healthy }: ServerPair): Promise<void> {
   await expectShown(healthy, allLampsOf(faulty))
 
   // A shell that is already running sends the signal, so that its start is not measured.
@@ -176,7 +189,7 @@ async function measureCrash({ row, faulty, healthy }: Pair): Promise<void> {
   row.add('Asterisk crashes (ms)', await timeUntilShown(healthy, lampsOf(faulty.devices, false)))
 }
 
-async function measureRestart({ row, faulty, healthy }: Pair): Promise<void> {
+async function measureRestart({ row, faulty, healthy }: ServerPair): Promise<void> {
   await faulty.server.startAsterisk()
   const connected = faulty.panel.connect(faulty.server)
   row.add('a restart (ms)', await timeUntilShown(faulty, allLampsOf(healthy)))
@@ -184,9 +197,9 @@ async function measureRestart({ row, faulty, healthy }: Pair): Promise<void> {
 }
 
 /** To the healthy server, the start of a partition is the same as a power loss of the other one. */
-async function measurePartition({ row, lan, faulty, healthy }: Pair): Promise<void> {
+async function measurePartition({ row, lan, faulty, healthy }: ServerPair): Promise<void> {
   // Asterisk has restored its custom devices after the crash, but not the mailbox.
-  await faulty.server.run(notifyMailbox(1, 0))
+  await faulty.server.run(notifyMailboxCommand(1, 0))
   await expectShown(healthy, allLampsOf(faulty))
   await expectShown(faulty, allLampsOf(healthy))
 
@@ -207,7 +220,7 @@ async function measurePartition({ row, lan, faulty, healthy }: Pair): Promise<vo
 async function changeLamps(side: Side): Promise<Lamps> {
   const devices = new Map(side.devices.map((device, index) => [device, index % 2 === 1]))
   setLamps(side, new Map([...devices].filter(([, isOn]) => !isOn)))
-  await side.server.run(notifyMailbox(0, 1))
+  await side.server.run(notifyMailboxCommand(0, 1))
   return new Map([...devices, [side.mailbox, false]])
 }
 
@@ -239,7 +252,7 @@ function allLampsOf({ devices, mailbox }: Side): Lamps {
   return lampsOf([...devices, mailbox], true)
 }
 
-function sideOf(server: PbxServer, lan: Lan, index: number): Side {
+function createSide(server: PbxServer, lan: Lan, index: number): Side {
   return {
     server,
     host: lan.hosts[index]!,
@@ -253,7 +266,7 @@ function mailboxOf(index: number): string {
   return `${101 + index}@default`
 }
 
-function kindOf(index: number): Kind {
+function createTemplate(index: number): PbxTemplate {
   const pjsip = `[udp]
 type = transport
 protocol = udp
@@ -263,5 +276,5 @@ type = endpoint
 incoming_mwi_mailbox = ${mailboxOf(index)}
 #tryinclude publication.conf
 `
-  return { ...plain, files: { ...plain.files, 'pjsip.conf': pjsip } }
+  return { ...plainAsterisk, files: { ...plainAsterisk.files, 'pjsip.conf': pjsip } }
 }

@@ -1,37 +1,37 @@
 /** Convergence between nodes that have no direct connection. */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { canHoldKeys, counted, type Sizes, type Suite } from '../harness/suite.ts'
+import { canHoldKeys, formatCount, type Sizes, type Suite } from '../harness/suite.ts'
 
 /** Nodes reach each other through at most 5 relays. */
 const relayCounts = [0, 1, 3, 5]
 const nodesPerSite = 2
 
-const nodesOf = (relays: number): number => (relays + 2) * nodesPerSite
+const nodeCountOf = (relays: number): number => (relays + 2) * nodesPerSite
 const siteOf = (node: number): number => Math.floor(node / nodesPerSite)
 const canConnect = (a: number, b: number): boolean => Math.abs(siteOf(a) - siteOf(b)) <= 1
 
 /** The shortest chain is always planned, so that too many keys for it are refused. */
-const countsOf = (sizes: Sizes): number[] =>
-  relayCounts.filter((count) => count === 0 || canHoldKeys(nodesOf(count), sizes))
+const relayCountsOf = (sizes: Sizes): number[] =>
+  relayCounts.filter((count) => count === 0 || canHoldKeys(nodeCountOf(count), sizes))
 
 export const relays: Suite = {
   title: (sizes) =>
-    `Sites of ${nodesPerSite} nodes form a chain, and only adjacent sites can connect. Each node changes ${counted(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
+    `Sites of ${nodesPerSite} nodes form a chain, and only adjacent sites can connect. Each node changes ${formatCount(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',
   axis: { label: 'relays between the ends of the chain', scale: 'linear' },
   plan: (sizes) => ({
-    rows: countsOf(sizes).map((count) => counted(count, 'relay')),
-    nodesMax: Math.max(...countsOf(sizes).map(nodesOf)),
+    rows: relayCountsOf(sizes).map((count) => formatCount(count, 'relay')),
+    nodesMax: Math.max(...relayCountsOf(sizes).map(nodeCountOf)),
   }),
 
   async run(bench) {
-    if (countsOf(bench.sizes).length < relayCounts.length) {
+    if (relayCountsOf(bench.sizes).length < relayCounts.length) {
       bench.leaveOut('the longer chains', 'their keys exceed the limit of entries')
     }
 
-    for (const count of countsOf(bench.sizes)) {
-      const row = bench.begin(counted(count, 'relay'))
-      const scenario = { ...scenarioOf(bench.sizes), nodes: nodesOf(count), canConnect }
+    for (const count of relayCountsOf(bench.sizes)) {
+      const row = bench.beginRow(formatCount(count, 'relay'))
+      const scenario = { ...scenarioOf(bench.sizes), nodes: nodeCountOf(count), canConnect }
       const simulation = await Simulation.start(bench, scenario)
       await simulation.measureRounds(row, bench.sizes.isQuick ? 5 : 21)
     }

@@ -1,30 +1,30 @@
 /** Real nodes that start together, and what they need afterwards, beside bare libp2p. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
-import { Bursts, sample, timeRound } from '../harness/measures.ts'
+import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { range } from '../harness/numbers.ts'
-import { spendingDuring, withoutIdle, type Spending } from '../harness/spending.ts'
-import { counted, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
+import { usageDuring, subtractIdle, type ResourceUsage } from '../harness/spending.ts'
+import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 import { now } from '../harness/time.ts'
 
 const products = ['Lampfield', 'bare gossipsub']
 /** A larger `--nodes` is meant for another suite of the run. */
-const processesMax = 30
+const maxProcesses = 30
 const defaultKeys = 10
 /** By then V8 has done most of the work that follows a start. */
-const calmMs = 8000
+const warmUpMs = 8000
 /** V8 collects garbage a few times in the first minutes, so one idle sample is not enough. */
 const idle = { samples: 5, eachMs: 2000 }
 const changes = { warmUps: 200, measured: 100 }
 
-function countsOf({ nodes, isPublished }: Sizes): readonly number[] {
-  if (nodes !== undefined && Math.max(...nodes) <= processesMax) return nodes
-  return isPublished ? [16] : [1, 3, 16, processesMax]
+function nodeCountsOf({ nodes, isPublished }: Sizes): readonly number[] {
+  if (nodes !== undefined && Math.max(...nodes) <= maxProcesses) return nodes
+  return isPublished ? [16] : [1, 3, 16, maxProcesses]
 }
 
-function rowOf(count: number, product: string): string {
-  const nodes = counted(count, 'node')
+function rowName(count: number, product: string): string {
+  const nodes = formatCount(count, 'node')
   return product === 'Lampfield' ? nodes : `${nodes}, ${product}`
 }
 
@@ -35,18 +35,18 @@ export const scale: Suite = {
   products,
 
   plan(sizes) {
-    const counts = countsOf(sizes)
-    const rows = counts.flatMap((count) => products.map((product) => rowOf(count, product)))
+    const counts = nodeCountsOf(sizes)
+    const rows = counts.flatMap((count) => products.map((product) => rowName(count, product)))
     return { rows, nodesMax: Math.max(...counts) }
   },
 
   async run(bench) {
     // `--product` can be meant for another suite of the run.
-    const chosen = bench.products.size > 0 ? [...bench.products.keys()] : ['Lampfield']
+    const productNames = bench.products.size > 0 ? [...bench.products.keys()] : ['Lampfield']
 
-    for (const count of countsOf(bench.sizes)) {
-      for (const product of chosen) {
-        const row = bench.begin(rowOf(count, product))
+    for (const count of nodeCountsOf(bench.sizes)) {
+      for (const product of productNames) {
+        const row = bench.beginRow(rowName(count, product))
         await row.attempt(() => measureCluster(bench, row, product, count))
       }
     }
@@ -59,19 +59,22 @@ async function measureCluster(
   product: string,
   count: number,
 ): Promise<void> {
-  await using cluster = new Cluster(bench, NamespaceHost.several(count), { product })
+  await using cluster = new Cluster(bench, NamespaceHost.createMany(count), { product })
 
   const startedAt = now()
   await Promise.all(cluster.hosts.map((host) => cluster.join(host)))
-  await cluster.completeMesh()
+  await cluster.untilFullMesh()
   row.add('start until all are connected (s)', (now() - startedAt) / 1000)
   row.add('processor time for the start (s)', (await cluster.total('cpuMs')) / count / 1000)
 
-  await sleep(calmMs)
-  const rests = await sample(() => spendingDuring(cluster, count, () => sleep(idle.eachMs)), {
-    count: idle.samples,
-  })
-  for (const { cpuMs, bytes, elapsedMs } of rests) {
+  await sleep(warmUpMs)
+  const idleSamples = await collectSamples(
+    () => usageDuring(cluster, count, () => sleep(idle.eachMs)),
+    {
+      count: idle.samples,
+    },
+  )
+  for (const { cpuMs, bytes, elapsedMs } of idleSamples) {
     row.add('idle: processor (% of a core)', (100 * cpuMs) / elapsedMs)
     row.add('idle: sent (kbit/s)', (8 * bytes) / elapsedMs)
   }
@@ -81,7 +84,9 @@ async function measureCluster(
   row.add('suspicions', await cluster.total('suspicions'))
   row.add('redundant handshakes', (await cluster.total('acceptedConnections')) - pairs)
 
-  const quietest = rests.reduce((least, rest) => (rest.cpuMs < least.cpuMs ? rest : least))
+  const quietest = idleSamples.reduce((least, idleUsage) =>
+    idleUsage.cpuMs < least.cpuMs ? idleUsage : least,
+  )
   await measureChanges(cluster, row, quietest)
 
   // The published bursts are those of the suite `real`.
@@ -94,14 +99,14 @@ async function measureCluster(
 }
 
 /** Each change waits for the one before it, so each has its own message. */
-async function measureChanges(cluster: Cluster, row: Row, rest: Spending): Promise<void> {
-  const bursts = new Bursts(cluster)
-  await sample(() => bursts.time(1), { count: changes.warmUps })
+async function measureChanges(cluster: Cluster, row: Row, idleUsage: ResourceUsage): Promise<void> {
+  const bursts = new BurstWriter(cluster)
+  await collectSamples(() => bursts.time(1), { count: changes.warmUps })
 
-  const busy = await spendingDuring(cluster, cluster.hosts.length, async () => {
-    await sample(() => bursts.time(1), { count: changes.measured })
+  const busy = await usageDuring(cluster, cluster.hosts.length, async () => {
+    await collectSamples(() => bursts.time(1), { count: changes.measured })
   })
-  const { bytes, cpuMs } = withoutIdle(busy, rest)
+  const { bytes, cpuMs } = subtractIdle(busy, idleUsage)
   row.add('processor for a change (µs)', (1000 * cpuMs) / changes.measured)
   row.add('sent for a change (bytes)', bytes / changes.measured)
 }

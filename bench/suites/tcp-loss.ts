@@ -4,11 +4,11 @@ import { Cluster } from '../harness/cluster.ts'
 import { assertFitsMachine, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { range, sum } from '../harness/numbers.ts'
-import { counted, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
+import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 
 const warmUps = 3
 const rounds = 21
-const rowOf = (percent: number): string => `${percent} % loss`
+const rowName = (percent: number): string => `${percent} % loss`
 
 function withDefaults({ nodes, keys = 10, lossPercent, isPublished }: Sizes) {
   const defaults = isPublished ? [5, 20] : [0, 1, 5, 20]
@@ -18,7 +18,7 @@ function withDefaults({ nodes, keys = 10, lossPercent, isPublished }: Sizes) {
 export const tcpLoss: Suite = {
   title(sizes) {
     const { nodes, keys } = withDefaults(sizes)
-    return `Each of ${nodes} nodes changes ${counted(keys, 'key')} at the same moment, ${rounds} times. nftables drops IP packets at random in both directions, and TCP retransmits them`
+    return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment, ${rounds} times. nftables drops IP packets at random in both directions, and TCP retransmits them`
   },
   network: 'namespaces',
   needs: ['nft'],
@@ -26,12 +26,12 @@ export const tcpLoss: Suite = {
 
   plan(sizes) {
     const { nodes, lossPercent } = withDefaults(sizes)
-    return { rows: lossPercent.map(rowOf), nodesMax: nodes }
+    return { rows: lossPercent.map(rowName), nodesMax: nodes }
   },
 
   async run(bench) {
     for (const percent of withDefaults(bench.sizes).lossPercent) {
-      const row = bench.begin(rowOf(percent))
+      const row = bench.beginRow(rowName(percent))
       await row.attempt(() => measureLoss(bench, row, percent))
     }
   },
@@ -42,7 +42,7 @@ async function measureLoss(bench: Bench, row: Row, percent: number): Promise<voi
   assertFitsMachine(nodes)
 
   // TCP remembers losses, so each row has new hosts.
-  const hosts = NamespaceHost.several(nodes)
+  const hosts = NamespaceHost.createMany(nodes)
   await using cluster = new Cluster(bench, hosts)
   await cluster.start()
   for (const round of range(warmUps)) await timeRound(cluster, round, keys)

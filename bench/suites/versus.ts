@@ -7,7 +7,7 @@ import {
   measureSmallBursts,
   warmUp,
 } from '../harness/comparison.ts'
-import { Bursts, timeFailure, timeSingleChanges } from '../harness/measures.ts'
+import { BurstWriter, timeFailure, timeSingleChanges } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { largestResidentBytes } from '../harness/processes.ts'
 import type { Bench, Row, Suite } from '../harness/suite.ts'
@@ -25,7 +25,7 @@ export const versus: Suite = {
 
   async run(bench) {
     for (const [name, { reportsFailure }] of bench.products) {
-      const row = bench.begin(name)
+      const row = bench.beginRow(name)
       await row.attempt(() => measureChanges(bench, row, name))
       if (reportsFailure && !bench.sizes.isPublished) {
         await row.attempt(() => measureFailure(bench, row, name))
@@ -35,7 +35,7 @@ export const versus: Suite = {
 }
 
 async function measureChanges(bench: Bench, row: Row, product: string): Promise<void> {
-  await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
+  await using cluster = new Cluster(bench, NamespaceHost.createMany(3), { product })
   await cluster.start()
 
   await warmUp(cluster)
@@ -47,13 +47,13 @@ async function measureChanges(bench: Bench, row: Row, product: string): Promise<
   if (!products[product]!.supportsBursts) return
 
   // Some products lose changes of a large burst, so those come last.
-  const bursts = new Bursts(cluster)
+  const bursts = new BurstWriter(cluster)
   await measureSmallBursts(bursts, row)
   await measureLargeBursts(bursts, row)
 }
 
 async function measureFailure(bench: Bench, row: Row, product: string): Promise<void> {
-  await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
+  await using cluster = new Cluster(bench, NamespaceHost.createMany(3), { product })
   await cluster.start()
   row.add('silent host detected (ms)', await timeFailure(cluster, 'isolate'))
 }

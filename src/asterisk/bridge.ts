@@ -5,27 +5,27 @@
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
-import { sentencesOf, type Symptom } from '../model/condition.ts'
+import { formatConditions, type Symptom } from '../model/condition.ts'
 import type { EntityId } from '../model/entity-id.ts'
-import { matcher } from '../model/name.ts'
-import { AstDb } from './astdb/astdb.ts'
+import { createGlobMatcher } from '../model/name.ts'
+import { AstDbReconciler } from './astdb/astdb.ts'
 import { DialplanClient } from './astdb/dialplan-client.ts'
-import { Connection } from './link/connection.ts'
+import { AsteriskConnection } from './link/connection.ts'
 import type { Link, LinkState } from './link/link.ts'
-import { hasActivePartner, Problems } from './problems.ts'
+import { hasActivePartner, ProblemTracker } from './problems.ts'
 import { Ledger } from './reconciler/ledger.ts'
 import type { Reconciler } from './reconciler/reconciler.ts'
-import { addressText, type AsteriskSettings } from './settings.ts'
+import { formatAddress, type AsteriskSettings } from './settings.ts'
 import { systemUdp, type Udp } from './sip/udp.ts'
-import { Devices } from './state/devices.ts'
-import { Mailboxes } from './state/mailboxes.ts'
+import { DeviceReconciler } from './state/devices.ts'
+import { MailboxReconciler } from './state/mailboxes.ts'
 import { systemFiles, type Files } from './storage/files.ts'
-import { Store } from './storage/store.ts'
+import { BridgeStore } from './storage/store.ts'
 
 /** A starting bridge turns off no lamp until its node has joined. Across a WAN that takes long. */
-const joinWait = { minMs: 5000, maxMs: 2 * wanTimeoutRangeMs.max, pollMs: 500 }
+const joinWaitTiming = { minMs: 5000, maxMs: 2 * wanTimeoutRangeMs.max, pollMs: 500 }
 /** Failed writes to the disk are repeated at this interval. */
-const diskRetryMs = 5000
+const diskRetryIntervalMs = 5000
 
 export interface BridgeOptions {
   readonly node: Node
@@ -42,7 +42,7 @@ export interface BridgeOptions {
   readonly log: Log
 }
 
-interface StopOptions {
+interface BridgeStopOptions {
   readonly returns?: boolean
   /** How long Asterisk may take to accept the withdrawals. */
   readonly withdrawMs?: number
@@ -77,15 +77,15 @@ export interface BridgeStatus {
 
 export class Bridge {
   readonly #clock: Clock
-  readonly #problems: Problems
-  readonly #store: Store
-  readonly #connection: Connection
+  readonly #problems: ProblemTracker
+  readonly #store: BridgeStore
+  readonly #connection: AsteriskConnection
   readonly #dialplan: DialplanClient
-  readonly #astDb: AstDb
-  readonly #devices: Devices
-  readonly #mailboxes: Mailboxes
+  readonly #astDb: AstDbReconciler
+  readonly #devices: DeviceReconciler
+  readonly #mailboxes: MailboxReconciler
   /** The conditions when the stop began. In a shutdown, Asterisk stops at the same time. */
-  #lastSymptoms: readonly Symptom[] | undefined
+  #symptomsAtStop: readonly Symptom[] | undefined
   #cancelDiskRetries: Cancel | undefined
   #cancelJoinWait: Cancel | undefined
 
@@ -94,34 +94,34 @@ export class Bridge {
     const { clock = systemClock, udp = systemUdp, files = systemFiles } = options
     this.#clock = clock
 
-    const problems = new Problems(node)
-    const store = new Store({ path: options.journalFile, files, problems, clock, log })
-    const isLatest = matcher(...latestDevices)
-    const shared = { node, settings, isLatest, store, problems, clock, log }
+    const problems = new ProblemTracker(node)
+    const store = new BridgeStore({ path: options.journalFile, files, problems, clock, log })
+    const isLatest = createGlobMatcher(...latestDevices)
+    const sharedDeps = { node, settings, isLatest, store, problems, clock, log }
     this.#problems = problems
     this.#store = store
-    node.monitorPlugins.rules.add(() => this.#symptoms())
+    node.monitorPlugins.rules.add(() => this.#collectSymptoms())
 
-    this.#connection = new Connection({ ...shared, udp, isEntityFixed: entityFixed })
+    this.#connection = new AsteriskConnection({ ...sharedDeps, udp, isEntityFixed: entityFixed })
     const { socket, identity, links } = this.#connection
     this.#dialplan = new DialplanClient(socket, settings)
 
-    this.#astDb = new AstDb({
-      ...shared,
+    this.#astDb = new AstDbReconciler({
+      ...sharedDeps,
       link: links['asterisk-devicestate'],
       dialplan: this.#dialplan,
-      ledger: new Ledger(store.astdb),
+      ledger: new Ledger(store.astDbJournal),
     })
-    this.#devices = new Devices({
-      ...shared,
+    this.#devices = new DeviceReconciler({
+      ...sharedDeps,
       link: links['asterisk-devicestate'],
       identity,
       nightMode: this.#astDb.nightMode,
     })
-    this.#mailboxes = new Mailboxes({
-      ...shared,
+    this.#mailboxes = new MailboxReconciler({
+      ...sharedDeps,
       link: links['asterisk-mwi'],
-      ledger: new Ledger(store.mailboxes),
+      ledger: new Ledger(store.mailboxJournal),
     })
   }
 
@@ -149,16 +149,18 @@ export class Bridge {
       'asterisk-mwi': [this.#mailboxes],
     })
 
-    this.#cancelDiskRetries = every(this.#clock, diskRetryMs, () => this.#store.retryFailedWrites())
-    this.#waitForJoin(joinWait.minMs, this.#clock.now() + joinWait.maxMs)
+    this.#cancelDiskRetries = every(this.#clock, diskRetryIntervalMs, () =>
+      this.#store.retryFailedWrites(),
+    )
+    this.#waitForJoin(joinWaitTiming.minMs, this.#clock.now() + joinWaitTiming.maxMs)
   }
 
   /**
    * Withdraws from Asterisk what it was sent, so that no lamp stays on. Before a planned restart,
    * with `returns`, it leaves everything as it is: the next start withdraws what is stale.
    */
-  async stop({ returns = false, withdrawMs = 10_000 }: StopOptions = {}): Promise<void> {
-    this.#lastSymptoms = this.#symptoms()
+  async stop({ returns = false, withdrawMs = 10_000 }: BridgeStopOptions = {}): Promise<void> {
+    this.#symptomsAtStop = this.#collectSymptoms()
     if (!returns) await this.#devices.withdrawAll(withdrawMs)
 
     this.#cancelDiskRetries?.()
@@ -175,28 +177,28 @@ export class Bridge {
     const { socket, identity, links, isConnected, state } = this.#connection
     return {
       mode: settings.mode,
-      asterisk: addressText(socket.peer),
-      sipListen: addressText(settings.sipListen),
+      asterisk: formatAddress(socket.peer),
+      sipListen: formatAddress(settings.sipListen),
       connected: isConnected,
       link: state,
       roundTrip: links['asterisk-devicestate'].hasRoundTrip,
       standby: !isConnected && hasActivePartner(node),
-      entity: identity.reported ?? null,
+      entity: identity.reportedId ?? null,
       devices: isConnected ? this.#devices.count : 0,
       devicesTold: this.#store.sentStates.size,
       waiting: this.#sumOverLinks(({ publisher }) => publisher.pendingCount),
-      problems: sentencesOf(this.#problems.symptoms()),
+      problems: formatConditions(this.#problems.symptoms()),
     }
   }
 
   /** What the other servers learn of this Asterisk. With `booting`, its silence is no alarm yet. */
-  facts(): Readonly<Record<string, string>> {
+  memberMetadata(): Readonly<Record<string, string>> {
     if (this.#connection.isConnected) return { asterisk: 'connected' }
 
-    const isDown = this.options.node.monitor
+    const hasAsteriskAlarm = this.options.node.monitor
       .conditions()
       .some(({ kind, severity }) => kind === 'asterisk' && severity === 'alarm')
-    return isDown ? { asterisk: 'silent' } : { asterisk: 'silent', booting: 'true' }
+    return hasAsteriskAlarm ? { asterisk: 'silent' } : { asterisk: 'silent', booting: 'true' }
   }
 
   /** Numbers for metrics, by name. */
@@ -211,12 +213,13 @@ export class Bridge {
     }
   }
 
-  #symptoms(): readonly Symptom[] {
-    if (this.#lastSymptoms !== undefined) return this.#lastSymptoms
+  #collectSymptoms(): readonly Symptom[] {
+    if (this.#symptomsAtStop !== undefined) return this.#symptomsAtStop
 
     const symptoms = this.#problems.symptoms()
-    const isAwaited = !this.#connection.isConnected && !this.#problems.has('no-response')
-    if (!isAwaited || hasActivePartner(this.options.node)) return symptoms
+    const isAwaitingFirstResponse =
+      !this.#connection.isConnected && !this.#problems.has('no-response')
+    if (!isAwaitingFirstResponse || hasActivePartner(this.options.node)) return symptoms
     return [
       ...symptoms,
       { kind: 'asterisk', severity: 'pending', message: 'Asterisk has not responded yet.' },
@@ -230,12 +233,12 @@ export class Bridge {
   #waitForJoin(delayMs: number, deadline: number): void {
     this.#cancelJoinWait = this.#clock.after(delayMs, () => {
       const mustWait = !this.options.node.hasJoined() && this.#clock.now() < deadline
-      if (mustWait) return this.#waitForJoin(joinWait.pollMs, deadline)
+      if (mustWait) return this.#waitForJoin(joinWaitTiming.pollMs, deadline)
       for (const reconciler of this.#reconcilers) reconciler.onJoined()
     })
   }
 
-  #sumOverLinks(count: (link: Link) => number): number {
-    return Object.values(this.#connection.links).reduce((sum, link) => sum + count(link), 0)
+  #sumOverLinks(countOf: (link: Link) => number): number {
+    return Object.values(this.#connection.links).reduce((sum, link) => sum + countOf(link), 0)
   }
 }

@@ -4,8 +4,8 @@ import type { MemberView } from '../cluster/views.ts'
 import type { Symptom } from '../model/condition.ts'
 
 /** The remedies for problems whose cause the node cannot see. */
-export const setupAdvice = 'To check its configuration, run "lampfield asterisk setup".'
-const startAdvice = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
+export const setupRemedy = 'To check its configuration, run "lampfield asterisk setup".'
+const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
 
 /**
  * The problems behind the alarm `asterisk`. The manual lists them from this table. The remedy is
@@ -14,11 +14,11 @@ const startAdvice = 'Start Asterisk. If it is running, run "lampfield asterisk s
 export const problemKinds = {
   'no-response': {
     meaning: 'Asterisk does not answer.',
-    remedy: startAdvice,
+    remedy: startRemedy,
   },
   'no-reports': {
     meaning: 'Asterisk accepts states, but reports none.',
-    remedy: setupAdvice,
+    remedy: setupRemedy,
   },
   'asterisk-devicestate-refused': {
     meaning: 'Asterisk refuses the device states of this node. The message has the SIP status.',
@@ -59,19 +59,19 @@ export type ProblemKind = keyof typeof problemKinds
 export type Problem = Pick<Symptom, 'message' | 'remedy' | 'severity'>
 
 /** A message as the setup prints it, which has just talked to Asterisk. */
-export const withoutAdvice = (sentence: string): string =>
-  sentence.replace(` ${setupAdvice}`, '').replace(` ${startAdvice}`, '')
+export const stripRemedies = (message: string): string =>
+  message.replace(` ${setupRemedy}`, '').replace(` ${startRemedy}`, '')
 
 /** What is wrong between a node and its Asterisk. */
-export class Problems {
-  readonly #current = new Map<ProblemKind, Problem>()
+export class ProblemTracker {
+  readonly #activeProblems = new Map<ProblemKind, Problem>()
 
   constructor(private readonly node: Node) {}
 
   /** Each message is listed once, because both links usually have the same problem. */
   symptoms(): Symptom[] {
     const byMessage = new Map<string, Symptom>()
-    for (const [subject, problem] of this.#current) {
+    for (const [subject, problem] of this.#activeProblems) {
       if (byMessage.has(problem.message)) continue
       if (subject === 'no-response' && hasActivePartner(this.node)) continue
       const { remedy } = problemKinds[subject]
@@ -81,45 +81,49 @@ export class Problems {
   }
 
   has(kind: ProblemKind): boolean {
-    return this.#current.has(kind)
+    return this.#activeProblems.has(kind)
   }
 
   raise(kind: ProblemKind, problem: Problem): void {
-    if (!this.#current.has(kind)) this.#notify()
-    this.#current.set(kind, problem)
+    if (!this.#activeProblems.has(kind)) this.#notifyMonitor()
+    this.#activeProblems.set(kind, problem)
   }
 
   clear(kind: ProblemKind): void {
-    if (this.#current.delete(kind)) this.#notify()
+    if (this.#activeProblems.delete(kind)) this.#notifyMonitor()
   }
 
-  #notify(): void {
+  #notifyMonitor(): void {
     if (this.node.status === 'running') this.node.monitor.updateSoon()
   }
 }
 
 /** The other servers on which Asterisk is stopped, and for which no partner has taken over. */
-export function* remoteProblems(node: Node): Generator<Symptom> {
-  const others = node.members().filter((member) => isLive(member) && member.entity !== node.entity)
-  for (const member of others) {
+export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
+  const otherServers = node
+    .members()
+    .filter((member) => isLive(member) && member.entity !== node.entity)
+  for (const member of otherServers) {
     const { name, entity } = member
-    const state = asteriskOf(member)
+    const state = asteriskStateOf(member)
     if (state === 'connected' || state === 'none') continue
 
-    const partners = others.filter((other) => other !== member && other.entity === entity)
+    const partners = otherServers.filter(
+      (candidate) => candidate !== member && candidate.entity === entity,
+    )
     if (partners.some(mayBeActive)) continue
 
-    const about = {
+    const condition = {
       kind: 'remote-asterisk',
       subject: `${name} ${entity}`,
       entity,
       server: name,
     } as const
     // A restart of that node does not end the alarm.
-    if (state === 'silent' || node.monitor.isRaised(about)) {
-      yield { ...about, message: `Asterisk on ${name} does not respond.` }
+    if (state === 'silent' || node.monitor.isRaised(condition)) {
+      yield { ...condition, message: `Asterisk on ${name} does not respond.` }
     } else if (state === 'booting') {
-      yield { ...about, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
+      yield { ...condition, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
     }
   }
 }
@@ -134,12 +138,12 @@ export function hasActivePartner(node: Node): boolean {
 const isLive = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
 
 const mayBeActive = (member: MemberView): boolean =>
-  ['connected', 'unknown'].includes(asteriskOf(member))
+  ['connected', 'unknown'].includes(asteriskStateOf(member))
 
 /** The state is `unknown` until a daemon has finished its start, and `none` without a bridge. */
 type AsteriskState = 'connected' | 'booting' | 'silent' | 'none' | 'unknown'
 
-function asteriskOf({ facts }: MemberView): AsteriskState {
+function asteriskStateOf({ facts }: MemberView): AsteriskState {
   const { asterisk, booting } = facts
   if (asterisk === undefined) return Object.keys(facts).length === 0 ? 'unknown' : 'none'
   if (asterisk !== 'silent') return 'connected'

@@ -46,5 +46,5 @@ export interface Credentials {
   readonly password: string
 }
 
-export const addressText = ({ host, port }: Address): string =>
+export const formatAddress = ({ host, port }: Address): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`

@@ -2,7 +2,7 @@
  * What a command of `lampfield` consists of. It is plain data, from which the parser, the help, the
  * man page and the completion are built. The types of its input follow from its usage and flags.
  */
-import type { ControlClient } from '../control/client/client.ts'
+import type { ApiClient } from '../control/client/client.ts'
 import type { Output, Terminal } from './terminal.ts'
 
 /** The flags that every command takes. */
@@ -13,7 +13,7 @@ export const commonFlags = {
   '--token-file <file>': 'the file with the HTTP token of that node',
 }
 
-interface Description<Usage extends string, Flag extends string> {
+interface CommandDescription<Usage extends string, Flag extends string> {
   /** As it is typed, such as `mwi get <mailbox>`. */
   readonly usage: Usage
   /** The line in the list of commands, which must fit 80 columns. */
@@ -42,7 +42,7 @@ type OptionalArgument<Name> = Name extends `${string}...` ? string[] : [string |
 
 /** `--dry-run` and `--user <name>` give `{ dryRun?: true, user?: string }`. */
 export type OptionsOf<Flag extends string> = {
-  readonly [Each in Flag as OptionName<Each>]?: Each extends `${string}>` ? string : true
+  readonly [TFlag in Flag as OptionName<TFlag>]?: TFlag extends `${string}>` ? string : true
 }
 
 type OptionName<Flag> = Flag extends `--${infer Name} ${string}`
@@ -55,33 +55,40 @@ type CamelCase<Name extends string> = Name extends `${infer Head}-${infer Tail}`
   ? `${Head}${Capitalize<CamelCase<Tail>>}`
   : Name
 
-export interface Call<Options = unknown, Arguments = readonly unknown[]> {
+export interface CommandContext<Options = unknown, Arguments = readonly unknown[]> {
   readonly args: Arguments
   readonly options: Options & OptionsOf<keyof typeof commonFlags>
   readonly terminal: Terminal
   /** Asks the node of the chosen data directory, or the one that --node names. */
-  readonly client: ControlClient
+  readonly client: ApiClient
 }
 
-type CallOf<Usage, Flag extends string> = NoInfer<Call<OptionsOf<Flag>, ArgumentsOf<Usage>>>
+type CommandContextOf<Usage, Flag extends string> = NoInfer<
+  CommandContext<OptionsOf<Flag>, ArgumentsOf<Usage>>
+>
 
 /** False if there is a problem: the exit code is then 1. */
-type Outcome = Promise<boolean | void>
+type CommandResult = Promise<boolean | void>
 
-export interface Command extends Description<string, string> {
-  readonly run: (call: Call) => Outcome
+export interface Command extends CommandDescription<string, string> {
+  readonly run: (context: CommandContext) => CommandResult
 }
 
 export function command<Usage extends string, Flag extends string = never>(
-  definition: Description<Usage, Flag> & { readonly run: (call: CallOf<Usage, Flag>) => Outcome },
+  definition: CommandDescription<Usage, Flag> & {
+    readonly run: (context: CommandContextOf<Usage, Flag>) => CommandResult
+  },
 ): Command {
   // The parser accepts only input that matches the usage and the flags.
-  return { ...definition, run: (call) => definition.run(call as CallOf<Usage, Flag>) }
+  return {
+    ...definition,
+    run: (context) => definition.run(context as CommandContextOf<Usage, Flag>),
+  }
 }
 
-interface Query<Input, Result> {
-  readonly request: (call: Input) => Promise<Result>
-  readonly show: (result: Result, output: Output, client: ControlClient) => string | Promise<string>
+interface QueryDefinition<TContext, Result> {
+  readonly request: (context: TContext) => Promise<Result>
+  readonly show: (result: Result, output: Output, client: ApiClient) => string | Promise<string>
   readonly isSuccess?: (result: Result) => boolean
 }
 
@@ -91,13 +98,14 @@ export function query<Result, Usage extends string, Flag extends string = never>
   show,
   isSuccess = () => true,
   ...description
-}: Description<Usage, Flag> & Query<CallOf<Usage, Flag>, Result>): Command {
+}: CommandDescription<Usage, Flag> &
+  QueryDefinition<CommandContextOf<Usage, Flag>, Result>): Command {
   return {
     ...description,
     options: { ...description.options, '--json': 'print JSON' },
-    async run(call) {
-      const { options, terminal, client } = call
-      const result = await request(call as CallOf<Usage, Flag>)
+    async run(context) {
+      const { options, terminal, client } = context
+      const result = await request(context as CommandContextOf<Usage, Flag>)
       const text =
         'json' in options
           ? JSON.stringify(result, undefined, 2)

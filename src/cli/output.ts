@@ -8,7 +8,7 @@ import type { Output } from './terminal.ts'
 
 /** Returns the standard output. The process exits with 1 when a write fails. */
 export function openStandardOutput(): Output {
-  const output: Output = fstatSync(1).isFile() ? wholeWrites(1) : process.stdout
+  const output: Output = fstatSync(1).isFile() ? createFullWriteStream(1) : process.stdout
 
   output.on('error', ({ code, message }: NodeJS.ErrnoException) => {
     // The reader has seen enough, as in "lampfield devices | head".
@@ -22,7 +22,7 @@ export function openStandardOutput(): Output {
 }
 
 /** `process.stdout` makes one system call for a file, and drops what that call did not take. */
-function wholeWrites(descriptor: number): Writable {
+function createFullWriteStream(descriptor: number): Writable {
   return new Writable({
     write(chunk: Buffer, _encoding, done) {
       try {

@@ -2,33 +2,33 @@
 import { readFileSync } from 'node:fs'
 import { Command as Parser, CommanderError, Help } from 'commander'
 import { isBug } from '../cluster/telemetry.ts'
-import { ControlClient } from '../control/client/client.ts'
+import { ApiClient } from '../control/client/client.ts'
 import { parseRemoteNode } from '../control/client/remote.ts'
-import { invalid, LampfieldError, messageOf } from '../model/error.ts'
+import { invalidArgument, LampfieldError, messageOf } from '../model/error.ts'
 import { CommandError } from './command-error.ts'
-import { changeCommands } from './commands/changes.ts'
-import { command, commonFlags, type Call, type Command } from './command.ts'
-import { complete, completionScripts, isHarmless } from './commands/completion.ts'
+import { explainAndWatchCommands } from './commands/changes.ts'
+import { command, commonFlags, type CommandContext, type Command } from './command.ts'
+import { complete, completionScripts, isShellSafe } from './commands/completion.ts'
 import { configCommands } from './commands/config.ts'
-import { Console } from './commands/console.ts'
+import { AsteriskStyleConsole } from './commands/console.ts'
 import { deviceCommands } from './commands/devices.ts'
 import { healthCommands } from './commands/health.ts'
 import {
-  examplesText,
-  firstExamples,
+  formatExamples,
+  mainHelpExamples,
   headingOf,
-  inHelpOrder,
-  otherHeading,
+  sortForHelp,
+  otherCommandsHeading,
   parentSummaries,
 } from './commands/help.ts'
 import { configFlag, installationCommands } from './commands/installation.ts'
 import { mailboxCommands } from './commands/mailboxes.ts'
-import { manualPage } from './commands/manual.ts'
+import { formatManPage } from './commands/manual.ts'
 import { memberCommands } from './commands/members.ts'
 import { statusCommand } from './commands/status.ts'
 import { valueCommands } from './commands/values.ts'
-import { readDataDirectory, rows } from './configuration/configuration.ts'
-import { delayRestart, isJournal, withPriority } from './daemon/systemd.ts'
+import { readDataDirectory, allSettings } from './configuration/configuration.ts'
+import { delayRestart, isJournalStream, withJournalPriority } from './daemon/systemd.ts'
 import type { Terminal } from './terminal.ts'
 
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
@@ -38,7 +38,7 @@ const { version } = JSON.parse(
 
 /** The flags of the settings in `[general]`. `--data-dir` is known to all commands. */
 const settingFlags = Object.fromEntries(
-  rows
+  allSettings
     .filter(({ section, name }) => section === 'general' && name !== 'dataDir')
     .map(({ flag, placeholder, isList, help }) => [
       `${flag} <${placeholder.toLowerCase()}${isList ? '...' : ''}>`,
@@ -47,18 +47,18 @@ const settingFlags = Object.fromEntries(
 )
 
 /** The commands that ask the running node. */
-const queries: readonly Command[] = [
+const nodeQueryCommands: readonly Command[] = [
   statusCommand,
   ...memberCommands,
   ...deviceCommands,
   ...mailboxCommands,
   ...valueCommands,
-  ...changeCommands,
+  ...explainAndWatchCommands,
   ...healthCommands,
 ]
 
 /** All commands, in the order of the help. */
-export const commands: readonly Command[] = inHelpOrder([
+export const commands: readonly Command[] = sortForHelp([
   command({
     usage: 'start',
     scope: 'daemon',
@@ -68,8 +68,8 @@ export const commands: readonly Command[] = inHelpOrder([
     examples: ['start --http 127.0.0.1:8090', 'start --data-dir /tmp/second --name second'],
     async run({ options, terminal }) {
       // Its libraries need longer to load than other commands to run.
-      const { runNode } = await import('./daemon/start.ts')
-      await runNode(options, terminal, version)
+      const { runDaemon } = await import('./daemon/start.ts')
+      await runDaemon(options, terminal, version)
     },
   }),
   command({
@@ -87,11 +87,11 @@ export const commands: readonly Command[] = inHelpOrder([
         return runWebDemo(terminal)
       }
 
-      const { runStory } = await import('./demo/story.ts')
-      return runStory(terminal)
+      const { runTerminalDemo } = await import('./demo/story.ts')
+      return runTerminalDemo(terminal)
     },
   }),
-  ...queries,
+  ...nodeQueryCommands,
   ...configCommands,
   ...installationCommands,
   command({
@@ -100,13 +100,13 @@ export const commands: readonly Command[] = inHelpOrder([
     help: 'Opens a console that understands the commands of Asterisk, or runs one line of it. -rx does the same as in Asterisk.',
     examples: ['console', '-rx "core show hints"', '-rx "devstate change Custom:mystate INUSE"'],
     async run({ args: [line], options, terminal, client }) {
-      const where = Object.entries({
+      const nodeFlags = Object.entries({
         '--data-dir': options.dataDir,
         '--node': options.node,
         '--token-file': options.tokenFile,
       }).flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]))
-      const console = new Console(terminal, client, queries, (words) =>
-        run([...words, ...where], terminal),
+      const console = new AsteriskStyleConsole(terminal, client, nodeQueryCommands, (words) =>
+        run([...words, ...nodeFlags], terminal),
       )
       return (await (line === undefined ? console.interact() : console.execute(line))) === 0
     },
@@ -120,7 +120,9 @@ export const commands: readonly Command[] = inHelpOrder([
     async run({ args: [shell], terminal }) {
       const script = completionScripts[shell]
       if (script === undefined) {
-        throw invalid(`"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`)
+        throw invalidArgument(
+          `"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`,
+        )
       }
       terminal.stdout.write(`${script}\n`)
     },
@@ -131,7 +133,7 @@ export const commands: readonly Command[] = inHelpOrder([
     summary: 'Print the man page',
     help: 'Prints the manual page of all commands.',
     examples: ['manual | man -l -'],
-    run: async ({ terminal }) => void terminal.stdout.write(manualPage(commands, version)),
+    run: async ({ terminal }) => void terminal.stdout.write(formatManPage(commands, version)),
   }),
 ])
 
@@ -139,7 +141,7 @@ export const commands: readonly Command[] = inHelpOrder([
  * Verbs of other daemons, and what does their work here. By their spelling, the parser would
  * suggest `start` or `db get`.
  */
-const otherVerbs = {
+const remedyByUnsupportedVerb = {
   stop: 'run "systemctl stop lampfield", or send SIGTERM to the node',
   restart: 'run "systemctl restart lampfield"',
   'db set': 'run "lampfield db put FAMILY KEY VALUE"',
@@ -151,15 +153,15 @@ const otherVerbs = {
  */
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
   let isSuccess = true
-  const parser = createParser(terminal, commandsFor(args), async (command, parsed) => {
-    const call = callOf(parsed, terminal)
-    assertInScope(command, call)
-    isSuccess = (await command.run(call)) !== false
+  const parser = createParser(terminal, commandsFor(args), async (command, subcommand) => {
+    const context = createCommandContext(subcommand, terminal)
+    assertInScope(command, context)
+    isSuccess = (await command.run(context)) !== false
   })
   try {
     // Administrators of Asterisk are used to "asterisk -rx COMMAND".
-    const [first = '', ...others] = args
-    await parser.parseAsync(/^-(r[vx]*|x)$/.test(first) ? ['console', ...others] : args, {
+    const [first = '', ...remainingArgs] = args
+    await parser.parseAsync(/^-(r[vx]*|x)$/.test(first) ? ['console', ...remainingArgs] : args, {
       from: 'user',
     })
     return isSuccess ? 0 : 1
@@ -169,7 +171,9 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
 
     const message = (isBug(error) ? (error as Error).stack : undefined) ?? messageOf(error)
     const lines = `${message.replaceAll(/^/gm, 'lampfield: ')}\n`
-    terminal.stderr.write(isJournal(2, terminal.env) ? withPriority('error', lines) : lines)
+    terminal.stderr.write(
+      isJournalStream(2, terminal.env) ? withJournalPriority('error', lines) : lines,
+    )
     if (
       error instanceof LampfieldError &&
       (error.code === 'invalid-argument' || error.code === 'file-invalid')
@@ -181,30 +185,30 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
   }
 }
 
-function callOf(parsed: Parser, terminal: Terminal): Call {
-  const options = parsed.optsWithGlobals<Call<{ config?: string }>['options']>()
+function createCommandContext(subcommand: Parser, terminal: Terminal): CommandContext {
+  const options = subcommand.optsWithGlobals<CommandContext<{ config?: string }>['options']>()
   const { node, tokenFile, dataDir, config } = options
-  const onWait = (what: string): void => {
-    terminal.stderr.write(`the node has just started, and is waiting for ${what}\n`)
+  const onWait = (waitingFor: string): void => {
+    terminal.stderr.write(`the node has just started, and is waiting for ${waitingFor}\n`)
   }
 
   return {
-    args: parsed.args,
+    args: subcommand.args,
     options,
     terminal,
     // Only commands that ask the node need its directory.
     get client() {
-      if (node !== undefined) return new ControlClient('', parseRemoteNode(node, tokenFile), onWait)
+      if (node !== undefined) return new ApiClient('', parseRemoteNode(node, tokenFile), onWait)
 
       const directory = readDataDirectory({ dataDir, config }, terminal.env)
-      return new ControlClient(directory, undefined, onWait)
+      return new ApiClient(directory, undefined, onWait)
     },
   }
 }
 
-function assertInScope({ usage, scope }: Command, { options }: Call): void {
+function assertInScope({ usage, scope }: Command, { options }: CommandContext): void {
   if (scope !== undefined && options.node !== undefined) {
-    throw invalid(`"${usage}" works on this machine only: leave out --node`)
+    throw invalidArgument(`"${usage}" works on this machine only: leave out --node`)
   }
   // Node.js has no unix sockets in files there, so the daemon could not open its control socket.
   if (scope === 'daemon' && process.platform === 'win32') {
@@ -217,15 +221,15 @@ function assertInScope({ usage, scope }: Command, { options }: Call): void {
  * them, which only the main help and the suggestions for an unknown command need.
  */
 function commandsFor([first]: readonly string[]): readonly Command[] {
-  const all = [...commands, completeCommand, packageCommand]
-  const named = all.filter(({ usage }) => usage.split(' ')[0] === first)
-  return named.length > 0 ? named : all
+  const all = [...commands, completeCommand, packageFilesCommand]
+  const matching = all.filter(({ usage }) => usage.split(' ')[0] === first)
+  return matching.length > 0 ? matching : all
 }
 
 function createParser(
   { stdout, stderr }: Terminal,
   candidates: readonly Command[],
-  execute: (command: Command, parsed: Parser) => Promise<void>,
+  execute: (command: Command, subcommand: Parser) => Promise<void>,
 ): Parser {
   const program = new Parser('lampfield')
     .description('Shares device states and message waiting between PBX servers, without a broker.')
@@ -238,7 +242,7 @@ function createParser(
       showGlobalOptions: true,
       subcommandTerm: (command) => new Help().subcommandTerm(command).replace(' [options]', ''),
     })
-    .addHelpText('after', examplesText(firstExamples))
+    .addHelpText('after', formatExamples(mainHelpExamples))
     .configureOutput({
       writeOut: (text) => stdout.write(text),
       writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')),
@@ -247,20 +251,20 @@ function createParser(
   for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
   for (const command of candidates) {
     const { usage, summary, help, options = {}, examples = [] } = command
-    const { parent, own } = placeOf(program, usage)
-    const parsed = parent
-      .command(own, { hidden: !commands.includes(command) })
+    const { parent, localUsage } = ensureParentCommand(program, usage)
+    const subcommand = parent
+      .command(localUsage, { hidden: !commands.includes(command) })
       .summary(summary)
       .description(help)
-    for (const [flag, text] of Object.entries(options)) parsed.option(flag, text)
-    if (examples.length > 0) parsed.addHelpText('after', examplesText(examples))
-    parsed.action(() => execute(command, parsed))
+    for (const [flag, text] of Object.entries(options)) subcommand.option(flag, text)
+    if (examples.length > 0) subcommand.addHelpText('after', formatExamples(examples))
+    subcommand.action(() => execute(command, subcommand))
   }
-  for (const [verb, remedy] of Object.entries(otherVerbs)) {
+  for (const [verb, remedy] of Object.entries(remedyByUnsupportedVerb)) {
     const refuse = (): never => program.error(`error: unknown command '${verb}': ${remedy}`)
-    const { parent, own } = placeOf(program, verb)
+    const { parent, localUsage } = ensureParentCommand(program, verb)
     parent
-      .command(own, { hidden: true })
+      .command(localUsage, { hidden: true })
       .helpOption(false)
       .allowUnknownOption()
       .allowExcessArguments()
@@ -269,23 +273,26 @@ function createParser(
 
   for (const command of program.commands) command.helpGroup(headingOf(command.name()))
   return program
-    .commandsGroup(otherHeading)
+    .commandsGroup(otherCommandsHeading)
     .helpCommand('help [command]', 'Show the help of a command')
 }
 
 /** Returns the parser that a command such as `db get <key>` belongs to, and its usage there. */
-function placeOf(program: Parser, usage: string): { parent: Parser; own: string } {
-  const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
-  if (group === undefined) return { parent: program, own }
+function ensureParentCommand(
+  program: Parser,
+  usage: string,
+): { parent: Parser; localUsage: string } {
+  const [, group, localUsage = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
+  if (group === undefined) return { parent: program, localUsage }
 
   const parent =
-    program.commands.find((one) => one.name() === group) ??
+    program.commands.find((candidate) => candidate.name() === group) ??
     program.command(group).description(parentSummaries[group] ?? '')
-  return { parent, own }
+  return { parent, localUsage }
 }
 
 /** The Debian package calls it. */
-const packageCommand = command({
+const packageFilesCommand = command({
   usage: 'package-files',
   scope: 'local',
   summary: 'Write the files of the Debian package',
@@ -305,14 +312,14 @@ const completeCommand = command({
   async run({ args: [line], terminal, client }) {
     const words = line.split(/\s+/).slice(1)
     const directory = words[words.indexOf('--data-dir') + 1]
-    const found = await complete(
+    const completions = await complete(
       commands,
       words,
-      words.includes('--data-dir') && directory ? new ControlClient(directory) : client,
+      words.includes('--data-dir') && directory ? new ApiClient(directory) : client,
     )
     terminal.stdout.write(
-      found
-        .filter(isHarmless)
+      completions
+        .filter(isShellSafe)
         .map((word) => `${word}\n`)
         .join(''),
     )

@@ -38,7 +38,7 @@ export function runProgram(
 }
 
 /** Returns the output of `asterisk -rx`. */
-export async function runConsole(
+export async function runAsteriskCommand(
   command: string,
   timeoutMs: number = consoleTimeoutMs,
 ): Promise<string> {

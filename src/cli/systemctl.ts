@@ -3,13 +3,13 @@ import { CommandError } from './command-error.ts'
 import { runProgram, type ProgramResult } from './programs.ts'
 
 /** systemd itself waits for 90 seconds. */
-const timeoutMs = 100_000
-const unitNotFound = 5
+const systemctlTimeoutMs = 100_000
+const unitNotFoundExitCode = 5
 
 export type UnitVerb = 'start' | 'stop' | 'restart'
 
 const systemctl = (...args: readonly string[]): Promise<ProgramResult> =>
-  runProgram('systemctl', [...args, 'lampfield'], timeoutMs)
+  runProgram('systemctl', [...args, 'lampfield'], systemctlTimeoutMs)
 
 /** Resolves with false if there is no such unit, or no systemd. */
 export async function controlUnit(verb: UnitVerb): Promise<boolean> {
@@ -32,5 +32,5 @@ export async function readUnit(): Promise<{ isLoaded: boolean; pid: number }> {
 function lacksUnit(result: ProgramResult): boolean {
   if (result.kind !== 'exited') return result.kind === 'not-started'
   const lacksSystemd = /not been booted with systemd|connect to .*bus/i.test(result.output)
-  return lacksSystemd || result.code === unitNotFound
+  return lacksSystemd || result.code === unitNotFoundExitCode
 }

@@ -1,7 +1,7 @@
 /** Input and output of commands: colours, tables, and text that is safe to print. */
 import { createInterface } from 'node:readline'
 import { styleText } from 'node:util'
-import { builtInChannel } from '../model/built-in-channels.ts'
+import { findBuiltInChannel } from '../model/built-in-channels.ts'
 
 /** What a command reads and writes: `process`, or streams of a test. */
 export interface Terminal {
@@ -16,7 +16,7 @@ export type Output = NodeJS.WritableStream & { readonly isTTY?: boolean }
 type Colour = 'red' | 'green' | 'yellow' | 'cyan' | 'gray'
 
 /** Colours repeat what the words say, so nothing is lost without them. */
-const colours: Readonly<Record<string, Colour>> = {
+const colourByState: Readonly<Record<string, Colour>> = {
   NOT_INUSE: 'green',
   INUSE: 'red',
   BUSY: 'red',
@@ -33,13 +33,13 @@ const colours: Readonly<Record<string, Colour>> = {
 }
 
 /** The colour of a state or status. */
-export const colourOf = (word: string): Colour | undefined => colours[word]
+export const colourOf = (word: string): Colour | undefined => colourByState[word]
 
 /**
  * Text in a colour if the output is a terminal. The default is the colour of the state or status
  * that the text names.
  */
-export function paint(
+export function colourize(
   output: Output,
   text: string,
   colour: Colour | undefined = colourOf(text),
@@ -48,7 +48,7 @@ export function paint(
 }
 
 /** Rows in aligned columns, numbers on the right. */
-export function table<Row>(
+export function formatTable<Row>(
   output: Output,
   rows: readonly Row[],
   columns: Readonly<Record<string, (row: Row) => string | number>>,
@@ -61,33 +61,33 @@ export function table<Row>(
     cells.reduce((width, line) => Math.max(width, String(line[column]).length), 0),
   )
   const isNumber = widths.map((_, column) => typeof cells[1]?.[column] === 'number')
-  const aligned = (cell: string | number, column: number): string => {
-    const blanks = ' '.repeat((widths[column] ?? 0) - String(cell).length)
-    const painted = paint(output, String(cell))
-    return isNumber[column] === true ? blanks + painted : painted + blanks
+  const alignCell = (cell: string | number, column: number): string => {
+    const padding = ' '.repeat((widths[column] ?? 0) - String(cell).length)
+    const coloured = colourize(output, String(cell))
+    return isNumber[column] === true ? padding + coloured : coloured + padding
   }
-  return cells.map((line) => line.map(aligned).join('  ').trimEnd()).join('\n')
+  return cells.map((line) => line.map(alignCell).join('  ').trimEnd()).join('\n')
 }
 
 /** The local date and time, to the second. */
-export const dateText = (time: number): string => new Date(time).toLocaleString('sv')
+export const formatDateTime = (time: number): string => new Date(time).toLocaleString('sv')
 
 /** The column EXPIRES of a table, or no column if none of its rows expires. */
 export function expiryColumn<Row extends { readonly expiresAt?: number }>(
   rows: readonly Row[],
 ): Record<string, (row: Row) => string> {
   if (rows.every(({ expiresAt }) => expiresAt === undefined)) return {}
-  return { EXPIRES: ({ expiresAt }) => (expiresAt === undefined ? '-' : dateText(expiresAt)) }
+  return { EXPIRES: ({ expiresAt }) => (expiresAt === undefined ? '-' : formatDateTime(expiresAt)) }
 }
 
 /** A value of any channel. */
-export function valueText(channel: string, value: unknown): string {
+export function formatValue(channel: string, value: unknown): string {
   if (value === null || value === undefined) return 'nothing'
-  return builtInChannel(channel)?.format(value) ?? JSON.stringify(value)
+  return findBuiltInChannel(channel)?.format(value) ?? JSON.stringify(value)
 }
 
 /** A duration in its largest fitting unit, such as `4.2 s` or `17 min`. */
-export function durationText(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)} ms`
   if (ms < 10_000) return `${(ms / 1000).toFixed(1)} s`
   const units = [
@@ -96,24 +96,24 @@ export function durationText(ms: number): string {
     [120_000, 60_000, 'min'],
     [0, 1000, 's'],
   ] as const
-  const [, size, unit] = units.find(([from]) => ms >= from)!
-  return `${Math.floor(ms / size)} ${unit}`
+  const [, unitMs, unit] = units.find(([minMs]) => ms >= minMs)!
+  return `${Math.floor(ms / unitMs)} ${unit}`
 }
 
 /** The local time of day, to the millisecond, after the date if it is not today. */
-export function timeText(time: string | number): string {
+export function formatTime(time: string | number): string {
   const date = new Date(time)
-  const day =
+  const datePrefix =
     date.toDateString() === new Date().toDateString() ? '' : `${date.toLocaleDateString('sv')} `
-  return `${day}${date.toTimeString().slice(0, 8)}.${String(date.getMilliseconds()).padStart(3, '0')}`
+  return `${datePrefix}${date.toTimeString().slice(0, 8)}.${String(date.getMilliseconds()).padStart(3, '0')}`
 }
 
 /** A number with its noun, such as `1 value` or `3,000 values`. */
-export const counted = (count: number, noun: string): string =>
+export const formatCount = (count: number, noun: string): string =>
   `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 
 /** Prints a warning. The command goes on, and its standard output and exit code stay the same. */
-export function warn({ stderr }: Terminal, message: string): void {
+export function printWarning({ stderr }: Terminal, message: string): void {
   stderr.write(`lampfield: warning: ${message}\n`)
 }
 

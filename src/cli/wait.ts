@@ -1,7 +1,7 @@
 /** Waits for Asterisk and the node, which commands can only poll. */
 import { setTimeout } from 'node:timers/promises'
 
-const pollMs = 250
+const pollIntervalMs = 250
 
 /** Resolves with false if the condition is still false after the timeout. */
 export async function pollUntil(
@@ -13,7 +13,7 @@ export async function pollUntil(
   while (Date.now() < deadline) {
     signal?.throwIfAborted()
     if (await condition()) return true
-    await setTimeout(pollMs)
+    await setTimeout(pollIntervalMs)
   }
   return false
 }

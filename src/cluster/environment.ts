@@ -23,7 +23,7 @@ export interface Clock {
 }
 
 /** The longest delay of a timer, almost 25 days. Node.js replaces a longer delay with 1 ms. */
-export const delayMaxMs: number = 2 ** 31 - 1
+export const maxTimerDelayMs: number = 2 ** 31 - 1
 
 /** The time of this machine. */
 export const systemClock: Clock = {
@@ -32,10 +32,10 @@ export const systemClock: Clock = {
   after(delayMs, task) {
     if (delayMs <= 0) {
       // A timer of 0 ms would wait for a whole one.
-      const turn = setImmediate(task)
-      return () => clearImmediate(turn)
+      const immediate = setImmediate(task)
+      return () => clearImmediate(immediate)
     }
-    const timer = setTimeout(task, Math.min(delayMs, delayMaxMs))
+    const timer = setTimeout(task, Math.min(delayMs, maxTimerDelayMs))
     return () => clearTimeout(timer)
   },
 }
@@ -53,7 +53,7 @@ export function every(clock: Clock, periodMs: number, task: () => void): Cancel 
  * Sleeps until the earliest time that it is given, and then calls once. It takes times between
  * `start` and `stop`.
  */
-export class Timer {
+export class DeadlineTimer {
   #dueAt = Number.POSITIVE_INFINITY
   #cancel: Cancel | undefined
 
@@ -93,16 +93,16 @@ export class Timer {
 /**
  * Resolves after `delayMs`, or at once when the signal is aborted. The caller checks the signal.
  */
-export function pause(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
+export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) return resolve()
-    const end = (): void => {
+    const finish = (): void => {
       cancel()
-      signal?.removeEventListener('abort', end)
+      signal?.removeEventListener('abort', finish)
       resolve()
     }
-    const cancel = clock.after(delayMs, end)
-    signal?.addEventListener('abort', end)
+    const cancel = clock.after(delayMs, finish)
+    signal?.addEventListener('abort', finish)
   })
 }
 
@@ -113,10 +113,10 @@ export function pause(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 export function onAbort(
   signal: AbortSignal | undefined,
   settled: AbortSignal,
-  call: () => void,
+  callback: () => void,
 ): void {
-  if (signal?.aborted === true) call()
-  else signal?.addEventListener('abort', call, { once: true, signal: settled })
+  if (signal?.aborted === true) callback()
+  else signal?.addEventListener('abort', callback, { once: true, signal: settled })
 }
 
 /** Resolves when all promises have settled, or when the signal is aborted. */
@@ -155,21 +155,21 @@ export const defaultLog: Log = {
  * A node logs from timers and sockets, where an error would end the process. A line that cannot be
  * written is lost.
  */
-export function guardedLog(log: Log): Log {
-  const guarded =
+export function ignoringLogErrors(log: Log): Log {
+  const guardLevel =
     (level: LogLevel): Log[LogLevel] =>
-    (...line) => {
+    (...args) => {
       try {
-        log[level](...line)
+        log[level](...args)
       } catch {
         // The disk is full, for example, and there is no other place to say so.
       }
     }
   return {
-    error: guarded('error'),
-    warn: guarded('warn'),
-    info: guarded('info'),
-    debug: guarded('debug'),
+    error: guardLevel('error'),
+    warn: guardLevel('warn'),
+    info: guardLevel('info'),
+    debug: guardLevel('debug'),
   }
 }
 

@@ -9,7 +9,7 @@ import { LampfieldError } from '../model/error.ts'
 import type { Cancel, Clock } from './environment.ts'
 
 /** Longer slices would delay the messages of other nodes. */
-const sliceMaxMs = 8
+const maxSliceMs = 8
 
 /**
  * Long work. It yields where its part is consistent: events are handled there, and the work can
@@ -21,7 +21,7 @@ export interface EventSink<Event> {
   emit(event: Event): void
   run(work: Work): void
   /** Runs work, and resolves when it is done. Rejects with its error, or with `not-running`. */
-  finish(work: Work): Promise<void>
+  runToCompletion(work: Work): Promise<void>
 }
 
 export interface QueueHandlers<Event> {
@@ -37,9 +37,9 @@ interface Job {
 
 export class EventQueue<Event> implements EventSink<Event> {
   #events: Event[] = []
-  readonly #ready: Job[] = []
+  readonly #readyJobs: Job[] = []
   /** The jobs that wait for their next slice, with their timers. */
-  readonly #paused = new Map<Job, Cancel>()
+  readonly #pausedJobs = new Map<Job, Cancel>()
   #state: 'idle' | 'flushing' | 'stopped' = 'idle'
   #isFlushQueued = false
 
@@ -50,7 +50,7 @@ export class EventQueue<Event> implements EventSink<Event> {
 
   /** Whether all events are handled, and no work is waiting or paused. */
   get isEmpty(): boolean {
-    return this.#events.length === 0 && this.#ready.length === 0 && this.#paused.size === 0
+    return this.#events.length === 0 && this.#readyJobs.length === 0 && this.#pausedJobs.size === 0
   }
 
   emit(event: Event): void {
@@ -60,11 +60,11 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 
   run(work: Work): void {
-    this.#add({ work })
+    this.#addJob({ work })
   }
 
-  finish(work: Work): Promise<void> {
-    return new Promise((resolve, reject) => this.#add({ work, caller: { resolve, reject } }))
+  runToCompletion(work: Work): Promise<void> {
+    return new Promise((resolve, reject) => this.#addJob({ work, caller: { resolve, reject } }))
   }
 
   /**
@@ -76,7 +76,7 @@ export class EventQueue<Event> implements EventSink<Event> {
 
     this.#state = 'flushing'
     this.#handleEvents()
-    for (let job = this.#ready.shift(); job !== undefined; job = this.#ready.shift()) {
+    for (let job = this.#readyJobs.shift(); job !== undefined; job = this.#readyJobs.shift()) {
       this.#runSlice(job)
     }
     this.#state = 'idle'
@@ -87,14 +87,14 @@ export class EventQueue<Event> implements EventSink<Event> {
     this.#state = 'stopped'
     this.#events = []
 
-    for (const cancel of this.#paused.values()) cancel()
-    for (const job of [...this.#ready.splice(0), ...this.#paused.keys()]) abandon(job)
-    this.#paused.clear()
+    for (const cancel of this.#pausedJobs.values()) cancel()
+    for (const job of [...this.#readyJobs.splice(0), ...this.#pausedJobs.keys()]) abandonJob(job)
+    this.#pausedJobs.clear()
   }
 
-  #add(job: Job): void {
-    if (this.#state === 'stopped') return abandon(job)
-    this.#ready.push(job)
+  #addJob(job: Job): void {
+    if (this.#state === 'stopped') return abandonJob(job)
+    this.#readyJobs.push(job)
     this.#flushSoon()
   }
 
@@ -123,20 +123,20 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 
   #runSlice(job: Job): void {
-    const endAt = this.clock.now() + sliceMaxMs
+    const sliceDeadline = this.clock.now() + maxSliceMs
     let step: IteratorResult<boolean | void>
     do {
       step = this.#runStep(job)
       this.#handleEvents()
-    } while (step.done !== true && step.value !== true && this.clock.now() < endAt)
+    } while (step.done !== true && step.value !== true && this.clock.now() < sliceDeadline)
 
     if (step.done === true) return
     const resume = (): void => {
-      this.#paused.delete(job)
-      this.#ready.push(job)
+      this.#pausedJobs.delete(job)
+      this.#readyJobs.push(job)
       this.flush()
     }
-    this.#paused.set(job, this.clock.after(0, resume))
+    this.#pausedJobs.set(job, this.clock.after(0, resume))
   }
 
   #runStep({ work, caller }: Job): IteratorResult<boolean | void> {
@@ -152,7 +152,7 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 }
 
-function abandon({ work, caller }: Job): void {
+function abandonJob({ work, caller }: Job): void {
   work.return()
   caller?.reject(new LampfieldError('not-running', 'the node has stopped'))
 }

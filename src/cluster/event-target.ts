@@ -1,5 +1,5 @@
 /** Typed events, with the interface of `EventTarget`. */
-import { aFunction, aSignal, assertKind } from '../model/arguments.ts'
+import { aFunction, aSignal, assertArgumentType } from '../model/arguments.ts'
 import { onAbort } from './environment.ts'
 
 /** An event as listeners get it. */
@@ -46,7 +46,7 @@ export class TypedEventTarget<Events extends object> {
     name: Name,
     listener: (event: NodeEvent<any>) => void,
   ): void {
-    this.#remove(name, (known) => known.listener === listener)
+    this.#remove(name, (registration) => registration.listener === listener)
   }
 
   /** @internal Adds a listener, for the events of one channel if it is given. */
@@ -56,18 +56,18 @@ export class TypedEventTarget<Events extends object> {
     { signal, once = false }: ListenerOptions,
     channel?: string,
   ): void {
-    assertKind('a listener', listener, aFunction)
-    if (signal) assertKind('the option signal of addEventListener', signal, aSignal)
-    const known = this.#registrations.get(name) ?? []
+    assertArgumentType('a listener', listener, aFunction)
+    if (signal) assertArgumentType('the option signal of addEventListener', signal, aSignal)
+    const existing = this.#registrations.get(name) ?? []
     if (
       signal?.aborted === true ||
-      known.some((other) => other.listener === listener && other.channel === channel)
+      existing.some((other) => other.listener === listener && other.channel === channel)
     ) {
       return
     }
     const removed = new AbortController()
     const registration = { listener, once, channel, removed }
-    this.#registrations.set(name, [...known, registration])
+    this.#registrations.set(name, [...existing, registration])
     onAbort(signal, removed.signal, () => this.#remove(name, (other) => other === registration))
   }
 
@@ -100,12 +100,12 @@ export class TypedEventTarget<Events extends object> {
     }
   }
 
-  #remove(name: keyof Events, isMeant: (registration: Registration) => boolean): void {
+  #remove(name: keyof Events, shouldRemove: (registration: Registration) => boolean): void {
     const registrations = this.#registrations.get(name) ?? []
     for (const registration of registrations) {
-      if (isMeant(registration)) registration.removed.abort()
+      if (shouldRemove(registration)) registration.removed.abort()
     }
-    const kept = registrations.filter((registration) => !registration.removed.signal.aborted)
-    this.#registrations.set(name, kept)
+    const remaining = registrations.filter((registration) => !registration.removed.signal.aborted)
+    this.#registrations.set(name, remaining)
   }
 }

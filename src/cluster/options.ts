@@ -7,22 +7,22 @@ import {
   anObject,
   aNumber,
   aString,
-  checkedOptions,
-  assertKind,
-  strings,
+  validateOptions,
+  assertArgumentType,
+  aStringArray,
   warnOnce,
-  type Kind,
-  type Kinds,
+  type ArgumentType,
+  type OptionTypes,
 } from '../model/arguments.ts'
-import { builtInChannel, builtInNames } from '../model/built-in-channels.ts'
+import { findBuiltInChannel, builtInChannelNames } from '../model/built-in-channels.ts'
 import { aChannel, requireReducer } from '../model/channel.ts'
 import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
-import { invalid } from '../model/error.ts'
-import { nameFault } from '../model/name.ts'
-import { parseListen, parsePeer } from './network/address.ts'
+import { invalidArgument } from '../model/error.ts'
+import { nameErrorMessage } from '../model/name.ts'
+import { parseListenAddress, parsePeerAddress } from './network/address.ts'
 import {
-  guardedLog,
+  ignoringLogErrors,
   logLevels,
   defaultLog,
   systemClock,
@@ -144,25 +144,25 @@ export interface Settings extends Omit<NodeOptions, 'clusterKey' | 'channels' | 
   readonly identity: () => Identity
 }
 
-const keysMax = 8
-const channelsMax = 16
+const maxClusterKeys = 8
+const maxChannels = 16
 
-const aKey: Kind = {
+const aClusterKey: ArgumentType = {
   name: '32 bytes or 64 hexadecimal digits',
   test: (value) => isUint8Array(value) || aString.test(value),
 }
 
-const kinds: Kinds<NodeOptions> = {
+const nodeOptionTypes: OptionTypes<NodeOptions> = {
   cluster: aString,
   entityId: aString,
   name: aString,
   dataDirectory: aString,
   channels: { name: 'an array', test: Array.isArray },
-  latestDevices: strings,
-  listen: strings,
-  peers: strings,
+  latestDevices: aStringArray,
+  listen: aStringArray,
+  peers: aStringArray,
   mdns: aBoolean,
-  clusterKey: { ...aKey, test: (value) => [value].flat().every(aKey.test) },
+  clusterKey: { ...aClusterKey, test: (value) => [value].flat().every(aClusterKey.test) },
   admit: aString,
   heartbeatMs: aNumber,
   entriesMax: aNumber,
@@ -177,18 +177,20 @@ const kinds: Kinds<NodeOptions> = {
   deletionsMax: aNumber,
 }
 
-const channelKinds: Kinds<ChannelOption> = {
+const channelOptionTypes: OptionTypes<ChannelOption> = {
   channel: aChannel,
   publish: aBoolean,
   subscribe: aBoolean,
 }
 
 /** Checks the options. Throws `invalid-argument`. */
-export function readOptions(given: NodeOptions): Settings {
-  const options = checkedOptions('createNode', given, kinds)
+export function readOptions(rawOptions: NodeOptions): Settings {
+  const options = validateOptions('createNode', rawOptions, nodeOptionTypes)
   // A secret that was not found must not open the cluster.
-  if (given.clusterKey === null) assertKind('the option clusterKey of createNode', null, aKey)
-  if ('clusterKey' in given && given.clusterKey === undefined) {
+  if (rawOptions.clusterKey === null) {
+    assertArgumentType('the option clusterKey of createNode', null, aClusterKey)
+  }
+  if ('clusterKey' in rawOptions && rawOptions.clusterKey === undefined) {
     warnOnce(
       'the option clusterKey of createNode is undefined, so hosts can join without a key: ' +
         'give the key, or [] for an open cluster',
@@ -204,35 +206,37 @@ export function readOptions(given: NodeOptions): Settings {
     entriesMax = 250_000,
   } = options
   for (const [option, value] of Object.entries({ cluster, name })) {
-    const fault = nameFault(value, 64)
-    if (fault !== undefined) {
-      throw invalid(`the option ${option} is ${JSON.stringify(value)}: ${fault}`)
+    const errorMessage = nameErrorMessage(value, 64)
+    if (errorMessage !== undefined) {
+      throw invalidArgument(`the option ${option} is ${JSON.stringify(value)}: ${errorMessage}`)
     }
   }
   if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000)) {
-    throw invalid(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
+    throw invalidArgument(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
   }
   if (!(Number.isInteger(entriesMax) && entriesMax > 0)) {
-    throw invalid(`entriesMax is ${entriesMax}: use a whole number above 0`)
+    throw invalidArgument(`entriesMax is ${entriesMax}: use a whole number above 0`)
   }
   if (![undefined, 'everyone', 'known'].includes(options.admit)) {
-    throw invalid(`admit is ${options.admit}: use everyone or known`)
+    throw invalidArgument(`admit is ${options.admit}: use everyone or known`)
   }
   const clusterKeys = [clusterKey].flat().map(readClusterKey)
-  if (clusterKeys.length > keysMax) {
-    throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
+  if (clusterKeys.length > maxClusterKeys) {
+    throw invalidArgument(
+      `there are ${clusterKeys.length} cluster keys: use at most ${maxClusterKeys}`,
+    )
   }
   return {
     clock: systemClock,
     identity: createIdentity,
     ...options,
-    log: guardedLog(options.log ?? defaultLog),
+    log: ignoringLogErrors(options.log ?? defaultLog),
     cluster,
     entityId: entityId === undefined ? undefined : parseEntityId(entityId),
     name,
     channels: readChannels(options),
-    listen: (options.listen ?? []).map(parseListen),
-    peers: (options.peers ?? []).map(parsePeer),
+    listen: (options.listen ?? []).map(parseListenAddress),
+    peers: (options.peers ?? []).map(parsePeerAddress),
     clusterKeys,
     heartbeatMs,
     entriesMax,
@@ -241,59 +245,62 @@ export function readOptions(given: NodeOptions): Settings {
 
 function readClusterKey(key: Uint8Array | string): Uint8Array {
   if (typeof key !== 'string' && key.length !== 32) {
-    throw invalid(`a cluster key has 32 bytes, and this one has ${key.length}`)
+    throw invalidArgument(`a cluster key has 32 bytes, and this one has ${key.length}`)
   }
   if (typeof key !== 'string') return key
   // A file or a variable can end with a line feed.
   const digits = key.trim()
   if (/^[0-9a-f]{64}$/i.test(digits)) return Buffer.from(digits, 'hex')
-  const seen = digits.length === 64 ? 'other characters' : `${digits.length} characters`
-  throw invalid(
-    `a cluster key that is a string has 64 hexadecimal digits, and this one has ${seen}`,
+  const actual = digits.length === 64 ? 'other characters' : `${digits.length} characters`
+  throw invalidArgument(
+    `a cluster key that is a string has 64 hexadecimal digits, and this one has ${actual}`,
   )
 }
 
 function readChannels(options: NodeOptions): Map<string, OpenChannel> {
   const { channels = ['device_state', 'mwi'], latestDevices = [], dataDirectory, storage } = options
-  const open = new Map<string, OpenChannel>()
+  const openChannels = new Map<string, OpenChannel>()
   for (const option of channels) {
     const role = isChannelOption(option) ? option : { channel: option }
-    assertKind('an item of the option channels', role.channel, aChannel)
+    assertArgumentType('an item of the option channels', role.channel, aChannel)
     const {
       channel: reference,
       publish = true,
       subscribe = true,
-    } = checkedOptions('an item of channels', role, channelKinds)
-    const channel = typeof reference === 'string' ? builtIn(reference, latestDevices) : reference
-    if (open.has(channel.name)) throw invalid(`the channel ${channel.name} is given twice`)
+    } = validateOptions('an item of channels', role, channelOptionTypes)
+    const channel =
+      typeof reference === 'string' ? defineBuiltInChannel(reference, latestDevices) : reference
+    if (openChannels.has(channel.name)) {
+      throw invalidArgument(`the channel ${channel.name} is given twice`)
+    }
 
-    const isOwnPersistent = typeof reference !== 'string' && Boolean(channel.persistent)
+    const isCustomPersistent = typeof reference !== 'string' && Boolean(channel.persistent)
     const hasStore = dataDirectory !== undefined || storage !== undefined
-    if (isOwnPersistent && !hasStore) {
+    if (isCustomPersistent && !hasStore) {
       process.emitWarning(
         `the channel ${channel.name} is persistent, but nothing is saved: give createNode a dataDirectory`,
       )
     }
-    open.set(channel.name, {
+    openChannels.set(channel.name, {
       channel,
       publish,
       subscribe,
       rule: channel.rule ?? requireReducer(channel, '').name,
     })
   }
-  if (open.size > channelsMax) {
-    throw invalid(`there are ${open.size} channels: use at most ${channelsMax}`)
+  if (openChannels.size > maxChannels) {
+    throw invalidArgument(`there are ${openChannels.size} channels: use at most ${maxChannels}`)
   }
-  return open
+  return openChannels
 }
 
 const isChannelOption = (option: ChannelOption | ChannelReference): option is ChannelOption =>
   anObject.test(option) && 'channel' in (option as object)
 
-function builtIn(name: string, latestDevices: readonly string[]): AnyChannel {
-  const channel = builtInChannel(name)
+function defineBuiltInChannel(name: string, latestDevices: readonly string[]): AnyChannel {
+  const channel = findBuiltInChannel(name)
   if (channel !== undefined) return channel.define(latestDevices)
-  throw invalid(
-    `"${name}" is not a built-in channel: use ${builtInNames.join(', ')} or a definition from defineChannel`,
+  throw invalidArgument(
+    `"${name}" is not a built-in channel: use ${builtInChannelNames.join(', ')} or a definition from defineChannel`,
   )
 }

@@ -7,19 +7,19 @@ import { messageOf } from '../model/error.ts'
 import type { Clock, Log } from './environment.ts'
 
 /** Other nodes cause most lines. So that none can fill the log, each kind has a limit. */
-const linesPerMinuteMax = { event: 1200, sync: 1200, failure: 300, drop: 30, bug: 5 }
-type LineKind = keyof typeof linesPerMinuteMax
+const maxLinesPerMinute = { event: 1200, sync: 1200, failure: 300, drop: 30, bug: 5 }
+type LineKind = keyof typeof maxLinesPerMinute
 
 /** The message of an error can quote what another node has sent. */
-const lineMaxLength = 500
+const maxLineLength = 500
 
-const dropCauses = {
+const dropReasonPhrases = {
   undecodable: 'it cannot be decoded',
   signature: 'its signature is invalid',
   hash: 'its updates do not have the hash in its head',
   limit: 'its author has too many entries, or too many waiting messages',
 }
-export type DropReason = keyof typeof dropCauses
+export type DropReason = keyof typeof dropReasonPhrases
 
 export class Telemetry {
   /** The counters by their names in `stats()`. */
@@ -36,7 +36,7 @@ export class Telemetry {
   }
   /** How many lines of each kind the present minute has had. */
   readonly #lineCounts = new Map<LineKind, number>()
-  #minute = 0
+  #currentMinute = 0
 
   constructor(
     private readonly log: Log,
@@ -44,12 +44,12 @@ export class Telemetry {
   ) {}
 
   debug(message: string): void {
-    this.#write('event', message)
+    this.#logRateLimited('event', message)
   }
 
   onSync(result: 'completed' | 'failed', message: string): void {
     this.counts[`syncs_${result}`] += 1
-    this.#write('sync', message)
+    this.#logRateLimited('sync', message)
   }
 
   onDial(result: 'connected' | 'failed'): void {
@@ -58,33 +58,37 @@ export class Telemetry {
 
   onDrop(reason: DropReason, sender: string): void {
     this.counts[`dropped_${reason}`] += 1
-    this.#write('drop', `dropped a message from ${sender}: ${dropCauses[reason]}`)
+    this.#logRateLimited('drop', `dropped a message from ${sender}: ${dropReasonPhrases[reason]}`)
   }
 
   /** Reports the failure of something that depends on the network or the operating system. */
   onFailure(action: string, error: unknown): void {
     if (isBug(error)) this.onBug(action, error)
-    else this.#write('failure', `${action} failed: ${messageOf(error)}`)
+    else this.#logRateLimited('failure', `${action} failed: ${messageOf(error)}`)
   }
 
   /** Reports an error that no input should cause. */
   onBug(action: string, error: unknown): void {
     this.counts.internal_errors += 1
     const stack = (error as Error | undefined)?.stack ?? messageOf(error)
-    this.#write('bug', `internal error in ${action}, please report it: ${messageOf(error)}`, stack)
+    this.#logRateLimited(
+      'bug',
+      `internal error in ${action}, please report it: ${messageOf(error)}`,
+      stack,
+    )
   }
 
-  #write(kind: LineKind, message: string, stack?: string): void {
+  #logRateLimited(kind: LineKind, message: string, stack?: string): void {
     const minute = Math.floor(this.clock.wallMs() / 60_000)
-    if (minute !== this.#minute) this.#lineCounts.clear()
-    this.#minute = minute
+    if (minute !== this.#currentMinute) this.#lineCounts.clear()
+    this.#currentMinute = minute
 
     const count = (this.#lineCounts.get(kind) ?? 0) + 1
     this.#lineCounts.set(kind, count)
-    if (count > linesPerMinuteMax[kind]) return
+    if (count > maxLinesPerMinute[kind]) return
 
-    let line = message.slice(0, lineMaxLength).replaceAll(/\p{Cc}+/gu, ' ')
-    if (count === linesPerMinuteMax[kind]) line += ' (similar lines are suppressed in this minute)'
+    let line = message.slice(0, maxLineLength).replaceAll(/\p{Cc}+/gu, ' ')
+    if (count === maxLinesPerMinute[kind]) line += ' (similar lines are suppressed in this minute)'
 
     if (stack === undefined) this.log.debug(line)
     else this.log.error(line, { stack })

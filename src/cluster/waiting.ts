@@ -4,11 +4,11 @@ import { LampfieldError } from '../model/error.ts'
 import { every, onAbort, type Clock } from './environment.ts'
 
 /** Between two tests of a condition, since not everything has an event: a connection, for one. */
-export const testPauseMs = 250
+export const conditionPollIntervalMs = 250
 
 export type Truthy<Result> = Exclude<Result, false | null | undefined>
 
-export interface ConditionWait {
+export interface WaitUntilOptions {
   readonly clock: Clock
   /** Calls the listener after each event of the node, until the signal is aborted. */
   readonly listen: (listener: () => void, signal: AbortSignal) => void
@@ -18,17 +18,17 @@ export interface ConditionWait {
   readonly leaving: AbortSignal
 }
 
-const aborted = (signal: AbortSignal | undefined): LampfieldError =>
+const abortedError = (signal: AbortSignal | undefined): LampfieldError =>
   new LampfieldError('aborted', 'the call was aborted', { cause: signal?.reason })
 
 export function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted === true) throw aborted(signal)
+  if (signal?.aborted === true) throw abortedError(signal)
 }
 
 /** Resolves with the first result of a condition that is not false, null or undefined. */
 export function waitUntil<Result>(
   condition: () => Result,
-  { clock, listen, signal, leaving }: ConditionWait,
+  { clock, listen, signal, leaving }: WaitUntilOptions,
 ): Promise<Truthy<Result>> {
   const settled = new AbortController()
   return new Promise((resolve, reject) => {
@@ -37,7 +37,7 @@ export function waitUntil<Result>(
       reject(error)
     }
 
-    const test = (): void => {
+    const evaluate = (): void => {
       if (settled.signal.aborted) return
       try {
         const result = condition()
@@ -50,39 +50,39 @@ export function waitUntil<Result>(
     }
 
     // The events of one turn share a test.
-    let isTestQueued = false
-    const testSoon = (): void => {
-      if (isTestQueued) return
-      isTestQueued = true
+    let isEvaluationQueued = false
+    const evaluateSoon = (): void => {
+      if (isEvaluationQueued) return
+      isEvaluationQueued = true
       queueMicrotask(() => {
-        isTestQueued = false
-        test()
+        isEvaluationQueued = false
+        evaluate()
       })
     }
 
-    listen(testSoon, settled.signal)
-    settled.signal.addEventListener('abort', every(clock, testPauseMs, test))
-    onAbort(signal, settled.signal, () => fail(aborted(signal)))
+    listen(evaluateSoon, settled.signal)
+    settled.signal.addEventListener('abort', every(clock, conditionPollIntervalMs, evaluate))
+    onAbort(signal, settled.signal, () => fail(abortedError(signal)))
     onAbort(leaving, settled.signal, () => {
       fail(new LampfieldError('not-running', 'the node stopped before the condition held'))
     })
-    test()
+    evaluate()
   })
 }
 
 /** Runs work with one signal in place of several. `AbortSignal.any` leaks on long-lived ones. */
-export async function withAnyOf<Result>(
+export async function withCombinedSignal<Result>(
   signals: readonly (AbortSignal | undefined)[],
   work: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
-  const ended = new AbortController()
+  const combined = new AbortController()
   // Node.js would warn the application when the work waits for many members at once.
-  setMaxListeners(0, ended.signal)
-  for (const signal of signals) onAbort(signal, ended.signal, () => ended.abort())
+  setMaxListeners(0, combined.signal)
+  for (const signal of signals) onAbort(signal, combined.signal, () => combined.abort())
   try {
-    return await work(ended.signal)
+    return await work(combined.signal)
   } finally {
-    ended.abort()
+    combined.abort()
   }
 }
 
@@ -94,7 +94,9 @@ export async function unlessAborted(
   const settled = new AbortController()
   try {
     await new Promise<void>((resolve, reject) => {
-      for (const signal of signals) onAbort(signal, settled.signal, () => reject(aborted(signal)))
+      for (const signal of signals) {
+        onAbort(signal, settled.signal, () => reject(abortedError(signal)))
+      }
       Promise.resolve(work()).then(resolve, reject)
     })
   } finally {

@@ -3,8 +3,8 @@
  * key, so that the waiting changes never take more memory than the keys.
  */
 import type { ClusterState } from '../model/cluster-state.ts'
-import { isPattern, matcher } from '../model/name.ts'
-import { copyOf } from '../model/value.ts'
+import { isGlobPattern, createGlobMatcher } from '../model/name.ts'
+import { deepCopy } from '../model/value.ts'
 import { onAbort } from './environment.ts'
 import type { ChangeEvent } from './views.ts'
 
@@ -19,8 +19,8 @@ export interface WatchedChange<Value = unknown> extends Omit<ChangeEvent<Value>,
 }
 
 export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChange<Value>> {
-  readonly #waiting = new Map<string, WatchedChange<Value>>()
-  #readers: ((result: IteratorResult<WatchedChange<Value>, undefined>) => void)[] = []
+  readonly #pendingChanges = new Map<string, WatchedChange<Value>>()
+  #waitingReaders: ((result: IteratorResult<WatchedChange<Value>, undefined>) => void)[] = []
   #isOpen = true
 
   /** `onEnd` is called once. */
@@ -28,27 +28,27 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
 
   push(change: ChangeEvent<Value> | Omit<WatchedChange<Value>, 'skipped'>): void {
     if (!this.#isOpen) return
-    const reader = this.#readers.shift()
+    const reader = this.#waitingReaders.shift()
     if (reader !== undefined) return reader({ done: false, value: { ...change, skipped: 0 } })
 
     const { key, after } = change
-    const known = this.#waiting.get(key)
-    const { before } = known ?? change
-    const isGoneUnseen = known !== undefined && before === undefined && after === undefined
-    const skipped = known === undefined ? 0 : known.skipped + 1
+    const pending = this.#pendingChanges.get(key)
+    const { before } = pending ?? change
+    const isNetNoChange = pending !== undefined && before === undefined && after === undefined
+    const skipped = pending === undefined ? 0 : pending.skipped + 1
 
-    if (isGoneUnseen) this.#waiting.delete(key)
-    else this.#waiting.set(key, { ...change, before, skipped })
+    if (isNetNoChange) this.#pendingChanges.delete(key)
+    else this.#pendingChanges.set(key, { ...change, before, skipped })
   }
 
   next(): Promise<IteratorResult<WatchedChange<Value>, undefined>> {
-    const [first] = this.#waiting.values()
+    const [first] = this.#pendingChanges.values()
     if (first !== undefined) {
-      this.#waiting.delete(first.key)
+      this.#pendingChanges.delete(first.key)
       return Promise.resolve({ done: false, value: first })
     }
     if (!this.#isOpen) return Promise.resolve({ done: true, value: undefined })
-    return new Promise((resolve) => this.#readers.push(resolve))
+    return new Promise((resolve) => this.#waitingReaders.push(resolve))
   }
 
   return(): Promise<IteratorResult<WatchedChange<Value>, undefined>> {
@@ -60,8 +60,8 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
   end(): void {
     if (!this.#isOpen) return
     this.#isOpen = false
-    this.#waiting.clear()
-    for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
+    this.#pendingChanges.clear()
+    for (const reader of this.#waitingReaders.splice(0)) reader({ done: true, value: undefined })
     this.onEnd()
   }
 
@@ -76,32 +76,38 @@ interface OpenOptions {
 }
 
 /** Watches, each with a test for the changes that it reports. */
-type Group = Map<Watch, (change: ChangeEvent) => boolean>
+type WatchGroup = Map<Watch, (change: ChangeEvent) => boolean>
 
 /** The open watches of a node. A change costs nothing for those of other exact keys. */
 export class Watches {
   /** By exact key. All watches of patterns are under undefined. */
-  readonly #groups = new Map<string | undefined, Group>()
+  readonly #groups = new Map<string | undefined, WatchGroup>()
 
   open(state: ClusterState, pattern: string, { initial, signal }: OpenOptions): Watch {
     const channel = state.channel.name
-    const exactKey = isPattern(pattern) ? undefined : pattern
-    const group: Group = this.#groups.get(exactKey) ?? new Map()
+    const exactKey = isGlobPattern(pattern) ? undefined : pattern
+    const group: WatchGroup = this.#groups.get(exactKey) ?? new Map()
     this.#groups.set(exactKey, group)
 
-    const ended = new AbortController()
+    const abortController = new AbortController()
     const watch: Watch = new Watch(() => {
       group.delete(watch)
       if (group.size === 0) this.#groups.delete(exactKey)
-      ended.abort()
+      abortController.abort()
     })
-    const matches = matcher(pattern)
+    const matches = createGlobMatcher(pattern)
     group.set(watch, (change) => change.channel === channel && matches(change.key))
 
     for (const key of initial ? state.keysMatching(pattern) : []) {
-      watch.push({ channel, key, before: undefined, after: copyOf(state.get(key)), by: undefined })
+      watch.push({
+        channel,
+        key,
+        before: undefined,
+        after: deepCopy(state.get(key)),
+        by: undefined,
+      })
     }
-    onAbort(signal, ended.signal, () => watch.end())
+    onAbort(signal, abortController.signal, () => watch.end())
     return watch
   }
 

@@ -9,33 +9,33 @@ import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { apiRoot, apiVersion } from './client/client.ts'
-import { metricsRoute } from './metrics/metrics.ts'
-import { acceptBodies } from './routes/request-body.ts'
-import { channelRoutes } from './routes/channels.ts'
-import { bulkRoutes, databaseRoutes } from './routes/database.ts'
-import { deviceStateRoutes } from './routes/device-states.ts'
-import { eventRoute } from './routes/events.ts'
-import { healthRoutes } from './routes/health.ts'
-import { hintRoutes } from './routes/hints.ts'
-import { mailboxRoutes } from './routes/mailboxes.ts'
-import { memberRoutes } from './routes/members.ts'
-import { nodeRoutes } from './routes/node.ts'
-import { notFound, type App, type Sources } from './routes/route.ts'
-import { whereRoutes } from './routes/where.ts'
+import { addMetricsRoute } from './metrics/metrics.ts'
+import { addBodyParsers } from './routes/request-body.ts'
+import { addChannelRoutes } from './routes/channels.ts'
+import { addBulkRoutes, addDatabaseRoutes } from './routes/database.ts'
+import { addDeviceStateRoutes } from './routes/device-states.ts'
+import { addEventRoute } from './routes/events.ts'
+import { addHealthRoutes } from './routes/health.ts'
+import { addHintRoutes } from './routes/hints.ts'
+import { addMailboxRoutes } from './routes/mailboxes.ts'
+import { addMemberRoutes } from './routes/members.ts'
+import { addNodeRoutes } from './routes/node.ts'
+import { notFoundError, type App, type RouteDependencies } from './routes/route.ts'
+import { addWhereRoutes } from './routes/where.ts'
 import type { Problem } from './schemas.ts'
 
 /**
  * Every request but an import is small: a name has at most 512 bytes, and each of them can be
  * written as `%xx`.
  */
-export const requestMaxBytes = 16 * 1024
-const nameMaxCharacters = 3 * 512
+export const maxRequestBytes = 16 * 1024
+const maxEncodedNameLength = 3 * 512
 
 /**
  * The build puts the page here. The path is the same from `src/control` and from `dist/control`.
  */
-const pageDirectory = join(import.meta.dirname, '../../dist/control/page')
-const pageFiles = {
+const webUiDirectory = join(import.meta.dirname, '../../dist/control/page')
+const webUiFiles = {
   '/': ['index.html', 'text/html; charset=utf-8'],
   '/page/main.js': ['main.js', 'text/javascript; charset=utf-8'],
   '/page/main.css': ['main.css', 'text/css; charset=utf-8'],
@@ -44,24 +44,24 @@ const pageFiles = {
 /**
  * The page uses only the node's own files, and names of devices cannot become markup or scripts.
  */
-const pagePolicy =
+const contentSecurityPolicy =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
   "frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-export const problemType = 'application/problem+json'
+export const problemContentType = 'application/problem+json'
 
 /**
  * Asterisk's function CURL returns the body whatever the status is. So these routes answer an error
  * with an empty one, unless JSON is asked for.
  */
-export const isFromDialplan = ({
+export const isDialplanRequest = ({
   url = '',
   headers,
 }: Pick<IncomingMessage, 'url' | 'headers'>): boolean =>
   /^\/(where|db)([/?]|$)/.test(url) && headers.accept?.includes('json') !== true
 
 /** The status of each error of the library, and of those that only HTTP has. */
-const statusOf: Readonly<
+const httpStatusByErrorCode: Readonly<
   Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-found' | 'internal', number>
 > = {
   'invalid-argument': 400,
@@ -82,10 +82,10 @@ const statusOf: Readonly<
   'not-kept': 507,
 }
 
-export function problem(
-  code: keyof typeof statusOf,
+export function createProblem(
+  code: keyof typeof httpStatusByErrorCode,
   detail: string,
-  status: number = statusOf[code],
+  status: number = httpStatusByErrorCode[code],
 ): Problem {
   return { type: 'about:blank', title: STATUS_CODES[status] ?? 'Error', status, detail, code }
 }
@@ -94,11 +94,11 @@ export function problem(
  * All routes with what they have in common: parameters, headers, errors, and their description. It
  * listens nowhere by itself.
  */
-export async function createApp(sources: Sources, log: Log): Promise<App> {
-  const { version } = sources.program
+export async function createApp(deps: RouteDependencies, log: Log): Promise<App> {
+  const { version } = deps.daemon
   const app: App = fastify({
-    bodyLimit: requestMaxBytes,
-    routerOptions: { maxParamLength: nameMaxCharacters },
+    bodyLimit: maxRequestBytes,
+    routerOptions: { maxParamLength: maxEncodedNameLength },
     // With a serializer from the start, Fastify does not load its own.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
     // For a path with a wrong %.
@@ -115,11 +115,11 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
       security: [{}, { token: [] }],
     },
     transform: ({ schema, url, route }) => ({
-      schema: describedInput(schema, String(route.method)),
+      schema: toOpenApiSchema(schema, String(route.method)),
       url: url.replace('*', ':name'),
     }),
   })
-  acceptBodies(app)
+  addBodyParsers(app)
   const headers = {
     'lampfield-api': apiVersion,
     'lampfield-version': version,
@@ -128,48 +128,49 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   }
   app.addHook('onRequest', async (_request, reply) => void reply.headers(headers))
   app.setNotFoundHandler(({ method, url }) => {
-    throw notFound(`there is no ${method} ${url.split('?')[0]}: see ${apiRoot}/openapi.json`)
+    throw notFoundError(`there is no ${method} ${url.split('?')[0]}: see ${apiRoot}/openapi.json`)
   })
   app.setErrorHandler<FastifyError>((error, request, reply) => {
     const { method, url } = request
-    const found = problemOf(error)
-    if (found.code === 'internal') {
+    const problem = toProblem(error)
+    if (problem.code === 'internal') {
       log.error(`${method} ${url} failed: ${error.message}`, { stack: error.stack })
     }
-    reply.code(found.status)
-    return isFromDialplan(request) ? reply.send() : reply.type(problemType).send(found)
+    reply.code(problem.status)
+    return isDialplanRequest(request) ? reply.send() : reply.type(problemContentType).send(problem)
   })
 
-  const resources = [
-    nodeRoutes,
-    hintRoutes,
-    memberRoutes,
-    channelRoutes,
-    deviceStateRoutes,
-    mailboxRoutes,
-    eventRoute,
+  const routeGroups = [
+    addNodeRoutes,
+    addHintRoutes,
+    addMemberRoutes,
+    addChannelRoutes,
+    addDeviceStateRoutes,
+    addMailboxRoutes,
+    addEventRoute,
   ]
-  for (const add of resources) {
-    await app.register(async (api: App) => add(api, sources), { prefix: apiRoot })
+  for (const addRoutes of routeGroups) {
+    await app.register(async (api: App) => addRoutes(api, deps), { prefix: apiRoot })
   }
-  whereRoutes(app, sources)
-  databaseRoutes(app, sources)
-  bulkRoutes(app, sources)
-  healthRoutes(app, sources)
-  metricsRoute(app, sources)
+  addWhereRoutes(app, deps)
+  addDatabaseRoutes(app, deps)
+  addBulkRoutes(app, deps)
+  addHealthRoutes(app, deps)
+  addMetricsRoute(app, deps)
   app.get(`${apiRoot}/openapi.json`, { schema: { hide: true } }, async (_request, reply) => {
     // Everything that can be in a body can be in the query instead.
-    const text = JSON.stringify(app.swagger(), (key, value: unknown) =>
+    const json = JSON.stringify(app.swagger(), (key, value: unknown) =>
       key === 'requestBody' ? { ...(value as object), required: false } : value,
     )
-    return reply.type('application/json; charset=utf-8').send(text)
+    return reply.type('application/json; charset=utf-8').send(json)
   })
-  for (const [path, [file, type]] of Object.entries(pageFiles)) {
+  for (const [path, [file, type]] of Object.entries(webUiFiles)) {
     app.get(path, { schema: { hide: true } }, async (_request, reply) => {
-      reply
-        .type(type)
-        .headers({ 'content-security-policy': pagePolicy, 'referrer-policy': 'no-referrer' })
-      return readFile(join(pageDirectory, file))
+      reply.type(type).headers({
+        'content-security-policy': contentSecurityPolicy,
+        'referrer-policy': 'no-referrer',
+      })
+      return readFile(join(webUiDirectory, file))
     })
   }
   await app.ready()
@@ -180,7 +181,7 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
  * OpenAPI needs a name for the end of a path, and requires no parameter that has a default or can
  * be in the body.
  */
-function describedInput(schema: FastifySchema, method: string): FastifySchema {
+function toOpenApiSchema(schema: FastifySchema, method: string): FastifySchema {
   const { params, querystring } = schema as {
     readonly params?: TObject
     readonly querystring?: TObject
@@ -188,25 +189,25 @@ function describedInput(schema: FastifySchema, method: string): FastifySchema {
   const required = querystring?.required?.filter(
     (name) => !('default' in querystring.properties[name]!),
   )
-  const takesBody = querystring !== undefined && /PUT|POST/.test(method)
+  const acceptsBody = querystring !== undefined && /PUT|POST/.test(method)
   return {
     ...schema,
     ...(params && { params: Type.Object({ name: params.properties['*']! }) }),
-    ...(querystring && { querystring: { ...querystring, required: takesBody ? [] : required } }),
-    ...(takesBody && {
+    ...(querystring && { querystring: { ...querystring, required: acceptsBody ? [] : required } }),
+    ...(acceptsBody && {
       body: { ...querystring, required, description: 'The same as the query.' },
       consumes: ['application/json', 'application/x-www-form-urlencoded'],
     }),
   }
 }
 
-function problemOf(error: FastifyError | LampfieldError): Problem {
-  if (error instanceof LampfieldError) return problem(error.code, error.message)
+function toProblem(error: FastifyError | LampfieldError): Problem {
+  if (error instanceof LampfieldError) return createProblem(error.code, error.message)
   const { statusCode = 500, validation, message } = error
   if (statusCode >= 500) {
-    return problem('internal', 'the node failed to answer: its log has the reason')
+    return createProblem('internal', 'the node failed to answer: its log has the reason')
   }
-  const allowed = validation?.[0]?.params['allowedValues'] as readonly string[] | undefined
-  const detail = allowed === undefined ? message : `${message}: ${allowed.join(', ')}`
-  return problem(statusCode === 404 ? 'not-found' : 'invalid-argument', detail, statusCode)
+  const allowedValues = validation?.[0]?.params['allowedValues'] as readonly string[] | undefined
+  const detail = allowedValues === undefined ? message : `${message}: ${allowedValues.join(', ')}`
+  return createProblem(statusCode === 404 ? 'not-found' : 'invalid-argument', detail, statusCode)
 }

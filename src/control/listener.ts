@@ -10,54 +10,59 @@ import {
 import type { AddressInfo, ListenOptions } from 'node:net'
 import { settledOrAborted } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
-import { requestMaxBytes } from './app.ts'
+import { maxRequestBytes } from './app.ts'
 
 /** A whole request has no time limit, because an import over a WAN link can take minutes. */
-const timeouts = { headersTimeout: 5000, requestTimeout: 0, connectionsCheckingInterval: 1000 }
+const serverTimeouts = {
+  headersTimeout: 5000,
+  requestTimeout: 0,
+  connectionsCheckingInterval: 1000,
+}
 /** An upload must advance by this many bytes in each period, so a trickle holds no connection. */
-export const uploadMin = { bytes: 5000, periodMs: 10_000 }
+export const minUploadRate = { bytes: 5000, periodMs: 10_000 }
 /** Event streams, and a few more connections for each page, scraper and script. */
-const connectionsMax = 256
+const maxConnections = 256
 /**
  * A connection that carries nothing for this time is closed. Event streams are never silent for so
  * long.
  */
-const silentMaxMs = 60_000
+const idleTimeoutMs = 60_000
 
 type RequestFilter = (request: IncomingMessage) => boolean
 
-export class Listener {
-  readonly #server: Server = createServer({ ...timeouts, maxHeaderSize: requestMaxBytes })
+export class HttpListener {
+  readonly #server: Server = createServer({ ...serverTimeouts, maxHeaderSize: maxRequestBytes })
   /** The responses that are not complete yet. */
-  readonly #responses = new Set<ServerResponse>()
+  readonly #pendingResponses = new Set<ServerResponse>()
 
-  private constructor(handle: RequestListener) {
-    this.#server.maxConnections = connectionsMax
-    this.#server.timeout = silentMaxMs
+  private constructor(handleRequest: RequestListener) {
+    this.#server.maxConnections = maxConnections
+    this.#server.timeout = idleTimeoutMs
     this.#server.on('request', (request, response) => {
       // The response to a pipelined request gets its socket later, or never.
-      if (response.socket === null) response.once('socket', () => this.#responses.add(response))
-      else this.#responses.add(response)
-      response.once('close', () => this.#responses.delete(response))
+      if (response.socket === null) {
+        response.once('socket', () => this.#pendingResponses.add(response))
+      } else this.#pendingResponses.add(response)
+      response.once('close', () => this.#pendingResponses.delete(response))
       closeIfStalled(request, response)
-      handle(request, response)
+      handleRequest(request, response)
     })
   }
 
   /** Rejects with this code if the address cannot be used. */
   static async open(
-    handle: RequestListener,
-    where: ListenOptions,
-    code: ErrorCode,
-  ): Promise<Listener> {
-    const listener = new Listener(handle)
+    handleRequest: RequestListener,
+    listenOptions: ListenOptions,
+    errorCode: ErrorCode,
+  ): Promise<HttpListener> {
+    const listener = new HttpListener(handleRequest)
     try {
-      await once(listener.#server.listen(where), 'listening')
+      await once(listener.#server.listen(listenOptions), 'listening')
       return listener
     } catch (cause) {
-      const place = where.path ?? `${where.host} port ${where.port}`
-      const message = `HTTP cannot be served on ${place}: ${(cause as Error).message}`
-      throw new LampfieldError(code, message, { cause })
+      const address = listenOptions.path ?? `${listenOptions.host} port ${listenOptions.port}`
+      const message = `HTTP cannot be served on ${address}: ${(cause as Error).message}`
+      throw new LampfieldError(errorCode, message, { cause })
     }
   }
 
@@ -66,29 +71,29 @@ export class Listener {
   }
 
   /** Waits for those of the present requests that match. New ones are served meanwhile. */
-  async finish(matches: RequestFilter, deadline: AbortSignal): Promise<void> {
-    const ends = this.#matching(matches).map((response) => once(response, 'close'))
-    await settledOrAborted(ends, deadline)
+  async waitForRequests(matches: RequestFilter, deadline: AbortSignal): Promise<void> {
+    const closeEvents = this.#matchingResponses(matches).map((response) => once(response, 'close'))
+    await settledOrAborted(closeEvents, deadline)
   }
 
   /** Cuts off the requests that match. */
-  abort(matches: RequestFilter): void {
-    for (const response of this.#matching(matches)) response.destroy()
+  abortRequests(matches: RequestFilter): void {
+    for (const response of this.#matchingResponses(matches)) response.destroy()
   }
 
   /** Stops listening, and lets requests finish until the deadline. Returns those that it cut off. */
   async close(deadline: AbortSignal = AbortSignal.abort()): Promise<IncomingMessage[]> {
     const closed = once(this.#server.close(), 'close')
-    await this.finish(() => true, deadline)
+    await this.waitForRequests(() => true, deadline)
 
-    const unfinished = Array.from(this.#responses, ({ req }) => req)
+    const unfinished = Array.from(this.#pendingResponses, ({ req }) => req)
     this.#server.closeAllConnections()
     await closed
     return unfinished
   }
 
-  #matching(matches: RequestFilter): ServerResponse[] {
-    return [...this.#responses].filter(({ req }) => matches(req))
+  #matchingResponses(matches: RequestFilter): ServerResponse[] {
+    return [...this.#pendingResponses].filter(({ req }) => matches(req))
   }
 }
 
@@ -97,12 +102,12 @@ function closeIfStalled(request: IncomingMessage, response: ServerResponse): voi
   const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
   if (!hasBody) return
 
-  let bytesBefore = socket.bytesRead
+  let previousBytesRead = socket.bytesRead
   const timer = setTimeout(() => {
     if (request.complete || socket.destroyed) return
 
-    if (socket.bytesRead - bytesBefore >= uploadMin.bytes) {
-      bytesBefore = socket.bytesRead
+    if (socket.bytesRead - previousBytesRead >= minUploadRate.bytes) {
+      previousBytesRead = socket.bytesRead
       timer.refresh()
       return
     }
@@ -112,6 +117,6 @@ function closeIfStalled(request: IncomingMessage, response: ServerResponse): voi
       socket.write('HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\r\n')
     }
     socket.destroy()
-  }, uploadMin.periodMs).unref()
+  }, minUploadRate.periodMs).unref()
   request.once('end', () => clearTimeout(timer))
 }

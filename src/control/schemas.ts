@@ -8,7 +8,7 @@ import {
   type Severity,
 } from '../model/condition.ts'
 import { deviceStates } from '../model/device-state.ts'
-import { messagesMax } from '../model/mailbox.ts'
+import { maxMessageCount } from '../model/mailbox.ts'
 
 /**
  * Every JSON shape of the control interface. One declaration gives the TypeScript type, the check
@@ -20,9 +20,9 @@ const text = Type.String()
 const flag = Type.Boolean()
 const count = Type.Integer({ minimum: 0 })
 const milliseconds = Type.Number({ minimum: 0 })
-const time = Type.String({ description: 'ISO 8601, in UTC.' })
-const messages = Type.Integer({ minimum: 0, maximum: messagesMax })
-const anything = Type.Unknown({
+const isoTime = Type.String({ description: 'ISO 8601, in UTC.' })
+const messageCount = Type.Integer({ minimum: 0, maximum: maxMessageCount })
+const channelValue = Type.Unknown({
   description:
     'Device states are text, mailboxes are `{newMessages, oldMessages}`. Null: no live server reports the key.',
 })
@@ -36,12 +36,12 @@ const expiresAt = Type.Optional(
   }),
 )
 /** The title names the shape in programs that are generated from the description. */
-const shape = <Properties extends TProperties>(title: string, properties: Properties) =>
+const titledObject = <Properties extends TProperties>(title: string, properties: Properties) =>
   Type.Object(properties, { title })
-const orNull = <Schema extends TSchema>(schema: Schema) => Type.Union([schema, Type.Null()])
+const nullable = <Schema extends TSchema>(schema: Schema) => Type.Union([schema, Type.Null()])
 export const listOf = <Schema extends TSchema>(schema: Schema) => Type.Immutable(Type.Array(schema))
 
-const Condition = shape('Condition', {
+const Condition = titledObject('Condition', {
   kind: Type.Enum(Object.keys(conditionKinds) as [ConditionKind]),
   subject: Type.String({ description: 'Distinguishes conditions of the same kind.' }),
   severity: Type.Enum(Object.keys(severities) as [Severity]),
@@ -51,7 +51,7 @@ const Condition = shape('Condition', {
   remedy: text,
 })
 
-export const NodeInfo = shape('NodeInfo', {
+export const NodeInfo = titledObject('NodeInfo', {
   entity: text,
   peer: text,
   name: text,
@@ -62,7 +62,7 @@ export const NodeInfo = shape('NodeInfo', {
   dataDirectory: text,
   version: text,
   pid: count,
-  startedAt: time,
+  startedAt: isoTime,
   joined: Type.Optional(Type.Boolean({ description: 'Whether its initial sync is complete.' })),
   waitingFor: Type.Optional(
     Type.String({ description: 'What it waits for, until it has joined.' }),
@@ -73,7 +73,7 @@ export const NodeInfo = shape('NodeInfo', {
       Type.Array(text, { description: 'Known servers that are down, and not listed as members.' }),
     ),
   ),
-  page: Type.Optional(orNull(Type.String({ description: 'Where it serves HTTP over TCP.' }))),
+  page: Type.Optional(nullable(Type.String({ description: 'Where it serves HTTP over TCP.' }))),
   problems: Type.Immutable(
     Type.Array(text, {
       description: 'What is wrong between this node and its Asterisk, with the remedy.',
@@ -82,31 +82,34 @@ export const NodeInfo = shape('NodeInfo', {
 })
 export type NodeInfo = Static<typeof NodeInfo>
 
-export const DeviceState = shape('DeviceState', { name: text, state: Type.Enum([...deviceStates]) })
+export const DeviceState = titledObject('DeviceState', {
+  name: text,
+  state: Type.Enum([...deviceStates]),
+})
 export type DeviceState = Static<typeof DeviceState>
 
 /** A server where a device can be reached. */
-export const Place = shape('Place', {
+export const DeviceLocation = titledObject('Place', {
   entity: text,
   name: text,
   state: Type.Enum([...deviceStates]),
   since: reportedAt,
 })
-export type Place = Static<typeof Place>
+export type DeviceLocation = Static<typeof DeviceLocation>
 
-export const Mailbox = shape('Mailbox', {
+export const Mailbox = titledObject('Mailbox', {
   name: text,
-  old_messages: messages,
-  new_messages: messages,
+  old_messages: messageCount,
+  new_messages: messageCount,
 })
 export type Mailbox = Static<typeof Mailbox>
 
 /** A shared value for the dialplan. The key begins with its family: `desk/100`. */
-export const DatabaseValue = shape('DatabaseValue', { key: text, value: text, expiresAt })
+export const DatabaseValue = titledObject('DatabaseValue', { key: text, value: text, expiresAt })
 export type DatabaseValue = Static<typeof DatabaseValue>
 
 /** How far an import or the deletion of a family is. It is complete when `done` equals `total`. */
-export const Progress = shape('Progress', {
+export const Progress = titledObject('Progress', {
   done: count,
   total: Type.Integer({ description: 'The values to write or delete, without skipped ones.' }),
   expired: Type.Integer({
@@ -138,7 +141,7 @@ const reason = Type.Optional(
   Type.String({ description: 'Why the member is suspect or dead, such as "its port is closed".' }),
 )
 
-const Alarm = shape('Alarm', {
+const Alarm = titledObject('Alarm', {
   kind: text,
   subject: Type.String({ description: 'Distinguishes alarms of the same kind.' }),
   cause: Type.Optional(
@@ -147,7 +150,7 @@ const Alarm = shape('Alarm', {
   sentence: text,
 })
 
-export const Member = shape('Member', {
+export const Member = titledObject('Member', {
   entity: text,
   name: text,
   peer: text,
@@ -170,7 +173,7 @@ export const Member = shape('Member', {
   incarnation: count,
   statusForMs: milliseconds,
   heardAgoMs: milliseconds,
-  roundTripMs: orNull(milliseconds),
+  roundTripMs: nullable(milliseconds),
   distance: Type.Optional(
     Type.Enum(['near', 'far'], { description: 'far: it is across a WAN link.' }),
   ),
@@ -183,13 +186,13 @@ export const Member = shape('Member', {
   alarmDetails: Type.Optional(
     Type.Immutable(Type.Array(Alarm, { description: 'The same alarms as data.' })),
   ),
-  version: orNull(
+  version: nullable(
     Type.String({
       description: 'The version of its daemon. Null: release 0.2.0 does not report it.',
     }),
   ),
-  page: orNull(Type.String({ description: 'The address of its own page.' })),
-  asterisk: orNull(
+  page: nullable(Type.String({ description: 'The address of its own page.' })),
+  asterisk: nullable(
     Type.Enum(['connected', 'silent'], {
       description: 'Whether its Asterisk answers. Null: it has no bridge, or is older.',
     }),
@@ -197,7 +200,7 @@ export const Member = shape('Member', {
 })
 export type Member = Static<typeof Member>
 
-export const Channel = shape('Channel', {
+export const Channel = titledObject('Channel', {
   channel: text,
   publish: flag,
   subscribe: flag,
@@ -216,7 +219,7 @@ export const Channel = shape('Channel', {
 })
 export type Channel = Static<typeof Channel>
 
-export const Hint = shape('Hint', {
+export const Hint = titledObject('Hint', {
   extension: text,
   devices: listOf(DeviceState),
   state: Type.String({
@@ -227,15 +230,15 @@ export const Hint = shape('Hint', {
 })
 export type Hint = Static<typeof Hint>
 
-export const Setting = shape('Setting', { name: text, value: Type.Unknown(), source: text })
+export const Setting = titledObject('Setting', { name: text, value: Type.Unknown(), source: text })
 export type Setting = Static<typeof Setting>
 
 /** What one server reports for a key. */
-export const EntryView = shape('EntryView', {
+export const EntryView = titledObject('EntryView', {
   key: text,
   entity: text,
   name: text,
-  value: anything,
+  value: channelValue,
   time: reportedAt,
   status: MemberStatus,
   counted: flag,
@@ -243,10 +246,10 @@ export const EntryView = shape('EntryView', {
 })
 export type EntryView = Static<typeof EntryView>
 
-export const Explanation = shape('Explanation', {
+export const Explanation = titledObject('Explanation', {
   channel: text,
   key: text,
-  value: anything,
+  value: channelValue,
   entries: listOf(EntryView),
   rule: Type.String({ description: 'The rule that decided, as a sentence.' }),
   setBy: Type.Optional(
@@ -256,7 +259,7 @@ export const Explanation = shape('Explanation', {
 })
 export type Explanation = Static<typeof Explanation>
 
-export const Check = shape('Check', {
+export const Check = titledObject('Check', {
   agreed: flag,
   members: listOf(
     Type.Object({
@@ -271,7 +274,7 @@ export const Check = shape('Check', {
 })
 export type Check = Static<typeof Check>
 
-export const RoundTrips = shape('RoundTrips', {
+export const RoundTrips = titledObject('RoundTrips', {
   changes: count,
   members: listOf(
     Type.Object({
@@ -284,7 +287,7 @@ export const RoundTrips = shape('RoundTrips', {
 })
 export type RoundTrips = Static<typeof RoundTrips>
 
-export const LogLevelView = shape('LogLevelView', { level: Type.Enum([...logLevels]) })
+export const LogLevelView = titledObject('LogLevelView', { level: Type.Enum([...logLevels]) })
 export type LogLevelView = Static<typeof LogLevelView>
 
 /** Counters and gauges by name. */
@@ -295,13 +298,13 @@ export type Stats = Static<typeof Stats>
 export const Asterisk = Type.Record(text, Type.Unknown())
 
 /** The cluster state of a key changed. */
-export const ChangeEvent = shape('ChangeEvent', {
+export const ChangeEvent = titledObject('ChangeEvent', {
   type: Type.Literal('change'),
-  timestamp: time,
+  timestamp: isoTime,
   channel: text,
   key: text,
-  before: anything,
-  after: anything,
+  before: channelValue,
+  after: channelValue,
   by: Type.String({ description: 'The server whose report, join or failure caused the change.' }),
   byName: text,
 })
@@ -311,32 +314,32 @@ export type ChangeEvent = Static<typeof ChangeEvent>
  * One server reported another value for a key, or withdrew it (null), or does not count any longer
  * (null).
  */
-export const EntryEvent = shape('EntryEvent', {
+export const EntryEvent = titledObject('EntryEvent', {
   type: Type.Literal('entry'),
-  timestamp: time,
+  timestamp: isoTime,
   channel: text,
   key: text,
   entity: text,
   entityName: text,
-  value: anything,
+  value: channelValue,
   time: reportedAt,
 })
 export type EntryEvent = Static<typeof EntryEvent>
 
-export const MemberEvent = shape('MemberEvent', {
+export const MemberEvent = titledObject('MemberEvent', {
   type: Type.Literal('member'),
-  timestamp: time,
+  timestamp: isoTime,
   entity: text,
   name: text,
-  from: orNull(MemberStatus),
+  from: nullable(MemberStatus),
   to: MemberStatus,
   reason,
 })
 export type MemberEvent = Static<typeof MemberEvent>
 
-export const AlarmEvent = shape('AlarmEvent', {
+export const AlarmEvent = titledObject('AlarmEvent', {
   type: Type.Literal('alarm'),
-  timestamp: time,
+  timestamp: isoTime,
   kind: text,
   entity: text,
   subject: Type.Optional(
@@ -380,7 +383,7 @@ export interface EndEvent {
 }
 
 /** What the servers reported for one key, and how the cluster state changed with it, in order. */
-export const History = shape('History', {
+export const History = titledObject('History', {
   channel: text,
   key: text,
   since: Type.String({ description: 'The history is complete from this time on (ISO 8601).' }),
@@ -389,7 +392,7 @@ export const History = shape('History', {
 export type History = Static<typeof History>
 
 /** Why a request failed (RFC 9457). Programs compare `code`, people read `detail`. */
-export const Problem = shape('Problem', {
+export const Problem = titledObject('Problem', {
   type: Type.Literal('about:blank'),
   title: text,
   status: count,

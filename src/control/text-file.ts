@@ -20,12 +20,12 @@ export interface TextFile {
 /**
  * Far above what people write: 100,000 hints take some 5 MB. A wrong path must not fill the memory.
  */
-const limits = { megabytes: 16, lines: 200_000 }
+const defaultLimits = { megabytes: 16, lines: 200_000 }
 
 /** A pipe delivers at most this much in one read. */
-const readBytes = 65_536
+const readChunkBytes = 65_536
 
-const reasons: Readonly<Record<string, string>> = {
+const reasonByErrorCode: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file',
   EACCES: 'this user cannot read it',
   EISDIR: 'it is a directory',
@@ -35,43 +35,43 @@ const reasons: Readonly<Record<string, string>> = {
  * Reads a file as editors on any system save it: in UTF-8, UTF-16 or an old code page. Its error
  * says `what` cannot be read.
  */
-export function readTextFile(path: string, what: string): TextFile {
+export function readTextFile(path: string, description: string): TextFile {
   try {
-    return decodeText(readLimited(path))
+    return decodeText(readWithinLimits(path))
   } catch (cause) {
-    throw unreadable(what, cause)
+    throw unreadableFileError(description, cause)
   }
 }
 
 /** Reads standard input or a large file within `max`. Without `encoding`, it detects one. */
 export async function readTextStream(
   stream: NodeJS.ReadableStream,
-  what: string,
-  max: typeof limits,
+  description: string,
+  limits: typeof defaultLimits,
   encoding?: string,
 ): Promise<TextFile> {
   try {
-    const parts: Buffer[] = []
+    const chunks: Buffer[] = []
     let length = 0
-    for await (const part of stream) {
-      parts.push(typeof part === 'string' ? Buffer.from(part) : part)
-      length += parts.at(-1)!.length
-      if (length > max.megabytes * 1e6) break
+    for await (const chunk of stream) {
+      chunks.push(typeof chunk === 'string' ? Buffer.from(chunk) : chunk)
+      length += chunks.at(-1)!.length
+      if (length > limits.megabytes * 1e6) break
     }
 
-    const bytes = within(max, Buffer.concat(parts))
+    const bytes = enforceLimits(limits, Buffer.concat(chunks))
     return encoding === undefined ? decodeText(bytes) : decodeAs(encoding, bytes)
   } catch (cause) {
-    throw unreadable(what, cause)
+    throw unreadableFileError(description, cause)
   }
 }
 
-function unreadable(what: string, cause: unknown): LampfieldError {
+function unreadableFileError(description: string, cause: unknown): LampfieldError {
   const { code = '', message } = cause as NodeJS.ErrnoException
-  const reason = reasons[code]
+  const reason = reasonByErrorCode[code]
   return new LampfieldError(
     'file-invalid',
-    `${what} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`,
+    `${description} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`,
     { cause },
   )
 }
@@ -80,58 +80,62 @@ function unreadable(what: string, cause: unknown): LampfieldError {
  * Reads a file with a secret. Its group may read it, as in a secret that is mounted into a
  * container.
  */
-export function readSecretFile(path: string, what: string): TextFile {
-  const file = readTextFile(path, `${what} ${path}`)
+export function readSecretFile(path: string, description: string): TextFile {
+  const file = readTextFile(path, `${description} ${path}`)
   if ((statSync(path).mode & 0o007) === 0) return file
   throw new LampfieldError(
     'file-invalid',
-    `other users can read ${what} ${path}: run chmod 600 ${path}, or mount it with mode 0440`,
+    `other users can read ${description} ${path}: run chmod 600 ${path}, or mount it with mode 0440`,
   )
 }
 
 /** The size of a device or a pipe is known only by reading it. */
-function readLimited(path: string): Uint8Array {
-  const parts: Buffer[] = []
-  const buffer = Buffer.alloc(readBytes)
+function readWithinLimits(path: string): Uint8Array {
+  const chunks: Buffer[] = []
+  const buffer = Buffer.alloc(readChunkBytes)
   const descriptor = openSync(path, 'r')
   try {
     let length = 0
-    while (length <= limits.megabytes * 1e6) {
-      const count = readSync(descriptor, buffer)
-      if (count === 0) break
+    while (length <= defaultLimits.megabytes * 1e6) {
+      const bytesRead = readSync(descriptor, buffer)
+      if (bytesRead === 0) break
 
-      parts.push(Buffer.from(buffer.subarray(0, count)))
-      length += count
+      chunks.push(Buffer.from(buffer.subarray(0, bytesRead)))
+      length += bytesRead
     }
   } finally {
     closeSync(descriptor)
   }
-  return within(limits, Buffer.concat(parts))
+  return enforceLimits(defaultLimits, Buffer.concat(chunks))
 }
 
-function within({ megabytes, lines }: typeof limits, read: Buffer): Uint8Array {
-  if (read.length > megabytes * 1e6) {
+function enforceLimits({ megabytes, lines }: typeof defaultLimits, bytes: Buffer): Uint8Array {
+  if (bytes.length > megabytes * 1e6) {
     throw new Error(`it has more than ${megabytes} MB: check the path`)
   }
 
-  const countOf = (end: number): number => {
+  const countLineEnds = (lineEndByte: number): number => {
     let count = 0
-    for (let at = read.indexOf(end); at >= 0 && count <= lines; at = read.indexOf(end, at + 1)) {
+    for (
+      let offset = bytes.indexOf(lineEndByte);
+      offset >= 0 && count <= lines;
+      offset = bytes.indexOf(lineEndByte, offset + 1)
+    ) {
       count += 1
     }
     return count
   }
-  if (Math.max(countOf(0x0a), countOf(0x0d)) > lines) {
+  if (Math.max(countLineEnds(0x0a), countLineEnds(0x0d)) > lines) {
     throw new Error(`it has more than ${lines.toLocaleString('en')} lines: check the path`)
   }
-  return read
+  return bytes
 }
 
 /**
  * Every text that was saved with a byte-order mark names its encoding. Without one, an ASCII
  * character in UTF-16 has a zero byte.
  */
-function encodingOf([first, second]: Uint8Array): string {
+function detectEncoding([first, second]: Uint8Array): string {
   if (first === 0xff && second === 0xfe) return 'utf-16le'
   if (first === 0xfe && second === 0xff) return 'utf-16be'
 
@@ -141,7 +145,7 @@ function encodingOf([first, second]: Uint8Array): string {
 }
 
 export function decodeText(bytes: Uint8Array): TextFile {
-  const encoding = encodingOf(bytes)
+  const encoding = detectEncoding(bytes)
   const legacyLines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)
   if (text.includes('\0')) throw new Error('it is not a text file: check the path')
@@ -160,16 +164,18 @@ export function decodeText(bytes: Uint8Array): TextFile {
 /** Reads all lines in one encoding, unless the file begins with the signature of another one. */
 function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   const hasUtf8Mark = Buffer.from(bytes.subarray(0, 3)).toString() === '\ufeff'
-  const isUtf16 = encodingOf(bytes) !== 'utf-8'
-  const decoder = decoderOf(encoding)
+  const isUtf16 = detectEncoding(bytes) !== 'utf-8'
+  const decoder = createDecoder(encoding)
   if (hasUtf8Mark || isUtf16) return decodeText(bytes)
 
   // `decodeLine` gives the reason for `stream`.
   const decoded = decoder.decode(bytes, { stream: true }) + decoder.decode()
   const text = decoded.replaceAll(/\r\n?/g, '\n')
-  const wrong = text.split('\n').findIndex((line) => line.includes('\ufffd'))
-  if (wrong >= 0) {
-    throw new Error(`line ${wrong + 1} is not ${decoder.encoding}: choose another encoding`)
+  const invalidLineIndex = text.split('\n').findIndex((line) => line.includes('\ufffd'))
+  if (invalidLineIndex >= 0) {
+    throw new Error(
+      `line ${invalidLineIndex + 1} is not ${decoder.encoding}: choose another encoding`,
+    )
   }
 
   const overridesUtf8 = decoder.encoding !== 'utf-8' && isUtf8(bytes) && !isAscii(bytes)
@@ -177,7 +183,7 @@ function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
 }
 
 /** How iconv, Python and Windows spell encodings, and the labels that `TextDecoder` knows. */
-const spellings: readonly (readonly [spelling: RegExp, label: string])[] = [
+const encodingAliases: readonly (readonly [spelling: RegExp, label: string])[] = [
   [/^(?:iso)?latin([1-69])$/, 'l$1'],
   [/^(?:iso)?8859(\d+)$/, 'iso-8859-$1'],
   [/^(?:windows|win|cp)?(125\d|874)$/, 'windows-$1'],
@@ -186,11 +192,11 @@ const spellings: readonly (readonly [spelling: RegExp, label: string])[] = [
   [/^macroman$/, 'macintosh'],
 ]
 
-function decoderOf(encoding: string): TextDecoder {
-  const compact = encoding.toLowerCase().replaceAll(/[\s_-]/g, '')
-  const known = spellings.find(([spelling]) => spelling.test(compact))
+function createDecoder(encoding: string): TextDecoder {
+  const compactName = encoding.toLowerCase().replaceAll(/[\s_-]/g, '')
+  const alias = encodingAliases.find(([spelling]) => spelling.test(compactName))
   try {
-    return new TextDecoder(known === undefined ? encoding : compact.replace(...known))
+    return new TextDecoder(alias === undefined ? encoding : compactName.replace(...alias))
   } catch (cause) {
     const remedy =
       'use one such as windows-1250 or iso-8859-2, or convert the file with "iconv -f ENCODING -t utf-8"'
@@ -198,18 +204,18 @@ function decoderOf(encoding: string): TextDecoder {
   }
 }
 
-function decodeLine(bytes: Uint8Array, onLegacy: () => void): string {
+function decodeLine(bytes: Uint8Array, onLegacyEncoding: () => void): string {
   if (isUtf8(bytes)) return new TextDecoder().decode(bytes)
 
-  onLegacy()
+  onLegacyEncoding()
   // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and
   // typographic quotation marks.
   return new TextDecoder('windows-1252').decode(bytes, { stream: true })
 }
 
 /** The text between quotation marks, if nothing stands outside them. */
-export function unquoted(text: string): string {
-  const [, ...inner] =
+export function stripQuotes(text: string): string {
+  const [, ...groups] =
     /^(?:"([^"]*)"|'([^']*)'|[“”„]([^“”„]*)[“”]|[‘’‚]([^‘’‚]*)[‘’])$/.exec(text.trim()) ?? []
-  return (inner.find((part) => part !== undefined) ?? text).trim()
+  return (groups.find((group) => group !== undefined) ?? text).trim()
 }

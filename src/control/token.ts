@@ -1,6 +1,6 @@
 /** Reads the tokens for HTTP. */
-import { invalid, LampfieldError } from '../model/error.ts'
-import { readSecretFile, unquoted } from './text-file.ts'
+import { invalidArgument, LampfieldError } from '../model/error.ts'
+import { readSecretFile, stripQuotes } from './text-file.ts'
 
 /**
  * 16 characters of base64 are 96 bits, which cannot be guessed. A longer token would not fit into
@@ -18,20 +18,20 @@ export interface HttpOptions {
   readonly readTokenFile?: string | undefined
 }
 
-export type Access = 'read' | 'write'
+export type AccessLevel = 'read' | 'write'
 
 /** The token for each kind of access. Without any, every program on this machine can write. */
-export type Tokens = ReadonlyMap<Access, string>
+export type Tokens = ReadonlyMap<AccessLevel, string>
 
 export const loopbackPattern = /^(localhost|127(\.\d{1,3}){3}|\[?::1\]?)$/i
 
 export function readTokens(options: HttpOptions): Tokens {
-  const tokens = new Map<Access, string>()
+  const tokens = new Map<AccessLevel, string>()
   if (options.tokenFile !== undefined) tokens.set('write', readTokenFile(options.tokenFile))
   if (options.readTokenFile !== undefined) tokens.set('read', readTokenFile(options.readTokenFile))
 
   if (tokens.size === 0 && !loopbackPattern.test(options.host)) {
-    throw invalid(
+    throw invalidArgument(
       `everyone who reaches ${options.host} could change states over HTTP: give a token with --http-token-file, or serve on 127.0.0.1`,
     )
   }
@@ -46,17 +46,17 @@ export function readTokens(options: HttpOptions): Tokens {
 
 /** The token for HTTP in a file that other users cannot read. Throws `file-invalid`. */
 export function readTokenFile(file: string): string {
-  const unusable = (reason: string): LampfieldError =>
+  const unusableFileError = (reason: string): LampfieldError =>
     new LampfieldError('file-invalid', `the token file ${file} ${reason}`)
   const lines = readSecretFile(file, 'the token file')
     .text.split('\n')
-    .map(unquoted)
+    .map(stripQuotes)
     .filter((line) => line !== '')
   // A token can begin like a comment.
-  const [token = '', ...others] =
+  const [token = '', ...extraLines] =
     lines.length === 1 ? lines : lines.filter((line) => !/^[#;]/.test(line))
-  if (others.length === 0 && tokenPattern.test(token)) return token
-  throw unusable(
+  if (extraLines.length === 0 && tokenPattern.test(token)) return token
+  throw unusableFileError(
     'must have one line of 16 to 512 ASCII characters without spaces: `openssl rand -base64 32` makes such a token',
   )
 }

@@ -3,18 +3,18 @@ import {
   aBoolean,
   aFunction,
   aString,
-  checkedOptions,
-  assertKind,
-  either,
+  validateOptions,
+  assertArgumentType,
+  eitherType,
   warnOnce,
-  type Kind,
-  type Kinds,
+  type ArgumentType,
+  type OptionTypes,
 } from './arguments.ts'
-import { databaseKeyFault, databaseTextFault } from './database.ts'
+import { databaseKeyErrorMessage, databaseValueErrorMessage } from './database.ts'
 import { isDeviceState, type DeviceState } from './device-state.ts'
-import { invalid, LampfieldError, messageOf } from './error.ts'
-import { isMailboxCounts, mailboxFault, type MailboxCounts } from './mailbox.ts'
-import { isCustom, matcher, nameFault } from './name.ts'
+import { invalidArgument, LampfieldError, messageOf } from './error.ts'
+import { isMailboxCounts, mailboxErrorMessage, type MailboxCounts } from './mailbox.ts'
+import { isCustomDevice, createGlobMatcher, nameErrorMessage } from './name.ts'
 import { deviceStateReducer, latestReducer, mailboxReducer, type Reducer } from './reducer.ts'
 
 /**
@@ -115,26 +115,26 @@ export type SummaryOf<Reference> =
       : unknown
 
 /** What the methods of a node take for a channel. */
-export const aChannel: Kind = {
+export const aChannel: ArgumentType = {
   name: 'the name of a channel or its definition',
   test: (value) =>
     typeof value === 'string' || (typeof value?.name === 'string' && aFunction.test(value.value)),
 }
 
-const aReducer: Kind = {
+const aReducer: ArgumentType = {
   name: 'a reducer ({ name, reduce })',
   test: (value) => aFunction.test(value?.reduce) && !Array.isArray(value),
 }
 
-const definitionKinds: Kinds<ChannelDefinition<unknown>> = {
+const definitionOptionTypes: OptionTypes<ChannelDefinition<unknown>> = {
   name: aString,
-  value: either(aFunction, {
+  value: eitherType(aFunction, {
     name: 'a schema',
     test: (value) => aFunction.test(value?.['~standard']?.validate),
   }),
-  reducer: either(aReducer, aFunction),
-  persistent: either(aBoolean, aFunction),
-  lasting: either(aBoolean, aFunction),
+  reducer: eitherType(aReducer, aFunction),
+  persistent: eitherType(aBoolean, aFunction),
+  lasting: eitherType(aBoolean, aFunction),
   isForgottenWithServer: aBoolean,
   valueFault: aFunction,
   keyFault: aFunction,
@@ -170,39 +170,40 @@ export function defineChannel<Value, Summary = Value>(
   definition: ChannelDefinition<Value, Summary>,
 ): Channel<Value, Summary>
 export function defineChannel(definition: ChannelDefinition<unknown>): Channel<unknown> {
-  const checked = checkedOptions('defineChannel', definition, definitionKinds)
-  const { name, value, reducer = latestReducer() } = checked
-  assertKind('the name of a channel', name, aString)
+  const validated = validateOptions('defineChannel', definition, definitionOptionTypes)
+  const { name, value, reducer = latestReducer() } = validated
+  assertArgumentType('the name of a channel', name, aString)
   if (!/^[a-z][a-z0-9_]{0,31}$/.test(name)) {
-    const rule =
+    const namingRule =
       'use up to 32 lower-case letters, digits and underscores, and begin with a letter, as in rate_limit'
-    throw invalid(`"${name.slice(0, 40)}" is not a channel name: ${rule}`)
+    throw invalidArgument(`"${name.slice(0, 40)}" is not a channel name: ${namingRule}`)
   }
   if (name === 'device_state' || name === 'mwi') {
-    throw invalid(`${name} is a built-in channel: use another name`)
+    throw invalidArgument(`${name} is a built-in channel: use another name`)
   }
-  assertKind(`the option value of the channel ${name}`, value, definitionKinds.value)
-  if (checked.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
+  assertArgumentType(`the option value of the channel ${name}`, value, definitionOptionTypes.value)
+  if (validated.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
     warnOnce(
       `the channel ${name} is lasting, so its reducer ${reducer.name} gets only the newest value of a key and combines nothing: ` +
         'leave out lasting or the reducer',
     )
   }
   if (!('~standard' in value)) return Object.freeze({ ...definition, value, reducer })
-  const valueFault = (candidate: unknown): string | undefined => schemaFault(value, candidate)
+  const valueFault = (candidate: unknown): string | undefined =>
+    schemaErrorMessage(value, candidate)
   const isValue = (candidate: unknown): candidate is unknown => valueFault(candidate) === undefined
   return Object.freeze({ ...definition, value: isValue, valueFault, reducer })
 }
 
 /** What a schema says against a value, or undefined. */
-function schemaFault(
+function schemaErrorMessage(
   { '~standard': { validate } }: StandardSchema<unknown>,
   value: unknown,
 ): string | undefined {
   const result = validate(value) as { readonly issues?: readonly SchemaIssue[] } | Promise<unknown>
-  if ('then' in result) throw invalid('the schema of a channel must not be asynchronous')
+  if ('then' in result) throw invalidArgument('the schema of a channel must not be asynchronous')
   return result.issues
-    ?.map(({ path = [], message }) => [...path.map(nameOf), message].join(': '))
+    ?.map(({ path = [], message }) => [...path.map(formatPathSegment), message].join(': '))
     .join('; ')
 }
 
@@ -211,24 +212,28 @@ interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[]
 }
 
-const nameOf = (part: PropertyKey | { readonly key: PropertyKey }): string =>
-  String(typeof part === 'object' ? part.key : part)
+const formatPathSegment = (segment: PropertyKey | { readonly key: PropertyKey }): string =>
+  String(typeof segment === 'object' ? segment.key : segment)
 
 /**
  * The state of each device. For devices that match a pattern in `latest` the newest entry counts
  * until it is changed, and Asterisk's aggregation for all others.
  */
-export function deviceStateChannel(latest: readonly string[] = []): Channel<DeviceState> {
-  const isLatest = matcher(...latest)
-  const newest = latestReducer<DeviceState>()
+export function createDeviceStateChannel(
+  latestPatterns: readonly string[] = [],
+): Channel<DeviceState> {
+  const isLatest = createGlobMatcher(...latestPatterns)
+  const lastWriteReducer = latestReducer<DeviceState>()
   return {
     name: 'device_state',
     value: isDeviceState,
-    reducer: (device) => (isLatest(device) ? newest : deviceStateReducer),
-    persistent: isCustom,
+    reducer: (device) => (isLatest(device) ? lastWriteReducer : deviceStateReducer),
+    persistent: isCustomDevice,
     lasting: isLatest,
     rule:
-      latest.length === 0 ? 'asterisk' : `asterisk, latest for ${[...latest].sort().join(', ')}`,
+      latestPatterns.length === 0
+        ? 'asterisk'
+        : `asterisk, latest for ${[...latestPatterns].sort().join(', ')}`,
   }
 }
 
@@ -244,18 +249,18 @@ export const mwiChannel: Channel<MailboxCounts> = {
   persistent: true,
   lasting: true,
   isForgottenWithServer: true,
-  keyFault: mailboxFault,
+  keyFault: mailboxErrorMessage,
 }
 
 /** Texts for the dialplan, by family and key. The newest one counts until it is changed. */
 export const databaseChannel: Channel<string> = {
   name: 'shared_db',
-  value: (value): value is string => databaseTextFault(value) === undefined,
-  valueFault: databaseTextFault,
+  value: (value): value is string => databaseValueErrorMessage(value) === undefined,
+  valueFault: databaseValueErrorMessage,
   reducer: latestReducer<string>(),
   persistent: true,
   lasting: true,
-  keyFault: databaseKeyFault,
+  keyFault: databaseKeyErrorMessage,
 }
 
 /** The reducer of one key. */
@@ -286,12 +291,13 @@ export function requireReducer(channel: AnyChannel, key: string): Reducer<unknow
 
 /** Whether the node keeps its entry of a key on disk. */
 export const isPersistent = ({ persistent }: AnyChannel, key: string): boolean =>
-  appliesTo(persistent, key)
+  optionAppliesTo(persistent, key)
 
 /** Whether the newest value of a key outlives the node that set it. */
-export const isLasting = ({ lasting }: AnyChannel, key: string): boolean => appliesTo(lasting, key)
+export const isLasting = ({ lasting }: AnyChannel, key: string): boolean =>
+  optionAppliesTo(lasting, key)
 
-function appliesTo(option: AnyChannel['lasting'], key: string): boolean {
+function optionAppliesTo(option: AnyChannel['lasting'], key: string): boolean {
   if (typeof option !== 'function') return option ?? false
   try {
     return option(key)
@@ -301,17 +307,17 @@ function appliesTo(option: AnyChannel['lasting'], key: string): boolean {
   }
 }
 
-export interface KeyError {
+export interface KeyProblem {
   readonly reason: string
   /** Whether a function of the application has thrown, where it should have returned. */
-  readonly isThrown: boolean
+  readonly wasThrown: boolean
 }
 
 /** A key is valid only if the functions of its channel that decide how it is stored accept it. */
-export function validateKey(channel: AnyChannel, key: string): KeyError | undefined {
+export function validateKey(channel: AnyChannel, key: string): KeyProblem | undefined {
   try {
-    const reason = nameFault(key) ?? channel.keyFault?.(key)
-    if (reason !== undefined) return { reason, isThrown: false }
+    const reason = nameErrorMessage(key) ?? channel.keyFault?.(key)
+    if (reason !== undefined) return { reason, wasThrown: false }
 
     if (typeof channel.lasting === 'function') channel.lasting(key)
     if (typeof channel.persistent === 'function') channel.persistent(key)
@@ -319,11 +325,11 @@ export function validateKey(channel: AnyChannel, key: string): KeyError | undefi
   } catch (error) {
     return {
       reason: `keyFault, lasting or persistent throws "${messageOf(error)}"`,
-      isThrown: true,
+      wasThrown: true,
     }
   }
 }
 
 /** States what is wrong with a key of the channel, or returns undefined. */
-export const keyFaultOf = (channel: AnyChannel, key: string): string | undefined =>
+export const keyErrorMessage = (channel: AnyChannel, key: string): string | undefined =>
   validateKey(channel, key)?.reason

@@ -4,10 +4,10 @@
 
 /** FNV-1a, mixed once more so that its low bits depend on all of the text. */
 export function checksumOf(text: string): number {
-  let bits = 0x811c9dc5
+  let hash = 0x811c9dc5
   for (let index = 0; index < text.length; index += 1) {
-    bits = Math.imul(bits ^ text.charCodeAt(index), 0x01000193)
+    hash = Math.imul(hash ^ text.charCodeAt(index), 0x01000193)
   }
-  bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
-  return (bits ^ (bits >>> 13)) >>> 0
+  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
+  return (hash ^ (hash >>> 13)) >>> 0
 }

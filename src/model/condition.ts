@@ -22,7 +22,7 @@ export const severities = {
 /** `alarm`, `pending` (normal shortly after a start), `maintenance` or `note`. */
 export type Severity = keyof typeof severities
 
-interface Row {
+interface ConditionDefinition {
   readonly severity: Severity
   /** For the manual. */
   readonly meaning: string
@@ -30,11 +30,19 @@ interface Row {
   readonly remedy: string
 }
 
-const alarm = (meaning: string, remedy: string): Row => ({ severity: 'alarm', meaning, remedy })
-const note = (meaning: string, remedy: string): Row => ({ severity: 'note', meaning, remedy })
+const alarm = (meaning: string, remedy: string): ConditionDefinition => ({
+  severity: 'alarm',
+  meaning,
+  remedy,
+})
+const note = (meaning: string, remedy: string): ConditionDefinition => ({
+  severity: 'note',
+  meaning,
+  remedy,
+})
 
 /** The kinds that the library also reports as `Alarm`s. Applications rely on this set. */
-const libraryKinds = {
+const libraryConditionKinds = {
   alone: alarm(
     'This server cannot reach any of the servers that it knows.',
     'The message has the cause: a firewall, a wrong peer address, or another cluster key or name.',
@@ -110,7 +118,7 @@ export const conditionKinds = {
     'The setting http is on, but the node cannot serve that address.',
     'Correct the address or its token file, and run "systemctl reload lampfield".',
   ),
-  ...libraryKinds,
+  ...libraryConditionKinds,
   'server-left': note(
     'All other servers were stopped on purpose.',
     'A server joins again when its node starts.',
@@ -132,11 +140,11 @@ export const conditionKinds = {
     remedy:
       'Disable the module, and restart Asterisk: see "Move each server" in the migration guide.',
   },
-} satisfies Readonly<Record<string, Row>>
+} satisfies Readonly<Record<string, ConditionDefinition>>
 
 /** Such as `server-dead` or `joining`. The manual lists all kinds. Later releases can add more. */
 export type ConditionKind = keyof typeof conditionKinds
-export type LibraryKind = keyof typeof libraryKinds
+export type LibraryConditionKind = keyof typeof libraryConditionKinds
 
 /** One finding about the health of a node: see `Node.conditions`. */
 export interface Condition {
@@ -156,12 +164,13 @@ export interface Condition {
 /** What a rule finds. Its row gives the severity and the remedy, and the server is the own one. */
 export type Symptom = Pick<Condition, 'kind' | 'message'> & Partial<Condition>
 
-export const isLibraryKind = (kind: ConditionKind): kind is LibraryKind => kind in libraryKinds
+export const isLibraryConditionKind = (kind: ConditionKind): kind is LibraryConditionKind =>
+  kind in libraryConditionKinds
 
-export const sentenceOf = ({ kind, message, remedy }: Symptom): string =>
+export const formatCondition = ({ kind, message, remedy }: Symptom): string =>
   `${message} ${remedy ?? conditionKinds[kind].remedy}`.trimEnd()
 
 /** Several conditions can have the same words, such as the two links to one Asterisk. */
-export const sentencesOf = (symptoms: readonly Symptom[]): string[] => [
-  ...new Set(symptoms.map(sentenceOf)),
+export const formatConditions = (symptoms: readonly Symptom[]): string[] => [
+  ...new Set(symptoms.map(formatCondition)),
 ]

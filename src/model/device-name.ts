@@ -1,5 +1,5 @@
 /** How Asterisk begins the names of its devices. */
-const beginnings = [
+const devicePrefixes = [
   'Agent:',
   'Calendar:',
   'confbridge:',
@@ -26,15 +26,15 @@ const beginnings = [
  * one in the cluster, so a name that is known as it is written stays. Blanks around a name, which
  * come with pasting, are no part of it.
  */
-export function deviceName(
-  written: string,
+export function normalizeDeviceName(
+  input: string,
   isKnown: (name: string) => boolean = () => false,
 ): string {
-  const name = written.replaceAll('\u200b', '').trim()
-  const length = name.search(/[/:]/) + 1
-  const beginning = beginnings.find(
-    (each) => each.toLowerCase() === name.slice(0, length).toLowerCase(),
+  const name = input.replaceAll('\u200b', '').trim()
+  const prefixLength = name.search(/[/:]/) + 1
+  const prefix = devicePrefixes.find(
+    (candidate) => candidate.toLowerCase() === name.slice(0, prefixLength).toLowerCase(),
   )
-  const meant = beginning === undefined ? name : beginning + name.slice(length)
-  return meant === written || isKnown(written) ? written : meant
+  const normalized = prefix === undefined ? name : prefix + name.slice(prefixLength)
+  return normalized === input || isKnown(input) ? input : normalized
 }

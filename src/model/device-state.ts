@@ -1,5 +1,5 @@
 /** Device states, and Asterisk's rules that combine them. */
-import { invalid } from './error.ts'
+import { invalidArgument } from './error.ts'
 
 /**
  * All device states. The position is Asterisk's number of the state.
@@ -27,7 +27,7 @@ export const deviceStates = [
 export type DeviceState = (typeof deviceStates)[number]
 
 /** From low to high, as in Asterisk's `ast_devstate_aggregate_result`. */
-const precedence: readonly DeviceState[] = [
+const statesByPrecedence: readonly DeviceState[] = [
   'INVALID',
   'UNKNOWN',
   'UNAVAILABLE',
@@ -49,7 +49,7 @@ export const isDeviceState = (value: unknown): value is DeviceState =>
 export function parseDeviceState(text: string): DeviceState {
   const state = text.toUpperCase()
   if (isDeviceState(state)) return state
-  throw invalid(
+  throw invalidArgument(
     `"${text.slice(0, 40)}" is not a device state: use one of ${deviceStates.join(', ')}`,
   )
 }
@@ -60,8 +60,9 @@ export function parseDeviceState(text: string): DeviceState {
  * INVALID.
  */
 export function combineDeviceStates(states: Iterable<DeviceState>): DeviceState {
-  const all = new Set(states)
-  const isInUse = all.has('INUSE') || all.has('ONHOLD') || all.has('BUSY')
-  if (all.has('RINGING') && isInUse) return 'RINGINUSE'
-  return precedence.findLast((state) => all.has(state)) ?? 'INVALID'
+  const distinctStates = new Set(states)
+  const isInUse =
+    distinctStates.has('INUSE') || distinctStates.has('ONHOLD') || distinctStates.has('BUSY')
+  if (distinctStates.has('RINGING') && isInUse) return 'RINGINUSE'
+  return statesByPrecedence.findLast((state) => distinctStates.has(state)) ?? 'INVALID'
 }

@@ -1,11 +1,11 @@
 /** Entity IDs, which name servers. */
 import { createHash } from 'node:crypto'
-import { invalid } from './error.ts'
+import { invalidArgument } from './error.ts'
 
 /** Identifies one PBX server: six bytes, as in `01:23:45:67:89:ab`. */
 export type EntityId = string
 
-const none = '00:00:00:00:00:00'
+const zeroEntityId = '00:00:00:00:00:00'
 
 /**
  * Reads an entity ID in upper or lower case. It is stricter than Asterisk, so that a typing error
@@ -14,11 +14,13 @@ const none = '00:00:00:00:00:00'
 export function parseEntityId(text: string): EntityId {
   const id = text.trim().toLowerCase()
   if (!/^[0-9a-f]{2}(:[0-9a-f]{2}){5}$/.test(id)) {
-    throw invalid(
+    throw invalidArgument(
       `"${text.slice(0, 40)}" is not an entity ID: use six pairs of hexadecimal digits, such as 01:23:45:67:89:ab`,
     )
   }
-  if (id === none) throw invalid('an entity ID of zeros means "none": use another one')
+  if (id === zeroEntityId) {
+    throw invalidArgument('an entity ID of zeros means "none": use another one')
+  }
   return id
 }
 
@@ -26,7 +28,7 @@ export function parseEntityId(text: string): EntityId {
  * An entity ID that always belongs to the same text. Its second digit marks it as locally
  * administered, so no interface has it.
  */
-export function derivedEntityId(text: string): EntityId {
+export function deriveEntityId(text: string): EntityId {
   const digits = createHash('sha256').update(text).digest('hex').slice(0, 10)
   return `02:${digits.match(/../g)!.join(':')}`
 }

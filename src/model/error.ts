@@ -59,7 +59,7 @@ export class LampfieldError extends Error {
 }
 
 /** An `invalid-argument` error. */
-export const invalid = (message: string): LampfieldError =>
+export const invalidArgument = (message: string): LampfieldError =>
   new LampfieldError('invalid-argument', message)
 
 /** The message of anything that was thrown. */

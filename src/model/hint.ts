@@ -33,15 +33,15 @@ const extensionStates: Readonly<Record<DeviceState, ExtensionState>> = {
 export function parseHint(text: string): Hint {
   const comma = text.indexOf(',')
   const [devices, presence] = comma < 0 ? [text, ''] : [text.slice(0, comma), text.slice(comma + 1)]
-  return { devices: items(devices), presence: items(presence) }
+  return { devices: splitHintList(devices), presence: splitHintList(presence) }
 }
 
 /** The extension state of a hint's devices. A device without a state counts as INVALID. */
-export function hintState(states: Iterable<DeviceState | undefined>): ExtensionState {
+export function extensionStateOf(states: Iterable<DeviceState | undefined>): ExtensionState {
   return extensionStates[combineDeviceStates([...states].filter((state) => state !== undefined))]
 }
 
-const items = (text: string): string[] =>
+const splitHintList = (text: string): string[] =>
   text
     .split('&')
     .map((item) => item.trim())

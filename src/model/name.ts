@@ -2,10 +2,13 @@
  * Longer than any name that Asterisk makes itself (79 bytes). Names that arrive over SIP can be
  * longer.
  */
-export const nameMaxBytes = 512
+export const maxNameBytes = 512
 
 /** States what is wrong with the name of a device, mailbox or other key, or returns undefined. */
-export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): string | undefined {
+export function nameErrorMessage(
+  name: unknown,
+  maxBytes: number = maxNameBytes,
+): string | undefined {
   if (typeof name !== 'string' || name === '') return 'a name must not be empty'
   // Nearly all names are plain ASCII.
   if (name.length <= maxBytes && /^[ -~]+$/.test(name)) return undefined
@@ -21,28 +24,28 @@ export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): strin
  * A test for names that match one of the patterns. `*` matches any string; case matters, as in
  * Asterisk.
  */
-export function matcher(...patterns: readonly string[]): (name: string) => boolean {
+export function createGlobMatcher(...patterns: readonly string[]): (name: string) => boolean {
   if (patterns.includes('*')) return () => true
   if (patterns.length === 0) return () => false
-  const parts = patterns.map((pattern) => pattern.split('*'))
-  return (name) => parts.some((pieces) => matches(name, pieces))
+  const splitPatterns = patterns.map((pattern) => pattern.split('*'))
+  return (name) => splitPatterns.some((literals) => matchesGlob(name, literals))
 }
 
 /** Whether it can match more than itself. */
-export const isPattern = (name: string): boolean => name.includes('*')
+export const isGlobPattern = (name: string): boolean => name.includes('*')
 
 /** Searches the pieces from left to right and never goes back, so that no pattern is slow. */
-function matches(name: string, pieces: readonly string[]): boolean {
-  const first = pieces[0] ?? ''
-  const last = pieces.at(-1) ?? ''
-  if (pieces.length === 1) return name === first
-  const end = name.length - last.length
-  let from = first.length
-  if (end < from || !name.startsWith(first) || !name.endsWith(last)) return false
-  for (const piece of pieces.slice(1, -1)) {
-    const found = name.indexOf(piece, from)
-    if (found < 0 || found + piece.length > end) return false
-    from = found + piece.length
+function matchesGlob(name: string, literals: readonly string[]): boolean {
+  const prefix = literals[0] ?? ''
+  const suffix = literals.at(-1) ?? ''
+  if (literals.length === 1) return name === prefix
+  const suffixStart = name.length - suffix.length
+  let searchFrom = prefix.length
+  if (suffixStart < searchFrom || !name.startsWith(prefix) || !name.endsWith(suffix)) return false
+  for (const literal of literals.slice(1, -1)) {
+    const matchIndex = name.indexOf(literal, searchFrom)
+    if (matchIndex < 0 || matchIndex + literal.length > suffixStart) return false
+    searchFrom = matchIndex + literal.length
   }
   return true
 }
@@ -51,8 +54,8 @@ function matches(name: string, pieces: readonly string[]): boolean {
  * Whether people or programs set the state of this device, and not a channel driver. Asterisk reads
  * the prefix in any case.
  */
-export const isCustom = (device: string): boolean => /^custom:./i.test(device)
+export const isCustomDevice = (device: string): boolean => /^custom:./i.test(device)
 
 /** A string as one word of a shell command, quoted only if it must be. */
-export const shellWord = (text: string): string =>
+export const shellQuote = (text: string): string =>
   /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`

@@ -14,7 +14,7 @@ export interface Entry<Value = unknown> {
 /** At least one entry, each from a different entity, sorted by entity ID. */
 export type Entries<Value> = readonly [Entry<Value>, ...Entry<Value>[]]
 
-export const isSome = <Value>(entries: readonly Entry<Value>[]): entries is Entries<Value> =>
+export const isNonEmpty = <Value>(entries: readonly Entry<Value>[]): entries is Entries<Value> =>
   entries.length > 0
 
 /**
@@ -49,10 +49,10 @@ function isNewer<Value>(
   return JSON.stringify(a.value) > JSON.stringify(b.value)
 }
 
-export const newestOf = <Some extends Entry<any>>(
+export const newestOf = <TEntry extends Entry<any>>(
   reducer: Reducer<any, any>,
-  entries: readonly Some[],
-): Some => entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
+  entries: readonly TEntry[],
+): TEntry => entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
 
 /** Asterisk's aggregation of device states. */
 export const deviceStateReducer: Reducer<DeviceState> = {
@@ -86,7 +86,7 @@ export const deviceStateReducer: Reducer<DeviceState> = {
 export function latestReducer(): LatestReducer
 export function latestReducer<Value>(): Reducer<Value>
 export function latestReducer(): LatestReducer {
-  return newestBy(() => 0) as LatestReducer
+  return createLatestReducer(() => 0) as LatestReducer
 }
 
 /** The reducer of the newest entry, for values of any type. */
@@ -101,11 +101,11 @@ export interface LatestReducer {
  * several servers reported the mailbox for the first time: then the one with waiting messages
  * counts.
  */
-export const mailboxReducer: Reducer<MailboxCounts> = newestBy(
+export const mailboxReducer: Reducer<MailboxCounts> = createLatestReducer(
   (a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages,
 )
 
-function newestBy<Value>(compare: (a: Value, b: Value) => number): Reducer<Value> {
+function createLatestReducer<Value>(compare: (a: Value, b: Value) => number): Reducer<Value> {
   const newest = (entries: Entries<Value>): Entry<Value> =>
     entries.reduce((a, b) => ((a.time - b.time || compare(a.value, b.value)) > 0 ? a : b))
   return {

@@ -18,26 +18,27 @@ export interface UserFeature<Name extends string = UserFeatureName> {
    * key and a SIP password, and HTTP cannot set it. It can change while the lamp stays on, so it is
    * polled.
    */
-  readonly hasTarget: boolean
+  readonly hasCallTarget: boolean
 }
 
 export const userFeatures = [
-  { name: 'dnd', family: 'DND', lamp: { on: 'BUSY', off: 'UNAVAILABLE' }, hasTarget: false },
-  { name: 'forwarding', family: 'CF', lamp: { on: 'BUSY', off: 'NOT_INUSE' }, hasTarget: true },
+  { name: 'dnd', family: 'DND', lamp: { on: 'BUSY', off: 'UNAVAILABLE' }, hasCallTarget: false },
+  { name: 'forwarding', family: 'CF', lamp: { on: 'BUSY', off: 'NOT_INUSE' }, hasCallTarget: true },
 ] as const satisfies readonly UserFeature<string>[]
 
 export type UserFeatureName = (typeof userFeatures)[number]['name']
 
-export const featuresNamed = (names: readonly UserFeatureName[] = []): UserFeature[] =>
+export const findFeaturesByName = (names: readonly UserFeatureName[] = []): UserFeature[] =>
   [...new Set(names)].flatMap((name) => userFeatures.filter((feature) => feature.name === name))
 
-export const featureKey = ({ family }: UserFeature, user: string): string => `${family}/${user}`
+export const featureKeyOf = ({ family }: UserFeature, user: string): string => `${family}/${user}`
 
-export const userLamp = ({ family }: UserFeature, user: string): string => `Custom:${family}${user}`
+export const userLampOf = ({ family }: UserFeature, user: string): string =>
+  `Custom:${family}${user}`
 
-export const phoneLamp = ({ family }: UserFeature, phone: string): string =>
+export const phoneLampOf = ({ family }: UserFeature, phone: string): string =>
   `Custom:DEV${family}${phone}`
 
 /** Whether the value of this AstDB key sends calls to a number. */
-export const isCallTarget = (key: string): boolean =>
-  userFeatures.some(({ family, hasTarget }) => hasTarget && key.startsWith(`${family}/`))
+export const isCallTargetKey = (key: string): boolean =>
+  userFeatures.some(({ family, hasCallTarget }) => hasCallTarget && key.startsWith(`${family}/`))

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from 'esbuild'
 
-interface Manifest {
+interface PackageManifest {
   readonly name: string
   readonly version: string
   /** An SPDX expression, such as `Apache-2.0 OR MIT`. */
@@ -14,13 +14,14 @@ interface Manifest {
   readonly author?: string | { readonly name: string }
 }
 
-const root = join(import.meta.dirname, '../..')
-const read = (path: string): string => readFileSync(join(root, path), 'utf8').trim()
-const section = (heading: string, text: string): string =>
+const repositoryRoot = join(import.meta.dirname, '../..')
+const readRepositoryFile = (path: string): string =>
+  readFileSync(join(repositoryRoot, path), 'utf8').trim()
+const formatSection = (heading: string, text: string): string =>
   `${'='.repeat(80)}\n${heading}\n\n${text}\n`
 
 /** The compiled part of classic-level contains these libraries, which the bundler does not see. */
-const compiled = {
+const nativeLicencePaths = {
   LevelDB: 'node_modules/classic-level/deps/leveldb/leveldb-1.20/LICENSE',
   Snappy: 'node_modules/classic-level/deps/snappy/snappy/COPYING',
 }
@@ -28,16 +29,16 @@ const compiled = {
 /** The terms for libraries that only name their licence. Of several, the first one is chosen. */
 const standardTerms = {
   // The paragraphs after the title and the copyright.
-  MIT: read('LICENSE').split('\n\n').slice(2).join('\n\n'),
-  'Apache-2.0': read('node_modules/typescript/LICENSE.txt'),
+  MIT: readRepositoryFile('LICENSE').split('\n\n').slice(2).join('\n\n'),
+  'Apache-2.0': readRepositoryFile('node_modules/typescript/LICENSE.txt'),
 }
 
 /** A shorter licence file only refers to its terms. The ISC licence has some 730 characters. */
-const termsMinCharacters = 650
+const minLicenceTextLength = 650
 
-async function bundledDirectories(): Promise<string[]> {
+async function findBundledPackageDirectories(): Promise<string[]> {
   const { metafile } = await build({
-    absWorkingDir: root,
+    absWorkingDir: repositoryRoot,
     entryPoints: ['src/cli/main.ts', 'src/control/page/main.tsx'],
     bundle: true,
     platform: 'node',
@@ -52,26 +53,31 @@ async function bundledDirectories(): Promise<string[]> {
   return [...new Set(directories)]
 }
 
-function noticeOf(directory: string): string {
-  const manifest = JSON.parse(read(join(directory, 'package.json'))) as Manifest
+function formatNotice(directory: string): string {
+  const manifest = JSON.parse(
+    readRepositoryFile(join(directory, 'package.json')),
+  ) as PackageManifest
   const heading = `${manifest.name} ${manifest.version} (${manifest.license})`
-  const own = readdirSync(join(root, directory))
+  const licenceText = readdirSync(join(repositoryRoot, directory))
     .filter((name) => /^(licen[cs]e|copying|notice)/i.test(name))
-    .map((name) => read(join(directory, name)))
+    .map((name) => readRepositoryFile(join(directory, name)))
     .join('\n\n')
 
-  if (own.length >= termsMinCharacters) return section(heading, own)
-  return section(heading, `${own || copyrightOf(manifest)}\n\n${standardTermsOf(manifest)}`)
+  if (licenceText.length >= minLicenceTextLength) return formatSection(heading, licenceText)
+  return formatSection(
+    heading,
+    `${licenceText || formatCopyright(manifest)}\n\n${standardTermsOf(manifest)}`,
+  )
 }
 
-function copyrightOf({ name, author }: Manifest): string {
+function formatCopyright({ name, author }: PackageManifest): string {
   const holder = typeof author === 'object' ? author.name : author
   return `Copyright (c) ${holder || `the authors of ${name}`}`
 }
 
-function standardTermsOf({ name, license }: Manifest): string {
-  const offered = license.split(' OR ')
-  const [, terms] = Object.entries(standardTerms).find(([id]) => offered.includes(id)) ?? []
+function standardTermsOf({ name, license }: PackageManifest): string {
+  const offeredLicences = license.split(' OR ')
+  const [, terms] = Object.entries(standardTerms).find(([id]) => offeredLicences.includes(id)) ?? []
   if (terms === undefined) {
     throw new Error(`${name} has no text of its licence ${license}: add it to standardTerms`)
   }
@@ -79,8 +85,10 @@ function standardTermsOf({ name, license }: Manifest): string {
 }
 
 const notices = new Set([
-  ...(await bundledDirectories()).map(noticeOf).sort(),
-  ...Object.entries(compiled).map(([name, path]) => section(name, read(path))),
+  ...(await findBundledPackageDirectories()).map(formatNotice).sort(),
+  ...Object.entries(nativeLicencePaths).map(([name, path]) =>
+    formatSection(name, readRepositoryFile(path)),
+  ),
 ])
 const introduction = 'Lampfield includes the following libraries, each under its own licence.\n'
 writeFileSync(process.argv[2]!, [introduction, ...notices].join('\n'))

@@ -32,15 +32,16 @@ export function assertReducerLaws<Value, Summary>(
         time: Math.floor(random() * 5),
       })
     }) as unknown as Entries<Value>
-    const text = JSON.stringify(entries)
-    const fault = (what: string): string => `${reducer.name}: ${what} for ${text} (seed ${seed})`
+    const entriesJson = JSON.stringify(entries)
+    const formatFailure = (reason: string): string =>
+      `${reducer.name}: ${reason} for ${entriesJson} (seed ${seed})`
     const result = reducer.reduce(entries)
-    assert.deepEqual(reducer.reduce(entries), result, fault('the second result differs'))
+    assert.deepEqual(reducer.reduce(entries), result, formatFailure('the second result differs'))
     assert.deepEqual(
       JSON.parse(JSON.stringify(result)),
       result,
-      fault('the result is not plain data'),
+      formatFailure('the result is not plain data'),
     )
-    assert.equal(JSON.stringify(entries), text, fault('it changed the entries'))
+    assert.equal(JSON.stringify(entries), entriesJson, formatFailure('it changed the entries'))
   }
 }

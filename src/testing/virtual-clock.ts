@@ -4,12 +4,12 @@ import type { Cancel, Clock } from '../cluster/environment.ts'
 interface Task {
   readonly atMs: number
   /** Tasks of the same time keep their order. */
-  readonly number: number
+  readonly sequence: number
   run: (() => void) | undefined
 }
 
 const isBefore = (a: Task, b: Task): boolean =>
-  a.atMs < b.atMs || (a.atMs === b.atMs && a.number < b.number)
+  a.atMs < b.atMs || (a.atMs === b.atMs && a.sequence < b.sequence)
 
 /**
  * Random numbers from 0 to 1. The same seed gives the same numbers on every machine (Mulberry32).
@@ -41,7 +41,7 @@ export class VirtualClock implements Clock {
   #nowMs = 0
   #taskCount = 0
   /** A binary heap: each task comes before those at twice its index plus 1 and plus 2. */
-  readonly #tasks: Task[] = []
+  readonly #taskHeap: Task[] = []
 
   now(): number {
     return this.#nowMs
@@ -54,59 +54,63 @@ export class VirtualClock implements Clock {
   after(delayMs: number, run: () => void): Cancel {
     const task: Task = {
       atMs: this.#nowMs + Math.max(0, delayMs),
-      number: (this.#taskCount += 1),
+      sequence: (this.#taskCount += 1),
       run,
     }
-    let index = this.#tasks.length
+    let index = this.#taskHeap.length
     for (
       let parent = (index - 1) >> 1;
-      index > 0 && isBefore(task, this.#tasks[parent]!);
+      index > 0 && isBefore(task, this.#taskHeap[parent]!);
       parent = (index - 1) >> 1
     ) {
-      this.#tasks[index] = this.#tasks[parent]!
+      this.#taskHeap[index] = this.#taskHeap[parent]!
       index = parent
     }
-    this.#tasks[index] = task
+    this.#taskHeap[index] = task
     return () => (task.run = undefined)
   }
 
   /** Lets time pass. `afterEach` is called after each task, for checks that must always hold. */
   async advance(ms: number, afterEach?: () => void): Promise<void> {
     const endMs = this.#nowMs + ms
-    await promisesSettled()
-    for (let [task] = this.#tasks; task !== undefined && task.atMs <= endMs; [task] = this.#tasks) {
-      this.#removeFirst()
+    await flushMicrotasks()
+    for (
+      let [task] = this.#taskHeap;
+      task !== undefined && task.atMs <= endMs;
+      [task] = this.#taskHeap
+    ) {
+      this.#removeEarliestTask()
       this.#nowMs = task.atMs
       if (task.run === undefined) continue
       task.run()
-      await promisesSettled()
+      await flushMicrotasks()
       afterEach?.()
     }
     // An overlapping call can have advanced further.
     this.#nowMs = Math.max(this.#nowMs, endMs)
   }
 
-  #removeFirst(): void {
-    const last = this.#tasks.pop()!
-    if (this.#tasks.length === 0) return
+  #removeEarliestTask(): void {
+    const last = this.#taskHeap.pop()!
+    if (this.#taskHeap.length === 0) return
     let index = 0
     for (;;) {
       let child = 2 * index + 1
       if (
-        child + 1 < this.#tasks.length &&
-        isBefore(this.#tasks[child + 1]!, this.#tasks[child]!)
+        child + 1 < this.#taskHeap.length &&
+        isBefore(this.#taskHeap[child + 1]!, this.#taskHeap[child]!)
       ) {
         child += 1
       }
-      if (child >= this.#tasks.length || isBefore(last, this.#tasks[child]!)) break
-      this.#tasks[index] = this.#tasks[child]!
+      if (child >= this.#taskHeap.length || isBefore(last, this.#taskHeap[child]!)) break
+      this.#taskHeap[index] = this.#taskHeap[child]!
       index = child
     }
-    this.#tasks[index] = last
+    this.#taskHeap[index] = last
   }
 }
 
 /** Promises that depend on each other need a few turns. */
-async function promisesSettled(): Promise<void> {
+async function flushMicrotasks(): Promise<void> {
   for (let turn = 0; turn < 16; turn += 1) await Promise.resolve()
 }

@@ -12,10 +12,10 @@ import { VirtualLan } from './virtual-lan.ts'
 import { VirtualNetwork } from './virtual-network.ts'
 
 /** The virtual time that a call of a node may take. */
-const callMaxMs = 10_000
+const virtualCallTimeoutMs = 10_000
 
 /** The real time that it gets after that, because virtual time does not wait for real I/O. */
-const realWorkMaxMs = 2000
+const realIoTimeoutMs = 2000
 
 /**
  * The entity ID of a virtual server by its number, from 1.
@@ -89,8 +89,8 @@ export class VirtualCluster {
    * with an `AssertionError` that quotes the condition.
    */
   async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
-    const tookMs = await this.until(condition, limitMs)
-    if (tookMs === undefined) {
+    const elapsedMs = await this.until(condition, limitMs)
+    if (elapsedMs === undefined) {
       assert.fail(`this did not hold within ${limitMs} ms of virtual time: ${String(condition)}`)
     }
   }
@@ -123,23 +123,23 @@ export class VirtualCluster {
    */
   async letRun<Result>(promise: Promise<Result>): Promise<Result> {
     let isSettled = false
-    const settle = (): void => void (isSettled = true)
-    promise.then(settle, settle)
-    await this.until(() => isSettled, callMaxMs)
-    return isSettled ? promise : awaitRealWork(promise)
+    const markSettled = (): void => void (isSettled = true)
+    promise.then(markSettled, markSettled)
+    await this.until(() => isSettled, virtualCallTimeoutMs)
+    return isSettled ? promise : awaitRealIo(promise)
   }
 }
 
-async function awaitRealWork<Result>(promise: Promise<Result>): Promise<Result> {
-  const finished = new AbortController()
-  const timeout = sleep(realWorkMaxMs, undefined, { signal: finished.signal }).then(() =>
-    assert.fail(`the promise is still pending after ${callMaxMs} ms of virtual time`),
+async function awaitRealIo<Result>(promise: Promise<Result>): Promise<Result> {
+  const abortController = new AbortController()
+  const timeout = sleep(realIoTimeoutMs, undefined, { signal: abortController.signal }).then(() =>
+    assert.fail(`the promise is still pending after ${virtualCallTimeoutMs} ms of virtual time`),
   )
 
   try {
     return await Promise.race([promise, timeout])
   } finally {
-    finished.abort()
+    abortController.abort()
   }
 }
 
@@ -155,7 +155,7 @@ function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Prom
   let isPending = true
 
   const advance = async (): Promise<void> => {
-    const endMs = clock.now() + callMaxMs
+    const endMs = clock.now() + virtualCallTimeoutMs
     while (clock.now() < endMs) {
       const beforeMs = clock.now()
       await setImmediate()
@@ -245,23 +245,24 @@ export class VirtualServer {
       name: this.name,
       clock: network.clock(this),
       network: () => network,
-      storage: async () => this.#storage(),
+      storage: async () => this.#createStorage(),
       identity: () =>
         (this.#identity =
-          (this.isSetBack ? this.#identity : undefined) ?? virtualIdentity(this.cluster.random)),
+          (this.isSetBack ? this.#identity : undefined) ??
+          createVirtualIdentity(this.cluster.random)),
       ...this.options,
-      log: this.#log(),
+      log: this.#createLog(),
     })
     makeAwaitable(node, network)
     return node
   }
 
-  #log(): Log {
+  #createLog(): Log {
     const { log } = this.options
     return {
-      debug: (...line) => log?.debug(...line),
-      info: (...line) => log?.info(...line),
-      warn: (...line) => log?.warn(...line),
+      debug: (...args) => log?.debug(...args),
+      info: (...args) => log?.info(...args),
+      warn: (...args) => log?.warn(...args),
       error: (message, fields) => {
         this.cluster.internalErrors.push(`${this.name}: ${message}\n${String(fields?.['stack'])}`)
         log?.error(message, fields)
@@ -269,7 +270,7 @@ export class VirtualServer {
     }
   }
 
-  #storage(): Storage {
+  #createStorage(): Storage {
     return {
       read: async () => new Map(structuredClone(this.disk)),
       write: async (name, value) =>
@@ -282,14 +283,15 @@ export class VirtualServer {
 }
 
 /** Signatures that are good enough for a test, at a hundredth of the cost of real ones. */
-function virtualIdentity(random: () => number): Identity {
+function createVirtualIdentity(random: () => number): Identity {
   const peerId = `peer-${Math.floor(random() * 2 ** 32).toString(36)}`
-  const signature = (by: string, data: Uint8Array): Uint8Array =>
-    createHash('md5').update(by).update(data).digest()
+  const computeSignature = (signer: string, data: Uint8Array): Uint8Array =>
+    createHash('md5').update(signer).update(data).digest()
   return {
     peerId,
     key: new Uint8Array(),
-    sign: (data) => signature(peerId, data),
-    verify: (by, data, given) => Buffer.compare(signature(by, data), given) === 0,
+    sign: (data) => computeSignature(peerId, data),
+    verify: (signer, data, signature) =>
+      Buffer.compare(computeSignature(signer, data), signature) === 0,
   }
 }

@@ -1,23 +1,23 @@
 /** The virtual network, with cuts, packet loss, suspended hosts and lines between sites. */
 import type { NetworkHandlers } from '../cluster/network/network.ts'
-import { invalid } from '../model/error.ts'
+import { invalidArgument } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
 
 /** After at most this time, each end of a connection notices a partition. */
-const noticeMs = 4000
-const resendMs = 400
+const maxPartitionDetectionMs = 4000
+const partitionRetryIntervalMs = 400
 /** TCP sends a lost packet again after this time. */
-const repeatMs = 200
+const retransmitDelayMs = 200
 
 /** @internal What the network knows of a node on it. */
-export interface Station {
+export interface NetworkEndpoint {
   readonly name: string
   readonly peer: string
   readonly handlers: NetworkHandlers | undefined
   addresses(): string[]
-  isConnected(to: Station): boolean
-  lose(to: Station): void
+  isConnected(to: NetworkEndpoint): boolean
+  dropConnection(to: NetworkEndpoint): void
 }
 
 /**
@@ -27,10 +27,10 @@ export interface Station {
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
   /** The directions that lose all packets, and those in which no connection can be opened. */
-  readonly #cuts = new Set<string>()
-  readonly #firewalls = new Set<string>()
-  readonly #deliveries = new Map<string, number>()
-  readonly #lines = new Map<string, VirtualLine>()
+  readonly #partitionedPaths = new Set<string>()
+  readonly #firewalledPaths = new Set<string>()
+  readonly #lastDeliveryAtByPath = new Map<string, number>()
+  readonly #wanLinksByHost = new Map<string, VirtualLine>()
   #loss = 0
   #messageCount = 0
   /** When the loss or a partition changed last. */
@@ -56,20 +56,20 @@ export class VirtualLan {
    * one network.
    */
   line(hosts: readonly string[], options: LineOptions = {}): VirtualLine {
-    const line = new VirtualLine(options)
-    for (const host of hosts) this.#lines.set(host, line)
-    return line
+    const wanLink = new VirtualLine(options)
+    for (const host of hosts) this.#wanLinksByHost.set(host, wanLink)
+    return wanLink
   }
 
   /** @internal Empty within a site. */
   route(from: string, to: string): Route {
-    const up = this.#lines.get(from)
-    const down = this.#lines.get(to)
-    return up === down
+    const uplink = this.#wanLinksByHost.get(from)
+    const downlink = this.#wanLinksByHost.get(to)
+    return uplink === downlink
       ? []
       : [
-          ...(up === undefined ? [] : [[up, 'up'] as const]),
-          ...(down === undefined ? [] : [[down, 'down'] as const]),
+          ...(uplink === undefined ? [] : [[uplink, 'up'] as const]),
+          ...(downlink === undefined ? [] : [[downlink, 'down'] as const]),
         ]
   }
 
@@ -79,18 +79,18 @@ export class VirtualLan {
    */
   cut(a: string, b: string, { oneWay = false }: { readonly oneWay?: boolean } = {}): void {
     this.changedAt = this.clock.now()
-    this.#cuts.add(pathOf(a, b))
-    if (!oneWay) this.#cuts.add(pathOf(b, a))
-    const one = this.host(a).network
-    const other = this.host(b).network
-    if (one === undefined || other === undefined || this.route(a, b).length > 0) return
+    this.#partitionedPaths.add(pathKeyOf(a, b))
+    if (!oneWay) this.#partitionedPaths.add(pathKeyOf(b, a))
+    const endpointA = this.host(a).network
+    const endpointB = this.host(b).network
+    if (endpointA === undefined || endpointB === undefined || this.route(a, b).length > 0) return
     this.clock.after(
-      this.random() * noticeMs,
-      () => this.isCut(a, b) && this.host(a).run(() => one.lose(other)),
+      this.random() * maxPartitionDetectionMs,
+      () => this.isCut(a, b) && this.host(a).run(() => endpointA.dropConnection(endpointB)),
     )
     this.clock.after(
-      this.random() * noticeMs,
-      () => this.isCut(a, b) && this.host(b).run(() => other.lose(one)),
+      this.random() * maxPartitionDetectionMs,
+      () => this.isCut(a, b) && this.host(b).run(() => endpointB.dropConnection(endpointA)),
     )
   }
 
@@ -101,10 +101,10 @@ export class VirtualLan {
   partition(...groups: readonly (readonly string[])[]): void {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     const names = [...this.#hosts.keys()]
-    const unknown = groups.flat().filter((name) => !this.#hosts.has(name))
-    if (unknown.length > 0) {
-      throw invalid(
-        `there is no server ${unknown.map(String).join(', ')}: the servers are ${names.join(', ')}`,
+    const unknownNames = groups.flat().filter((name) => !this.#hosts.has(name))
+    if (unknownNames.length > 0) {
+      throw invalidArgument(
+        `there is no server ${unknownNames.map(String).join(', ')}: the servers are ${names.join(', ')}`,
       )
     }
     for (const a of names) {
@@ -115,19 +115,19 @@ export class VirtualLan {
   /** Ends all partitions. */
   heal(): void {
     this.changedAt = this.clock.now()
-    this.#cuts.clear()
+    this.#partitionedPaths.clear()
     for (const { network } of this.#hosts.values()) {
       if (network !== undefined) this.announce(network)
     }
   }
 
   isCut(a: string, b: string): boolean {
-    return this.drops(a, b) || this.drops(b, a)
+    return this.dropsPackets(a, b) || this.dropsPackets(b, a)
   }
 
   /** @internal */
-  drops(from: string, to: string): boolean {
-    return this.#cuts.size > 0 && this.#cuts.has(pathOf(from, to))
+  dropsPackets(from: string, to: string): boolean {
+    return this.#partitionedPaths.size > 0 && this.#partitionedPaths.has(pathKeyOf(from, to))
   }
 
   /**
@@ -135,12 +135,12 @@ export class VirtualLan {
    * change it.
    */
   firewall(from: string, to: string): void {
-    this.#firewalls.add(pathOf(from, to))
+    this.#firewalledPaths.add(pathKeyOf(from, to))
   }
 
   /** @internal */
   hasFirewall(from: string, to: string): boolean {
-    return this.#firewalls.size > 0 && this.#firewalls.has(pathOf(from, to))
+    return this.#firewalledPaths.size > 0 && this.#firewalledPaths.has(pathKeyOf(from, to))
   }
 
   /**
@@ -173,7 +173,7 @@ export class VirtualLan {
   }
 
   /** @internal Multicast DNS. */
-  announce(network: Station): void {
+  announce(network: NetworkEndpoint): void {
     for (const { network: other } of this.#hosts.values()) {
       if (other === undefined || other === network || this.isCut(network.name, other.name)) continue
       if (this.route(network.name, other.name).length > 0) continue
@@ -187,58 +187,64 @@ export class VirtualLan {
   }
 
   /** @internal With `onLost` it is sent again after a short cut, as TCP does. */
-  deliver(from: Station, to: Station, arrive: () => void, onLost?: () => void): void {
-    const path = pathOf(from.name, to.name)
-    const lateMs =
-      onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? repeatMs : 0
-    const at = Math.max(
-      this.#deliveries.get(path) ?? 0,
-      this.clock.now() + lateMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2),
+  deliver(
+    from: NetworkEndpoint,
+    to: NetworkEndpoint,
+    onArrival: () => void,
+    onLost?: () => void,
+  ): void {
+    const path = pathKeyOf(from.name, to.name)
+    const lossDelayMs =
+      onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? retransmitDelayMs : 0
+    const deliverAt = Math.max(
+      this.#lastDeliveryAtByPath.get(path) ?? 0,
+      this.clock.now() + lossDelayMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2),
     )
-    this.#deliveries.set(path, at)
+    this.#lastDeliveryAtByPath.set(path, deliverAt)
     const send = (): void => {
-      if (!this.drops(from.name, to.name)) return this.host(to.name).run(arrive)
+      if (!this.dropsPackets(from.name, to.name)) return this.host(to.name).run(onArrival)
       if (onLost === undefined) return
-      if (from.isConnected(to) && to.isConnected(from)) this.clock.after(resendMs, send)
-      else onLost()
+      if (from.isConnected(to) && to.isConnected(from)) {
+        this.clock.after(partitionRetryIntervalMs, send)
+      } else onLost()
     }
-    this.clock.after(at - this.clock.now(), send)
+    this.clock.after(deliverAt - this.clock.now(), send)
   }
 
   /** @internal */
-  nextMessage(): number {
+  nextMessageId(): number {
     this.#messageCount += 1
     return this.#messageCount
   }
 }
 
-const pathOf = (from: string, to: string): string => `${from}>${to}`
+const pathKeyOf = (from: string, to: string): string => `${from}>${to}`
 
 /** One computer: it runs at most one node. */
 class VirtualHost {
-  network: Station | undefined
+  network: NetworkEndpoint | undefined
   /** After a power failure it answers no packet. */
-  isOff = false
-  #waiting: (() => void)[] | undefined
+  isPoweredOff = false
+  #deferredTasks: (() => void)[] | undefined
 
   constructor(readonly clock: VirtualClock) {}
 
   get isPaused(): boolean {
-    return this.#waiting !== undefined
+    return this.#deferredTasks !== undefined
   }
 
   pause(): void {
-    this.#waiting ??= []
+    this.#deferredTasks ??= []
   }
 
   resume(): void {
-    const waiting = this.#waiting ?? []
-    this.#waiting = undefined
-    for (const task of waiting) task()
+    const deferredTasks = this.#deferredTasks ?? []
+    this.#deferredTasks = undefined
+    for (const task of deferredTasks) task()
   }
 
   run(task: () => void): void {
-    if (this.#waiting === undefined) task()
-    else this.#waiting.push(task)
+    if (this.#deferredTasks === undefined) task()
+    else this.#deferredTasks.push(task)
   }
 }

@@ -15,9 +15,9 @@ export interface LineOptions {
   readonly nat?: boolean
 }
 
-const packet = { payloadBytes: 1400, headerBytes: 100 }
+const packetSize = { payloadBytes: 1400, headerBytes: 100 }
 /** TCP sends a lost packet again after a round trip and this time, and then doubles the pause. */
-const repeatMs = 200
+const retransmitDelayMs = 200
 
 /**
  * The WAN link that connects the servers of a site with all others. `VirtualLan.line` makes it.
@@ -64,101 +64,120 @@ export class VirtualLine {
   }
 
   /** @internal From when on the buffer has room for a packet. */
-  roomAt(way: Way): number {
-    return this.#busyUntil[way] - this.#bufferMs
+  bufferFreeAt(direction: Direction): number {
+    return this.#busyUntil[direction] - this.#bufferMs
   }
 
   /** @internal Takes a packet now, and returns how long it needs. */
-  carry(way: Way, bytes: number, now: number): number {
+  transmitPacket(direction: Direction, bytes: number, now: number): number {
     this.bytes += bytes
-    this.#busyUntil[way] = Math.max(now, this.#busyUntil[way]) + bytes / this.#bytesPerMs
+    this.#busyUntil[direction] =
+      Math.max(now, this.#busyUntil[direction]) + bytes / this.#bytesPerMs
     return (
-      this.#busyUntil[way] -
+      this.#busyUntil[direction] -
       now +
       (this.roundTripMs + this.delayMs) / 2 +
-      (this.isFull && way === 'up' ? this.#bufferMs : 0)
+      (this.isFull && direction === 'up' ? this.#bufferMs : 0)
     )
   }
 }
 
-type Way = 'up' | 'down'
+type Direction = 'up' | 'down'
 /** The lines between two hosts, in the direction of the packets. */
-export type Route = readonly (readonly [VirtualLine, Way])[]
+export type Route = readonly (readonly [VirtualLine, Direction])[]
 
 interface Packet {
   readonly bytes: number
-  readonly arrive: () => void
+  readonly onArrival: () => void
 }
 
 /**
  * @internal One direction of a TCP connection over lines. All arrives in order, until the pipe is
  * closed.
  */
-export class Pipe {
+export class TcpPipe {
   /** Packets that have not arrived. The first `#sentCount` of them are on their way. */
   #packets: Packet[] = []
-  #sentCount = 0
-  #arrivesAt = 0
+  #inFlightCount = 0
+  #lastArrivalAt = 0
   #isWaiting = false
   /** Grows when the packets on their way are lost. */
-  #round = 0
-  #losses = 0
+  #generation = 0
+  #consecutiveLosses = 0
 
   constructor(
     readonly clock: VirtualClock,
     readonly route: Route,
-    readonly isCut: () => boolean,
+    readonly isPartitioned: () => boolean,
     /** Called for each packet that arrives. */
     readonly onData: () => void,
   ) {}
 
-  send(bytes: number, arrive: () => void): void {
-    for (let left = bytes; left > packet.payloadBytes; left -= packet.payloadBytes) {
-      this.#packets.push({ bytes: packet.payloadBytes, arrive() {} })
+  send(bytes: number, onArrival: () => void): void {
+    for (
+      let remainingBytes = bytes;
+      remainingBytes > packetSize.payloadBytes;
+      remainingBytes -= packetSize.payloadBytes
+    ) {
+      this.#packets.push({ bytes: packetSize.payloadBytes, onArrival() {} })
     }
-    this.#packets.push({ bytes: bytes % packet.payloadBytes, arrive })
+    this.#packets.push({ bytes: bytes % packetSize.payloadBytes, onArrival })
     this.#transmit()
   }
 
   close(): void {
     this.#packets = []
-    this.#sentCount = 0
-    this.#round += 1
+    this.#inFlightCount = 0
+    this.#generation += 1
   }
 
   #transmit(): void {
-    while (!this.#isWaiting && this.#sentCount < this.#packets.length) {
+    while (!this.#isWaiting && this.#inFlightCount < this.#packets.length) {
       const now = this.clock.now()
-      const roomAt = Math.max(...this.route.map(([line, way]) => line.roomAt(way)))
-      if (roomAt > now + 0.001) return this.#wait(roomAt - now)
-      const bytes = this.#packets[this.#sentCount]!.bytes + packet.headerBytes
-      this.#sentCount += 1
-      this.#arrivesAt = Math.max(
-        this.#arrivesAt,
-        now + this.route.reduce((ms, [line, way]) => ms + line.carry(way, bytes, now), 0),
+      const bufferFreeAt = Math.max(
+        ...this.route.map(([wanLink, direction]) => wanLink.bufferFreeAt(direction)),
       )
-      const round = this.#round
-      this.clock.after(this.#arrivesAt - now, () => round === this.#round && this.#arrive())
+      if (bufferFreeAt > now + 0.001) return this.#transmitAfter(bufferFreeAt - now)
+      const bytes = this.#packets[this.#inFlightCount]!.bytes + packetSize.headerBytes
+      this.#inFlightCount += 1
+      this.#lastArrivalAt = Math.max(
+        this.#lastArrivalAt,
+        now +
+          this.route.reduce(
+            (ms, [wanLink, direction]) => ms + wanLink.transmitPacket(direction, bytes, now),
+            0,
+          ),
+      )
+      const generation = this.#generation
+      this.clock.after(
+        this.#lastArrivalAt - now,
+        () => generation === this.#generation && this.#onPacketArrival(),
+      )
     }
   }
 
-  #arrive(): void {
-    if (this.isCut() || this.route.some(([line]) => line.isOut)) {
-      const roundTripMs = this.route.reduce((ms, [line]) => ms + line.roundTripMs + line.delayMs, 0)
-      this.#sentCount = 0
-      this.#arrivesAt = 0
-      this.#round += 1
-      this.#losses += 1
-      return this.#wait((roundTripMs + repeatMs) * 2 ** (this.#losses - 1))
+  #onPacketArrival(): void {
+    if (this.isPartitioned() || this.route.some(([wanLink]) => wanLink.isOut)) {
+      const roundTripMs = this.route.reduce(
+        (ms, [wanLink]) => ms + wanLink.roundTripMs + wanLink.delayMs,
+        0,
+      )
+      this.#inFlightCount = 0
+      this.#lastArrivalAt = 0
+      this.#generation += 1
+      this.#consecutiveLosses += 1
+      return this.#transmitAfter(
+        (roundTripMs + retransmitDelayMs) * 2 ** (this.#consecutiveLosses - 1),
+      )
     }
-    const { arrive } = this.#packets.shift()!
-    this.#sentCount -= 1
-    this.#losses = 0
+    const { onArrival } = this.#packets.shift()!
+    this.#inFlightCount -= 1
+    this.#consecutiveLosses = 0
     this.onData()
-    arrive()
+    onArrival()
   }
 
-  #wait(ms: number): void {
+  #transmitAfter(ms: number): void {
     if (this.#isWaiting) return
     this.#isWaiting = true
     this.clock.after(ms, () => {

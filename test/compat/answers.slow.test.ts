@@ -12,11 +12,11 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { run } from '../../src/cli/program.ts'
 import { bundle, bundleRevision } from '../support/bundle.ts'
 import { cli } from '../support/cli.ts'
-import { makeDirectory } from '../support/machine.ts'
+import { makeTempDirectory } from '../support/machine.ts'
 import { revisions } from '../support/releases.ts'
 import { until } from '../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 const fixes: Record<string, string> = {}
 

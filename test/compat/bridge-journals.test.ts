@@ -43,7 +43,7 @@ describe.for(['0.6', '0.7', '0.8'])('a bridge that starts with the journals of %
   })
 
   test('withdraws the state of a server that is gone', () => {
-    expect(site.asterisk.heard).toContain('PJSIP/200 INVALID')
+    expect(site.asterisk.receivedStates).toContain('PJSIP/200 INVALID')
   })
 
   describe.each([

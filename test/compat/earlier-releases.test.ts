@@ -8,9 +8,9 @@ import { systemClock } from '../../src/cluster/environment.ts'
 import { Message, SyncRequest, SyncResponse } from '../../src/cluster/feed/messages.ts'
 import { version } from '../../src/cluster/version.ts'
 import { cli } from '../support/cli.ts'
-import { makeDirectory } from '../support/machine.ts'
+import { makeTempDirectory } from '../support/machine.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 describe('the configuration of 0.1', () => {
   test('works, with a warning for each removed setting', async () => {

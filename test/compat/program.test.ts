@@ -12,10 +12,10 @@ import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { run } from '../../src/cli/program.ts'
 import { cli, type CliResult } from '../support/cli.ts'
-import { freePort, makeDirectory } from '../support/machine.ts'
+import { freePort, makeTempDirectory } from '../support/machine.ts'
 import { until } from '../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const dataDirectory = join(directory, 'data')
 const conf = join(directory, 'lampfield.conf')
 const token = 'a-token-of-enough-characters'

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import * as today from '../../src/cluster/feed/messages.ts'
 import { protocolsOf } from '../../src/cluster/network/protocols.ts'
 import { bundleRevision } from '../support/bundle.ts'
-import { tableOf } from '../support/manual-pages.ts'
+import { readTable } from '../support/manual-pages.ts'
 import { revisions } from '../support/releases.ts'
 
 const page = 'src/PROTOCOL.md'
@@ -13,7 +13,7 @@ type Type = string | [Type] | { [field: string]: Type }
 
 /** The fields of a message that a release knows. */
 function typeOf(message: string, release = '9'): Record<string, Type> {
-  const rows = tableOf(page, message).filter(([, , since]) => since! <= release)
+  const rows = readTable(page, message).filter(([, , since]) => since! <= release)
   return Object.fromEntries(
     rows.flatMap(([field, type]) =>
       field === '...'
@@ -57,7 +57,7 @@ function sampleOf(type: Type): [value: any, bytes: number[]] {
 
 describe('the page on the wire protocol', () => {
   test('has the names of all protocols', () => {
-    const names = tableOf(page, 'Connections').map(([, name]) => name)
+    const names = readTable(page, 'Connections').map(([, name]) => name)
     expect(names).toEqual(Object.values(protocolsOf('office')))
   })
 

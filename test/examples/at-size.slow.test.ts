@@ -5,13 +5,13 @@ import { Server as TcpServer, type AddressInfo } from 'node:net'
 import { createNode, defineChannel, isFiniteNumber, sumReducer, type Node } from 'lampfield'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { WebSocket } from 'ws'
-import { makeDirectory } from '../support/machine.ts'
+import { makeTempDirectory } from '../support/machine.ts'
 import { example, read } from '../support/manual-pages.ts'
 import { lampServer } from './lamp-page.ts'
 import { services } from './own-reducer.ts'
 import { jobs, longestWait, report, summary } from './worker-load.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const nodes: Node[] = []
 const servers: Server[] = []
 

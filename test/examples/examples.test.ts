@@ -7,8 +7,8 @@ import { build } from 'esbuild'
 import type { AnyChannel, Node } from 'lampfield'
 import { assertReducerLaws, VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { makeDirectory } from '../support/machine.ts'
-import { allAlive } from '../support/virtual-wait.ts'
+import { makeTempDirectory } from '../support/machine.ts'
+import { waitUntilAllAlive } from '../support/virtual-wait.ts'
 import { lampServer } from './lamp-page.ts'
 import { majority, services } from './own-reducer.ts'
 import { jobs, longestWait, report, summary } from './worker-load.ts'
@@ -16,14 +16,14 @@ import { jobs, longestWait, report, summary } from './worker-load.ts'
 async function startCluster(...channels: AnyChannel[]) {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = await cluster.add(3, channels.length > 0 ? { channels } : {})
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   const nodes = servers.map(({ node }) => node) as [Node, Node, Node]
   const eventually = async (condition: () => boolean): Promise<void> =>
     expect(await cluster.until(condition, 30_000)).toBeDefined()
   return { servers, nodes, eventually }
 }
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 describe('the example', () => {
   test('worker-load counts only live workers', async () => {

@@ -2,19 +2,19 @@ import { describe, test } from 'vitest'
 import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
 import { simulate } from './generators/one-network.ts'
-import { simulateScenes } from './generators/rare-scenarios.ts'
+import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
 import { withMutantSeeds } from './mutants/mutants.ts'
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
-const first = (count: number, size: number): [seed: number, size: number][] =>
+const networkCases = (count: number, size: number): [seed: number, size: number][] =>
   withMutantSeeds(seeds(count), 'network', size).map((seed) => [seed, size])
 
 // A change of the engine or of a generator gives a seed another history. So a fault needs a test of
 // its own, or a place in `mutants/mutants.ts`.
-const further: [seed: number, size: number][] = [
+const regressionCases: [seed: number, size: number][] = [
   [968, 8],
   [290, 3],
   [57, 8],
@@ -24,17 +24,19 @@ const further: [seed: number, size: number][] = [
 
 describe('random histories of the engine', () => {
   // Most clusters have two or three servers. There, no other server makes up for a fault.
-  test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), ...further])(
-    'invariants 1 to 10 hold in the random history %i of %i servers',
-    async (seed, size) => {
-      await simulate(seed, { size }).catch((cause: Error) => {
-        throw new Error(
-          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`,
-          { cause },
-        )
-      })
-    },
-  )
+  test.each([
+    ...networkCases(30, 8),
+    ...networkCases(10, 2),
+    ...networkCases(10, 3),
+    ...regressionCases,
+  ])('invariants 1 to 10 hold in the random history %i of %i servers', async (seed, size) => {
+    await simulate(seed, { size }).catch((cause: Error) => {
+      throw new Error(
+        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`,
+        { cause },
+      )
+    })
+  })
 
   test.each(withMutantSeeds([1, 2, 3, 4, 5, 6, 19], 'sites'))(
     'invariants 1, 5, 9 and 10 hold in the random history %i of several sites',
@@ -101,6 +103,6 @@ describe('random histories of the engine', () => {
 
   test.each(withMutantSeeds(seeds(5), 'scenes'))(
     'invariants 1, 5, 9 and 10 hold in the rare scenarios with seed %i',
-    simulateScenes,
+    simulateRareScenarios,
   )
 })

@@ -1,18 +1,23 @@
 import { createNode } from 'lampfield'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../support/releases.ts'
-import { cases, compare, heading, rowOf } from './everyday/comparison.ts'
+import { cases, compareReleases, tableHeading, formatRow } from './everyday/comparison.ts'
 
 /** Ten sites take most of the time, so each scenario meets them only once. */
-const sample = cases.filter(
+const sampledCases = cases.filter(
   ({ name }) => !name.includes('mesh') || name.endsWith('80ms idle peer-off'),
 )
 
 describe('the everyday comparison', () => {
-  test.for(sample)('finds nothing clearly worse than in the last release: $name', async (each) => {
-    const comparison = await compare(each, createNode, await libraryOf('0.8'))
-    expect(comparison.worse, `\n${heading}\n${rowOf(each, comparison)}\n`).toEqual([])
-  })
+  test.for(sampledCases)(
+    'finds nothing clearly worse than in the last release: $name',
+    async (testCase) => {
+      const comparison = await compareReleases(testCase, createNode, await libraryOf('0.8'))
+      expect(comparison.worse, `\n${tableHeading}\n${formatRow(testCase, comparison)}\n`).toEqual(
+        [],
+      )
+    },
+  )
 
   test.for([
     ['0.7', '0.6', 'job relay idle complete', 'lost'],
@@ -21,8 +26,12 @@ describe('the everyday comparison', () => {
   ] as const)(
     'finds that %s is worse than %s in the case "%s"',
     async ([release, earlier, name, measure]) => {
-      const each = cases.find((other) => other.name === name)!
-      const { worse } = await compare(each, await libraryOf(release), await libraryOf(earlier))
+      const testCase = cases.find((other) => other.name === name)!
+      const { worse } = await compareReleases(
+        testCase,
+        await libraryOf(release),
+        await libraryOf(earlier),
+      )
       expect(worse).toContain(measure)
     },
   )

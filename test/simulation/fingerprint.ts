@@ -6,10 +6,18 @@ import { createHash } from 'node:crypto'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 
-const calls = ['publish', 'request', 'dial', 'greet', 'graft', 'disconnect', 'isRefused'] as const
+const hashedCalls = [
+  'publish',
+  'request',
+  'dial',
+  'greet',
+  'graft',
+  'disconnect',
+  'isRefused',
+] as const
 
 /** The fields of each event that are hashed. Sentences are left out. */
-const events = {
+const hashedEventFields = {
   change: ['channel', 'key', 'before', 'after', 'by'],
   entry: ['channel', 'key', 'entity', 'value', 'time'],
   member: ['entity', 'name', 'from', 'to'],
@@ -21,7 +29,7 @@ export class Fingerprint {
 
   /** Watches all virtual clusters of this process. `onAction` gets each line that is hashed. */
   constructor(readonly onAction: (line: string) => void) {
-    for (const call of calls) this.#watchCall(call)
+    for (const call of hashedCalls) this.#watchCall(call)
     this.#watchServers()
 
     // Otherwise each reading of a clock would take time, and a tidier engine would be another one.
@@ -32,21 +40,21 @@ export class Fingerprint {
   }
 
   /** Returns the hash of all since the last call. */
-  take(): string {
+  takeDigest(): string {
     const digest = this.#hash.digest('hex').slice(0, 16)
     this.#hash = createHash('sha1')
     return digest
   }
 
   #add({ lan, name }: VirtualNetwork, action: string, details: readonly unknown[]): void {
-    const textOf = (detail: unknown): string =>
+    const formatDetail = (detail: unknown): string =>
       detail instanceof Uint8Array ? Buffer.from(detail).toString('base64') : JSON.stringify(detail)
-    const line = `${lan.clock.now()} ${name} ${action} ${details.map(textOf).join(' ')}\n`
+    const line = `${lan.clock.now()} ${name} ${action} ${details.map(formatDetail).join(' ')}\n`
     this.#hash.update(line)
     this.onAction(line)
   }
 
-  #watchCall(call: (typeof calls)[number]): void {
+  #watchCall(call: (typeof hashedCalls)[number]): void {
     const add = this.#add.bind(this)
     const original: (...args: any[]) => any = VirtualNetwork.prototype[call]
     VirtualNetwork.prototype[call] = function (this: VirtualNetwork, ...args: unknown[]) {
@@ -64,11 +72,14 @@ export class Fingerprint {
         return Map.prototype.set.call(this.disk, name, value)
       }
       return start.call(this, options, (node) => {
-        for (const [name, fields] of Object.entries(events)) {
-          node.addEventListener(name as keyof typeof events, ({ detail }: { detail: any }) => {
-            const details = fields.map((field) => detail[field])
-            add(this.network, name, details)
-          })
+        for (const [name, fields] of Object.entries(hashedEventFields)) {
+          node.addEventListener(
+            name as keyof typeof hashedEventFields,
+            ({ detail }: { detail: any }) => {
+              const details = fields.map((field) => detail[field])
+              add(this.network, name, details)
+            },
+          )
         }
         onCreate?.(node)
       })

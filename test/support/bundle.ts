@@ -14,7 +14,7 @@ import { promisify } from 'node:util'
 import { build, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '../..')
-const cache = join(root, 'node_modules', '.cache')
+const cacheDirectory = join(root, 'node_modules', '.cache')
 
 /**
  * Like the released program, it loads only the parts that a command needs. Suites run side by side
@@ -44,18 +44,18 @@ async function buildForNode(
     },
   })
   mkdirSync(dir, { recursive: true })
-  const earlier = readdirSync(dir).flatMap((file) =>
+  const previousChunks = readdirSync(dir).flatMap((file) =>
     file.startsWith(`${name}-`) && file.endsWith(ext) ? [join(dir, file)] : [],
   )
   for (const { path, contents } of outputFiles.toSorted(
     (a, b) => Number(a.path === outfile) - Number(b.path === outfile),
   )) {
-    const unfinished = `${path}.${process.pid}`
-    writeFileSync(unfinished, contents, { mode: 0o755 })
-    utimesSync(unfinished, startedAt, startedAt)
-    renameSync(unfinished, path)
+    const temporaryPath = `${path}.${process.pid}`
+    writeFileSync(temporaryPath, contents, { mode: 0o755 })
+    utimesSync(temporaryPath, startedAt, startedAt)
+    renameSync(temporaryPath, path)
   }
-  for (const file of earlier) {
+  for (const file of previousChunks) {
     if (!outputFiles.some(({ path }) => path === file)) rmSync(file, { force: true })
   }
   return outfile
@@ -65,8 +65,8 @@ async function buildForNode(
  * Whether the build of a file began after the last change of these folders and of the packages. A
  * folder changes when a file leaves it.
  */
-function isCurrent(file: string, ...folders: readonly string[]): boolean {
-  const inside = (folder: string): string[] =>
+function isUpToDate(file: string, ...folders: readonly string[]): boolean {
+  const pathsIn = (folder: string): string[] =>
     readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
       join(folder, name),
     )
@@ -74,7 +74,7 @@ function isCurrent(file: string, ...folders: readonly string[]): boolean {
     'package.json',
     'node_modules/.package-lock.json',
     ...folders,
-    ...folders.flatMap(inside),
+    ...folders.flatMap(pathsIn),
   ]
   const changedAt = Math.max(...sources.map((path) => statSync(join(root, path)).ctimeMs))
   return existsSync(file) && statSync(file).mtimeMs > changedAt
@@ -86,13 +86,13 @@ function isCurrent(file: string, ...folders: readonly string[]): boolean {
  */
 export async function bundle(source: string): Promise<string> {
   // From here it finds the package and classic-level.
-  const outfile = join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`)
-  return isCurrent(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
+  const outfile = join(cacheDirectory, `lampfield-${source.replaceAll('/', '-')}.mjs`)
+  return isUpToDate(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
 }
 
 /** Builds a program with sources that these plugins change. The next build of this name replaces it. */
 export function bundleVariant(source: string, name: string, plugins: Plugin[]): Promise<string> {
-  const outfile = join(cache, `lampfield-${name}-${source.replaceAll('/', '-')}.mjs`)
+  const outfile = join(cacheDirectory, `lampfield-${name}-${source.replaceAll('/', '-')}.mjs`)
   return buildForNode(join(root, source), outfile, plugins)
 }
 
@@ -102,10 +102,10 @@ export function bundleVariant(source: string, name: string, plugins: Plugin[]): 
  */
 export async function buildDebianPackage(): Promise<string> {
   const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
-  const built = readdirSync(root).find(
-    (name) => name.endsWith(`_${architecture}.deb`) && isCurrent(join(root, name), 'src'),
+  const existingPackage = readdirSync(root).find(
+    (name) => name.endsWith(`_${architecture}.deb`) && isUpToDate(join(root, name), 'src'),
   )
-  if (built !== undefined) return built
+  if (existingPackage !== undefined) return existingPackage
   const startedAt = new Date()
   const { stdout } = await promisify(execFile)('npm', ['run', 'deb'], { cwd: root })
   const name = /in '(.+\.deb)'/.exec(stdout)![1]!
@@ -119,18 +119,21 @@ export async function buildDebianPackage(): Promise<string> {
  * the file.
  */
 export async function bundleRevision(revision: string, source = 'cli/main'): Promise<string> {
-  const directory = join(cache, `lampfield-${revision}`)
+  const directory = join(cacheDirectory, `lampfield-${revision}`)
   const outfile = join(directory, `dist/${source}.js`)
   if (existsSync(outfile)) return outfile
-  if (!existsSync(directory)) unpack(revision, directory)
+  if (!existsSync(directory)) unpackRevision(revision, directory)
   return buildForNode(join(directory, `src/${source}.ts`), outfile)
 }
 
-function unpack(revision: string, directory: string): void {
-  const part = `${directory}.${process.pid}`
-  mkdirSync(part, { recursive: true })
+function unpackRevision(revision: string, directory: string): void {
+  const temporaryDirectory = `${directory}.${process.pid}`
+  mkdirSync(temporaryDirectory, { recursive: true })
   const run = (command: string): void =>
-    void execFileSync('sh', ['-c', command, 'sh', revision, part], { cwd: root, stdio: 'pipe' })
+    void execFileSync('sh', ['-c', command, 'sh', revision, temporaryDirectory], {
+      cwd: root,
+      stdio: 'pipe',
+    })
   try {
     run('git cat-file -e "$1^{commit}"')
   } catch (cause) {
@@ -144,6 +147,6 @@ function unpack(revision: string, directory: string): void {
   run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"')
   run('cd "$2" && npm ci --omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund')
   // Another suite can have been quicker.
-  if (existsSync(directory)) rmSync(part, { recursive: true })
-  else renameSync(part, directory)
+  if (existsSync(directory)) rmSync(temporaryDirectory, { recursive: true })
+  else renameSync(temporaryDirectory, directory)
 }

@@ -29,7 +29,7 @@ export async function cli(
   return { code, out, err }
 }
 
-export interface StartedNode {
+export interface DaemonProcess {
   readonly process: ChildProcess
   readonly log: () => string
   /** Sends a signal, and resolves with the exit code. */
@@ -45,7 +45,7 @@ export async function startNode(
   flags: readonly string[] = [],
   output?: string,
   host?: string,
-): Promise<StartedNode> {
+): Promise<DaemonProcess> {
   const args = [
     await bundle('src/cli/main.ts'),
     'start',
@@ -57,14 +57,14 @@ export async function startNode(
     ...flags,
   ]
   const inHost = host === undefined ? [] : ['ip', 'netns', 'exec', host]
-  const [program, ...words] = [...inHost, process.execPath, ...args]
-  const child = spawn(program!, words, {
+  const [program, ...commandArgs] = [...inHost, process.execPath, ...args]
+  const child = spawn(program!, commandArgs, {
     env: { PATH: process.env['PATH'] },
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
   })
   let log = ''
   for (const stream of [child.stdout, child.stderr]) {
-    stream?.setEncoding('utf8').on('data', (part: string) => (log += part))
+    stream?.setEncoding('utf8').on('data', (chunk: string) => (log += chunk))
   }
   const exit = once(child, 'exit')
   await until(async () => {

@@ -3,10 +3,10 @@
  * it has not.
  */
 import { Message, SyncRequest, SyncResponse } from '../../src/cluster/feed/messages.ts'
-import { emptyHash, chain, Segment } from '../../src/cluster/feed/segment.ts'
+import { emptyHash, extendHashChain, Segment } from '../../src/cluster/feed/segment.ts'
 import type { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 
-const silence: Message = {
+const emptyMessage: Message = {
   peer: 'stranger',
   heartbeat: 0,
   entries: 0,
@@ -27,14 +27,14 @@ const silence: Message = {
  * Publishes a change of a device in the name of another server, after all that this one really
  * published.
  */
-export async function forge(
+export async function forgeUpdate(
   attacker: VirtualServer,
   victim: VirtualServer,
   device: string,
 ): Promise<void> {
   const { network } = attacker
   const request = SyncRequest.encode({
-    heartbeat: silence,
+    heartbeat: emptyMessage,
     versions: [],
     lasting: [],
     deflate: false,
@@ -46,10 +46,10 @@ export async function forge(
     inquiry: undefined,
   })
   const segment = new Segment(0)
-  let head = silence
+  let head = emptyMessage
   let isFirst = true
   for await (const part of network.request(victim.network.peer, request)) {
-    const message = isFirst ? silence : Message.decode(part)
+    const message = isFirst ? emptyMessage : Message.decode(part)
     isFirst = false
     // A feed with a compaction behind it would need more work.
     if (message.peer !== victim.network.peer || message.start > 0) continue
@@ -57,10 +57,10 @@ export async function forge(
     for (const update of message.updates) segment.apply(update)
   }
   const update = segment.write([
-    { channel: 'device_state', key: device, text: JSON.stringify(['UNKNOWN', Date.UTC(2040)]) },
+    { channel: 'device_state', key: device, json: JSON.stringify(['UNKNOWN', Date.UTC(2040)]) },
   ])
   const { heartbeat, length } = head
-  const hash = chain(emptyHash, segment.hash)
+  const hash = extendHashChain(emptyHash, segment.hash)
   network.publish(
     Message.encode({
       ...head,
@@ -74,31 +74,31 @@ export async function forge(
 }
 
 /** The same request, whose response can be read and measured. */
-export const uncompressed = (request: Uint8Array): Uint8Array =>
+export const withoutCompression = (request: Uint8Array): Uint8Array =>
   SyncRequest.encode({ ...SyncRequest.decode(request), deflate: false })
 
 /** From now on the server changes the values of the others when it passes them on. */
-export function garble({ network }: VirtualServer): void {
+export function corruptRelayedUpdates({ network }: VirtualServer): void {
   const { handlers, peer } = network
   const { onRequest } = handlers!
   network.handlers = {
     ...handlers!,
-    *onRequest(asker, request) {
-      const [response, ...parts] = onRequest(asker, uncompressed(request))
+    *onRequest(requester, request) {
+      const [response, ...parts] = onRequest(requester, withoutCompression(request))
       yield response!
       const { lastingParts = 0 } = SyncResponse.decode(response!)
       for (const [index, part] of parts.entries()) {
         const message = index < lastingParts ? undefined : Message.decode(part)
         yield message === undefined || message.peer === peer
           ? part
-          : Message.encode({ ...message, updates: message.updates.map(change) })
+          : Message.encode({ ...message, updates: message.updates.map(corruptUpdate) })
       }
     },
   }
 }
 
 /** The text keeps its length, so the update stays well-formed. */
-function change(update: Uint8Array): Uint8Array {
+function corruptUpdate(update: Uint8Array): Uint8Array {
   const text = Buffer.from(update).toString('latin1')
   return Buffer.from(
     text.replaceAll(/RINGING|INVALID/g, 'UNKNOWN').replaceAll(/(newMessages\D+)\d/g, '$19'),

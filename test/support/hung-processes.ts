@@ -9,8 +9,8 @@ function runningProcesses(): string[] {
   if (ps.status !== 0) return []
 
   const rows = ps.stdout.split('\n').map((line) => {
-    const [pid, parent, ...words] = line.trim().split(/ +/)
-    return { pid: Number(pid), parent: Number(parent), text: words.join(' ') }
+    const [pid, parent, ...fields] = line.trim().split(/ +/)
+    return { pid: Number(pid), parent: Number(parent), text: fields.join(' ') }
   })
   const leavesBelow = (pid: number): string[] =>
     rows

@@ -1,11 +1,11 @@
 /** Hosts for tests: network namespaces on one Ethernet switch. */
 import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { has } from './machine.ts'
+import { hasPrerequisites } from './machine.ts'
 
 /** What ends with a test, or with all tests of a file. */
 export interface Lifetime {
-  onTestFinished(end: () => void | Promise<void>): void
+  onTestFinished(cleanup: () => void | Promise<void>): void
   skip?(): void
 }
 
@@ -19,15 +19,15 @@ export class Lan {
   readonly hosts: string[]
 
   constructor(
-    life: Lifetime,
+    lifetime: Lifetime,
     hostCount: number,
     addressOf = (number: number): string => `10.77.0.${number}/24`,
   ) {
     this.#addressOf = addressOf
     this.hosts = Array.from({ length: hostCount }, (_, index) => `${this.#switch}-${index + 1}`)
-    if (!has('root', 'ip')) life.skip?.()
+    if (!hasPrerequisites('root', 'ip')) lifetime.skip?.()
     ip(`netns add ${this.#switch}`)
-    life.onTestFinished(() =>
+    lifetime.onTestFinished(() =>
       [this.#switch, ...this.hosts].forEach((namespace) => ip(`netns delete ${namespace}`)),
     )
     ip(`-n ${this.#switch} link add switch up type bridge forward_delay 0 mcast_snooping 0`)
@@ -47,39 +47,39 @@ export class Lan {
   /**
    * Plugs a card of another namespace into the switch, as number 254 and the gateway of all hosts.
    */
-  addGateway(router: string, card: string): void {
+  addGateway(router: string, interfaceName: string): void {
     const address = this.#addressOf(254)
     ip(
-      `-n ${this.#switch} link add gateway up master switch type veth peer name ${card} netns ${router}`,
+      `-n ${this.#switch} link add gateway up master switch type veth peer name ${interfaceName} netns ${router}`,
     )
-    ip(`-n ${router} address add ${address} dev ${card}`)
-    ip(`-n ${router} link set ${card} up`)
+    ip(`-n ${router} address add ${address} dev ${interfaceName}`)
+    ip(`-n ${router} link set ${interfaceName} up`)
     for (const host of this.hosts) ip(`-n ${host} route add default via ${address.split('/')[0]}`)
   }
 
   unplug(host: string): void {
-    this.#set(host, 'nomaster')
+    this.#setSwitchPort(host, 'nomaster')
   }
 
   plug(host: string): void {
-    this.#set(host, 'master switch')
+    this.#setSwitchPort(host, 'master switch')
   }
 
   /** Cuts the connections among these hosts. Each of them still reaches all others. */
-  separate(hosts: readonly string[]): void {
-    for (const host of hosts) this.#set(host, 'type bridge_slave isolated on')
+  isolateFromEachOther(hosts: readonly string[]): void {
+    for (const host of hosts) this.#setSwitchPort(host, 'type bridge_slave isolated on')
   }
 
-  #set(host: string, what: string): void {
-    ip(`-n ${this.#switch} link set port${this.hosts.indexOf(host)} ${what}`)
+  #setSwitchPort(host: string, setting: string): void {
+    ip(`-n ${this.#switch} link set port${this.hosts.indexOf(host)} ${setting}`)
   }
 }
 
 /** Connects IPv4 networks by a router, which passes no multicast. */
-export function route(life: Lifetime, lans: readonly Lan[]): void {
+export function connectByRouter(lifetime: Lifetime, lans: readonly Lan[]): void {
   const router = `lampfield-${randomUUID()}`
   ip(`netns add ${router}`)
-  life.onTestFinished(() => ip(`netns delete ${router}`))
+  lifetime.onTestFinished(() => ip(`netns delete ${router}`))
   execFileSync('ip', [
     'netns',
     'exec',
@@ -99,10 +99,10 @@ export function addDockerBridge(host: string): void {
 }
 
 /** A container with the network that Docker gives it for "-p 4001:4001". It needs `nft`. */
-export function containerOn(life: Lifetime, host: string): string {
+export function createContainer(lifetime: Lifetime, host: string): string {
   const container = `${host}-container`
   ip(`netns add ${container}`)
-  life.onTestFinished(() => ip(`netns delete ${container}`))
+  lifetime.onTestFinished(() => ip(`netns delete ${container}`))
   ip(
     `-n ${host} link add docker0 up type veth peer name eth0 address 02:42:ac:11:00:02 netns ${container}`,
   )
@@ -114,11 +114,11 @@ export function containerOn(life: Lifetime, host: string): string {
   const inHost = (...command: string[]): void =>
     void execFileSync('ip', ['netns', 'exec', host, ...command])
   inHost('sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
-  const published =
+  const portForwardChain =
     'chain prerouting { type nat hook prerouting priority -100; iifname eth0 tcp dport 4001 dnat to 172.17.0.2; };'
-  const hidden =
+  const masqueradeChain =
     'chain postrouting { type nat hook postrouting priority 100; oifname eth0 masquerade; };'
-  inHost('nft', `table ip nat { ${published} ${hidden} }`)
+  inHost('nft', `table ip nat { ${portForwardChain} ${masqueradeChain} }`)
   return container
 }
 

@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { afterAll } from 'vitest'
 
 /** An empty directory, which is removed after the tests of this file. */
-export function makeDirectory(): string {
+export function makeTempDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'lampfield-test-'))
   afterAll(() => rmSync(directory, { recursive: true, force: true }))
   return directory
@@ -19,10 +19,10 @@ export function makeDirectory(): string {
  * Whether tests can use these commands, and `root` for the rights of root. Otherwise it prints what
  * is missing, so that skipped tests have a reason. In CI everything must be there, so it throws.
  */
-export function has(...needed: readonly string[]): boolean {
-  const isThere = (name: string): boolean =>
+export function hasPrerequisites(...needed: readonly string[]): boolean {
+  const isAvailable = (name: string): boolean =>
     name === 'root' ? process.getuid?.() === 0 : spawnSync('which', [name]).status === 0
-  const missing = needed.filter((name) => !isThere(name))
+  const missing = needed.filter((name) => !isAvailable(name))
   if (missing.length === 0) return true
   if (process.env['CI'] !== undefined) throw new Error(`these tests need ${missing.join(', ')}`)
   process.stderr.write(`skipped, because this is missing: ${missing.join(', ')}\n`)

@@ -21,7 +21,7 @@ export const optional = <T>(arbitrary: fc.Arbitrary<T>): fc.Arbitrary<T | undefi
   fc.option(arbitrary, { nil: undefined })
 
 /** What has a meaning in one of our formats, or in JavaScript. */
-const token = fc.constantFrom(
+const specialToken = fc.constantFrom(
   ...'\0\t\n\r "\'\\/:;,.=#%&*?@+-|()[]{}<>\ufeff\u2028é😀',
   '',
   '\r\n',
@@ -46,22 +46,25 @@ const edit = fc.record({
   kind: fc.constantFrom('insert', 'overwrite', 'replace word', 'cut off'),
   place: fc.noBias(fc.nat(9999)),
   piece: fc
-    .oneof({ arbitrary: token, weight: 3 }, fc.uint8Array({ maxLength: 3 }))
+    .oneof({ arbitrary: specialToken, weight: 3 }, fc.uint8Array({ maxLength: 3 }))
     .map(bytesAsString),
 })
 
-function applyEdit(text: string, { kind, place, piece }: ValueOf<typeof edit>): string {
-  const at = place % (text.length + 1)
+function applyEdit(
+  text: string,
+  { kind, place: position, piece: fragment }: ValueOf<typeof edit>,
+): string {
+  const at = position % (text.length + 1)
   const before = text.slice(0, at)
   const after = text.slice(at)
 
   switch (kind) {
     case 'insert':
-      return before + piece + after
+      return before + fragment + after
     case 'overwrite':
-      return before + piece + after.slice(piece.length || 1)
+      return before + fragment + after.slice(fragment.length || 1)
     case 'replace word':
-      return before.replace(/\b\w+$/, '') + piece + after.replace(/^\w+/, '')
+      return before.replace(/\b\w+$/, '') + fragment + after.replace(/^\w+/, '')
     case 'cut off':
       return before
   }
@@ -70,7 +73,7 @@ function applyEdit(text: string, { kind, place, piece }: ValueOf<typeof edit>): 
 export type ValueOf<Arbitrary> = Arbitrary extends fc.Arbitrary<infer Value> ? Value : never
 
 /** One of these samples after one to three small edits. */
-export const damaged = (...samples: readonly (string | Uint8Array)[]): fc.Arbitrary<Buffer> =>
+export const damagedSample = (...samples: readonly (string | Uint8Array)[]): fc.Arbitrary<Buffer> =>
   fc
     .tuple(
       fc.constantFrom(...samples.map(bytesAsString)),
@@ -79,11 +82,11 @@ export const damaged = (...samples: readonly (string | Uint8Array)[]): fc.Arbitr
     .map(([sample, edits]) => Buffer.from(edits.reduce(applyEdit, sample), 'latin1'))
 
 /** Input that follows no format in particular. */
-export const noise: fc.Arbitrary<Buffer> = fc
+export const arbitraryBytes: fc.Arbitrary<Buffer> = fc
   .oneof(
     fc.uint8Array({ size: 'medium' }),
     anyString,
-    fc.string({ unit: token }),
+    fc.string({ unit: specialToken }),
     fc.json({ maxDepth: 2 }),
   )
   .map((data) => Buffer.from(data))

@@ -2,21 +2,21 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { silentLog } from '../../src/cluster/environment.ts'
-import { ControlClient } from '../../src/control/client/client.ts'
-import { ControlServer, type ControlOptions } from '../../src/control/server.ts'
+import { ApiClient } from '../../src/control/client/client.ts'
+import { ApiServer, type ApiServerOptions } from '../../src/control/server.ts'
 import { createNode, type Node } from '../../src/index.ts'
 import { parseHint } from '../../src/model/hint.ts'
 
 /** A real node on loopback, with its control interface. */
-export class ServedNode implements AsyncDisposable {
+export class NodeWithApi implements AsyncDisposable {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'lampfield-control-'))
-  readonly client: ControlClient = new ControlClient(this.directory)
+  readonly client: ApiClient = new ApiClient(this.directory)
   readonly node: Node
-  readonly server: ControlServer
+  readonly server: ApiServer
 
-  private constructor(node: Node, options: Partial<ControlOptions>) {
+  private constructor(node: Node, options: Partial<ApiServerOptions>) {
     this.node = node
-    this.server = new ControlServer(node, {
+    this.server = new ApiServer(node, {
       dataDirectory: this.directory,
       version: '0.0.1',
       entriesMax: 250_000,
@@ -30,9 +30,9 @@ export class ServedNode implements AsyncDisposable {
 
   static async start(
     name: string,
-    others: readonly ServedNode[] = [],
-    options: Partial<ControlOptions> = {},
-  ): Promise<ServedNode> {
+    others: readonly NodeWithApi[] = [],
+    options: Partial<ApiServerOptions> = {},
+  ): Promise<NodeWithApi> {
     const peers = others.flatMap(({ node }) => node.addresses())
     const node = createNode({
       name,
@@ -44,7 +44,7 @@ export class ServedNode implements AsyncDisposable {
       channels: ['device_state', 'mwi', 'shared_db'],
     })
     await node.start()
-    const served = new ServedNode(node, options)
+    const served = new NodeWithApi(node, options)
     await served.server.start({ host: '127.0.0.1', port: 0 })
     await node.until(
       () =>

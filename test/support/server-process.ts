@@ -8,7 +8,7 @@ import { runInThisContext } from 'node:vm'
 import { createNode, type Node, type NodeEvents, type NodeOptions } from '../../src/index.ts'
 
 /** What such a function finds. */
-export interface Inside {
+export interface ProcessContext {
   readonly node: Node
   readonly events: readonly {
     readonly at: number
@@ -46,39 +46,39 @@ for (const type of ['change', 'entry', 'member', 'alarm'] as const) {
 
 let work = { longest: 0, total: 0 }
 function countWork(): void {
-  let inTurn = 0
+  let workInTurn = 0
   const endTurn = (): void => {
-    work = { longest: Math.max(work.longest, inTurn), total: work.total + inTurn }
-    inTurn = 0
+    work = { longest: Math.max(work.longest, workInTurn), total: work.total + workInTurn }
+    workInTurn = 0
   }
   for (const name of ['get', 'set'] as const) {
     const method = Reflect.get(Map.prototype, name) as (...args: unknown[]) => unknown
     Reflect.set(Map.prototype, name, function (this: unknown, key: unknown, value: unknown) {
-      if ((inTurn += 1) === 1) setImmediate(endTurn)
+      if ((workInTurn += 1) === 1) setImmediate(endTurn)
       return method.call(this, key, value)
     })
   }
 }
 
-const inside: Inside = {
+const context: ProcessContext = {
   node,
   events,
   warnings,
   countWork,
   takeWork() {
-    const taken = work
+    const result = work
     work = { longest: 0, total: 0 }
-    return taken
+    return result
   },
 }
-async function perform({ id, source, args, isCondition }: Task): Promise<void> {
+async function runTask({ id, source, args, isCondition }: Task): Promise<void> {
   try {
     const task = runInThisContext(`(${source})`) as (
-      inside: Inside,
+      context: ProcessContext,
       ...args: readonly unknown[]
     ) => unknown
-    let result = await task(inside, ...args)
-    for (; isCondition && result !== true; result = await task(inside, ...args)) {
+    let result = await task(context, ...args)
+    for (; isCondition && result !== true; result = await task(context, ...args)) {
       await setTimeout(20)
     }
     process.send!({ id, result })
@@ -86,7 +86,7 @@ async function perform({ id, source, args, isCondition }: Task): Promise<void> {
     process.send!({ id, error: String(error) })
   }
 }
-process.on('message', (task: Task) => void perform(task))
+process.on('message', (task: Task) => void runTask(task))
 process.once('disconnect', () => process.exit())
 await node.start()
 process.send!({ id: 0 })

@@ -7,22 +7,22 @@ import { availableParallelism, loadavg } from 'node:os'
 import { expect, type TestContext } from 'vitest'
 import type { NodeOptions } from '../../src/index.ts'
 import { bundle } from './bundle.ts'
-import type { Inside, Task } from './server-process.ts'
+import type { ProcessContext, Task } from './server-process.ts'
 
 const program = await bundle('test/support/server-process.ts')
 
-interface Call {
+interface PendingCall {
   resolve(result: any): void
   reject(reason: Error): void
 }
 
 /** A node in a process of its own, which ends with the test. */
-export class Server {
+export class NodeProcess {
   readonly #process: ChildProcess
-  readonly #calls = new Map<number, Call>()
+  readonly #pendingCalls = new Map<number, PendingCall>()
   #lastId = 0
 
-  private constructor(test: TestContext, { host, nodeFlags = [], ...options }: ServerOptions) {
+  private constructor(test: TestContext, { host, nodeFlags = [], ...options }: NodeProcessOptions) {
     const command = [
       ...(host === undefined ? [] : ['ip', 'netns', 'exec', host]),
       process.execPath,
@@ -37,13 +37,13 @@ export class Server {
     this.#process.on(
       'message',
       ({ id, result, error }: { id: number; result?: unknown; error?: string }) => {
-        if (error === undefined) this.#calls.get(id)!.resolve(result)
-        else this.#calls.get(id)!.reject(new Error(error))
-        this.#calls.delete(id)
+        if (error === undefined) this.#pendingCalls.get(id)!.resolve(result)
+        else this.#pendingCalls.get(id)!.reject(new Error(error))
+        this.#pendingCalls.delete(id)
       },
     )
     this.#process.on('exit', () =>
-      this.#calls.forEach(({ reject }) => reject(new Error('the process ended'))),
+      this.#pendingCalls.forEach(({ reject }) => reject(new Error('the process ended'))),
     )
     this.#process.send({
       mdns: false,
@@ -54,15 +54,15 @@ export class Server {
   }
 
   /** Resolves when the node runs. */
-  static async start(test: TestContext, options: ServerOptions = {}): Promise<Server> {
-    const server = new Server(test, options)
-    await new Promise((resolve, reject) => server.#calls.set(0, { resolve, reject }))
+  static async start(test: TestContext, options: NodeProcessOptions = {}): Promise<NodeProcess> {
+    const server = new NodeProcess(test, options)
+    await new Promise((resolve, reject) => server.#pendingCalls.set(0, { resolve, reject }))
     return server
   }
 
   /** Runs a function in the process. It can use only its arguments. */
   run<Args extends unknown[], Result>(
-    task: (inside: Inside, ...args: Args) => Result,
+    task: (context: ProcessContext, ...args: Args) => Result,
     ...args: Args
   ): Promise<Awaited<Result>> {
     return this.#call({ source: String(task), args, isCondition: false })
@@ -70,7 +70,7 @@ export class Server {
 
   /** Resolves when such a function returns true. */
   async until<Args extends unknown[]>(
-    condition: (inside: Inside, ...args: Args) => boolean | Promise<boolean>,
+    condition: (context: ProcessContext, ...args: Args) => boolean | Promise<boolean>,
     ...args: Args
   ): Promise<void> {
     await this.#call({ source: String(condition), args, isCondition: true })
@@ -83,27 +83,29 @@ export class Server {
   #call(task: Omit<Task, 'id'>): Promise<any> {
     const id = (this.#lastId += 1)
     this.#process.send({ id, ...task })
-    return new Promise((resolve, reject) => this.#calls.set(id, { resolve, reject }))
+    return new Promise((resolve, reject) => this.#pendingCalls.set(id, { resolve, reject }))
   }
 }
 
 /** Starts a server for each of these options. All of them know the address of the first one. */
-export async function startAll(
+export async function startCluster(
   test: TestContext,
-  options: readonly ServerOptions[],
-): Promise<Server[]> {
-  const first = await Server.start(test, options[0])
+  options: readonly NodeProcessOptions[],
+): Promise<NodeProcess[]> {
+  const first = await NodeProcess.start(test, options[0])
   const peers = await first.run(({ node }) => node.addresses())
   const servers = [
     first,
-    ...(await Promise.all(options.slice(1).map((each) => Server.start(test, { peers, ...each })))),
+    ...(await Promise.all(
+      options.slice(1).map((serverOptions) => NodeProcess.start(test, { peers, ...serverOptions })),
+    )),
   ]
   await Promise.all(servers.map((server) => server.until(hasJoined, servers.length)))
   return servers
 }
 
 /** Whether a node has all entries of this many live servers, with its own. */
-export const hasJoined = ({ node }: Inside, count: number): boolean =>
+export const hasJoined = ({ node }: ProcessContext, count: number): boolean =>
   node
     .members()
     .filter(({ status, complete }) => complete && (status === 'alive' || status === 'self'))
@@ -115,19 +117,19 @@ export const hasJoined = ({ node }: Inside, count: number): boolean =>
  */
 export async function expectWithin(
   limitMs: number,
-  what: string,
+  description: string,
   work: Promise<unknown>,
 ): Promise<void> {
   const startedAt = performance.now()
   await work
   const ms = performance.now() - startedAt
-  process.stderr.write(`${what}: ${Math.round(ms)} ms\n`)
-  expect(ms, what).toBeLessThan(
+  process.stderr.write(`${description}: ${Math.round(ms)} ms\n`)
+  expect(ms, description).toBeLessThan(
     limitMs * Math.min(4, Math.max(1, loadavg()[0]! / availableParallelism())),
   )
 }
 
-export interface ServerOptions extends NodeOptions {
+export interface NodeProcessOptions extends NodeOptions {
   /** From `Lan`. Default: this machine, on loopback. */
   readonly host?: string
   /** The options of Node.js. */

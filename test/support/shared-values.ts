@@ -1,14 +1,14 @@
 /** Arbitrary shared values, rich in what CSV, JSON and spreadsheets treat specially. */
 import { fc } from './properties.ts'
 
-const piece = fc.constantFrom(
+const fragment = fc.constantFrom(
   ...`''' ",;|=+-@\\{}[]:0aé€😀\u00a0\ufeff\ufffd`,
   'true',
   'may',
   '1E+11',
   'key',
 )
-const name = fc.string({ unit: piece, minLength: 1, maxLength: 5 })
+const name = fc.string({ unit: fragment, minLength: 1, maxLength: 5 })
 
 export const sharedKey = fc.tuple(name, name).map((names) => names.join('/'))
-export const sharedValue = fc.string({ unit: piece, maxLength: 5 })
+export const sharedValue = fc.string({ unit: fragment, maxLength: 5 })

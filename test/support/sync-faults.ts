@@ -1,21 +1,21 @@
 /** Faults of the syncs of a virtual server. */
 import type { VirtualServer } from 'lampfield/testing'
-import { uncompressed } from './hostile-member.ts'
+import { withoutCompression } from './hostile-member.ts'
 
 /** The response that the server is reading breaks off after this many more parts, once. */
-export function cutOffSync(
+export function interruptSync(
   { network }: VirtualServer,
-  parts: number,
-  onCut = (): void => {},
+  partCount: number,
+  onInterrupt = (): void => {},
 ): void {
   const request = network.request.bind(network)
-  let partsLeft = parts
+  let partsLeft = partCount
 
   network.request = async function* (peer, data) {
     for await (const part of request(peer, data)) {
       partsLeft -= 1
       if (partsLeft === -1) {
-        onCut()
+        onInterrupt()
         throw new Error('its response was cut off')
       }
       yield part
@@ -32,7 +32,7 @@ export function changeResponses(
 
   network.request = async function* (peer, data) {
     const parts: Uint8Array[] = []
-    for await (const part of request(peer, uncompressed(data))) parts.push(part)
+    for await (const part of request(peer, withoutCompression(data))) parts.push(part)
     yield* change(parts)
   }
 }

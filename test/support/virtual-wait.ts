@@ -4,9 +4,9 @@ import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
 
 /** A failure lists this many differences. */
-const linesMax = 12
+const maxDifferences = 12
 
-export async function within(
+export async function waitUntil(
   cluster: VirtualCluster,
   condition: () => boolean,
   limitMs: number,
@@ -16,36 +16,38 @@ export async function within(
   if (tookMs === undefined) fail(cluster, `${String(condition)} did not hold within ${limitMs} ms`)
 }
 
-export async function allAlive(cluster: VirtualCluster, limitMs?: number): Promise<void> {
+export async function waitUntilAllAlive(cluster: VirtualCluster, limitMs?: number): Promise<void> {
   const tookMs = await cluster.settle(limitMs)
   if (tookMs === undefined) fail(cluster, 'not all servers see each other alive')
 }
 
-function fail({ servers }: VirtualCluster, sentence: string): never {
+function fail({ servers }: VirtualCluster, message: string): never {
   const nodes = servers.map(({ node }) => node).filter(({ status }) => status === 'running')
   const lines = nodes.flatMap((node) => [
     ...missingMembers(node, nodes),
-    ...otherValues(node, nodes),
+    ...differingValues(node, nodes),
   ])
-  assert.fail([sentence, ...lines.slice(0, linesMax)].join('\n'))
+  assert.fail([message, ...lines.slice(0, maxDifferences)].join('\n'))
 }
 
 function* missingMembers(node: Node, nodes: readonly Node[]): Generator<string> {
   if (!node.hasJoined()) yield `${node.name} has not joined`
 
   const members = node.members()
-  for (const other of nodes.filter((each) => each !== node)) {
+  for (const other of nodes.filter((candidate) => candidate !== node)) {
     const { status = 'unknown' } = members.find(({ peer }) => peer === other.peer) ?? {}
     if (status !== 'alive') yield `${node.name} takes ${other.name} for ${status}`
   }
 }
 
 /** Compares a node with the first one. */
-function* otherValues(node: Node, [first = node]: readonly Node[]): Generator<string> {
+function* differingValues(node: Node, [first = node]: readonly Node[]): Generator<string> {
   const [ours, theirs] = [stateOf(node), stateOf(first)]
   for (const id of new Set([...ours.keys(), ...theirs.keys()])) {
-    const [here = 'nothing', there = 'nothing'] = [ours.get(id), theirs.get(id)]
-    if (here !== there) yield `${node.name} shows ${here} for ${id}, and ${first.name} ${there}`
+    const [ownValue = 'nothing', firstValue = 'nothing'] = [ours.get(id), theirs.get(id)]
+    if (ownValue !== firstValue) {
+      yield `${node.name} shows ${ownValue} for ${id}, and ${first.name} ${firstValue}`
+    }
   }
 }
 

@@ -1,4 +1,5 @@
-export const pass = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms))
+export const sleep = (ms: number): Promise<void> =>
+  new Promise((resolve) => setTimeout(resolve, ms))
 
 /**
  * Waits until the condition holds. One that starts a program gets at most a third of the time, and
@@ -13,13 +14,13 @@ export async function until(
     if (performance.now() > endMs) {
       throw new Error(`this did not come true within ${limitMs / 1000} s: ${String(condition)}`)
     }
-    await pass(Math.min(500, 10 + 2 * (performance.now() - startMs)))
+    await sleep(Math.min(500, 10 + 2 * (performance.now() - startMs)))
   }
 }
 
 /** Checks that the condition holds all the time. */
-export async function during(ms: number, condition: () => boolean): Promise<void> {
-  for (const endMs = performance.now() + ms; performance.now() < endMs; await pass(10)) {
+export async function expectThroughout(ms: number, condition: () => boolean): Promise<void> {
+  for (const endMs = performance.now() + ms; performance.now() < endMs; await sleep(10)) {
     if (!condition()) {
       throw new Error(`this did not stay true for ${ms / 1000} s: ${String(condition)}`)
     }

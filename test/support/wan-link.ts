@@ -8,7 +8,7 @@ import { once } from 'node:events'
 import type { Readable, Writable } from 'node:stream'
 import { ip, type Lifetime } from './lan.ts'
 
-export interface LineOptions {
+export interface WanLinkOptions {
   readonly roundTripMs?: number
   /** In each direction. */
   readonly kbitPerSecond?: number
@@ -24,7 +24,7 @@ export interface LineOptions {
  * Copies packets between the TUN device `$ARGV[0]` and its standard streams. Node.js has no ioctl,
  * and every Debian has Perl.
  */
-const tun = `
+const tunRelayScript = `
 open(my $tun, '+<', '/dev/net/tun') or die $!;
 ioctl($tun, 0x400454ca, my $request = pack('Z16sx22', $ARGV[0], 0x1001)) or die $!;
 syswrite(STDERR, 'open');
@@ -51,12 +51,12 @@ export function addRouter(hosts: readonly string[]): string {
   return router
 }
 
-let lineCount = 0
+let linkCount = 0
 
 /** A branch with one host, behind a line to the router of the head office. */
-export class Line {
+export class WanLink {
   readonly host: string = `lampfield-${randomUUID()}`
-  readonly #number = (lineCount += 1)
+  readonly #number = (linkCount += 1)
   readonly address: string = `10.78.${this.#number}.2`
   /** No packet passes. */
   isOut = false
@@ -65,39 +65,47 @@ export class Line {
   /** What the line has carried, with the headers of IP and TCP. */
   readonly bytes = { up: 0, down: 0 }
 
-  private constructor(readonly options: LineOptions) {}
+  private constructor(readonly options: WanLinkOptions) {}
 
-  static async open(life: Lifetime, router: string, options: LineOptions = {}): Promise<Line> {
-    const line = new Line(options)
-    const [{ host, address }, device] = [line, `line${line.#number}`]
+  static async open(
+    lifetime: Lifetime,
+    router: string,
+    options: WanLinkOptions = {},
+  ): Promise<WanLink> {
+    const link = new WanLink(options)
+    const [{ host, address }, device] = [link, `line${link.#number}`]
     ip(`netns add ${host}`)
-    life.onTestFinished(() => ip(`netns delete ${host}`))
-    const ends = [host, router].map((each) =>
-      spawn('ip', ['netns', 'exec', each, 'perl', '-e', tun, device]),
+    lifetime.onTestFinished(() => ip(`netns delete ${host}`))
+    const relayProcesses = [host, router].map((namespace) =>
+      spawn('ip', ['netns', 'exec', namespace, 'perl', '-e', tunRelayScript, device]),
     )
-    life.onTestFinished(() => ends.forEach((end) => end.kill('SIGKILL')))
-    await Promise.all(ends.map(({ stderr }) => once(stderr, 'data')))
+    lifetime.onTestFinished(() =>
+      relayProcesses.forEach((relayProcess) => relayProcess.kill('SIGKILL')),
+    )
+    await Promise.all(relayProcesses.map(({ stderr }) => once(stderr, 'data')))
     ip(`-n ${host} link set lo up`)
     ip(`-n ${host} address add ${address}/32 dev ${device}`)
-    for (const each of [host, router]) ip(`-n ${each} link set ${device} up`)
+    for (const namespace of [host, router]) ip(`-n ${namespace} link set ${device} up`)
     // The default of Linux, which fills every buffer. Some machines have another one.
     ip(`-n ${host} route add default dev ${device} congctl cubic`)
     ip(`-n ${router} route add ${address} dev ${device}`)
-    const hidden = `chain out { type nat hook postrouting priority 100; iifname ${device} masquerade; };`
-    const closed = `chain in { type filter hook forward priority 0; oifname ${device} ct state new drop; };`
-    if (options.nat === true) inHost(router, 'nft', `table ip ${device} { ${hidden} ${closed} }`)
-    line.#carry('up', ends[0]!.stdout, ends[1]!.stdin)
-    line.#carry('down', ends[1]!.stdout, ends[0]!.stdin)
-    return line
+    const masqueradeChain = `chain out { type nat hook postrouting priority 100; iifname ${device} masquerade; };`
+    const blockInboundChain = `chain in { type filter hook forward priority 0; oifname ${device} ct state new drop; };`
+    if (options.nat === true) {
+      inHost(router, 'nft', `table ip ${device} { ${masqueradeChain} ${blockInboundChain} }`)
+    }
+    link.#forwardPackets('up', relayProcesses[0]!.stdout, relayProcesses[1]!.stdin)
+    link.#forwardPackets('down', relayProcesses[1]!.stdout, relayProcesses[0]!.stdin)
+    return link
   }
 
   /**
    * Fills the upload with a TCP connection to a host of the head office, as a backup does. Returns
    * what ends it.
    */
-  async backUp(life: Lifetime, host: string, address: string): Promise<() => void> {
-    const run = (where: string, code: string) =>
-      spawn('ip', ['netns', 'exec', where, process.execPath, '-e', code])
+  async saturateUpload(lifetime: Lifetime, host: string, address: string): Promise<() => void> {
+    const run = (namespace: string, code: string) =>
+      spawn('ip', ['netns', 'exec', namespace, process.execPath, '-e', code])
     const port = 9000 + this.#number
     const sink = run(
       host,
@@ -108,15 +116,15 @@ export class Line {
       this.host,
       `fs.createReadStream('/dev/zero').pipe(net.connect(${port}, '${address}'))`,
     )
-    const end = (): void => [source, sink].forEach((each) => each.kill('SIGKILL'))
-    life.onTestFinished(end)
-    return end
+    const stop = (): void => [source, sink].forEach((child) => child.kill('SIGKILL'))
+    lifetime.onTestFinished(stop)
+    return stop
   }
 
-  #carry(way: 'up' | 'down', from: Readable, to: Writable): void {
+  #forwardPackets(direction: 'up' | 'down', from: Readable, to: Writable): void {
     const { roundTripMs = 40, kbitPerSecond = 100_000, bufferMs = 300, mtu = 1500 } = this.options
     const queue: { readonly packet: Buffer; readonly at: number }[] = []
-    let [rest, busyUntil] = [Buffer.alloc(0), 0]
+    let [unparsed, busyUntil] = [Buffer.alloc(0), 0]
     const deliver = (): void => {
       while (queue.length > 0 && queue[0]!.at <= performance.now()) to.write(queue.shift()!.packet)
       if (queue.length > 0) {
@@ -126,13 +134,13 @@ export class Line {
     to.on('error', () => {})
     from.on('data', (data: Buffer) => {
       for (
-        rest = Buffer.concat([rest, data]);
-        rest.length >= 4 && rest.length >= rest.readUInt16BE(2);
+        unparsed = Buffer.concat([unparsed, data]);
+        unparsed.length >= 4 && unparsed.length >= unparsed.readUInt16BE(2);
       ) {
-        const [packet, now] = [rest.subarray(0, rest.readUInt16BE(2)), performance.now()]
-        rest = rest.subarray(packet.length)
+        const [packet, now] = [unparsed.subarray(0, unparsed.readUInt16BE(2)), performance.now()]
+        unparsed = unparsed.subarray(packet.length)
         if (this.isOut || packet.length > mtu || busyUntil > now + bufferMs) continue
-        this.bytes[way] += packet.length
+        this.bytes[direction] += packet.length
         busyUntil = Math.max(busyUntil, now) + (8 * packet.length) / kbitPerSecond
         if (queue.push({ packet, at: busyUntil + (roundTripMs + this.delayMs) / 2 }) === 1) {
           deliver()

@@ -4,23 +4,23 @@ import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { publishedSuites } from '../../bench/suites.ts'
-import { differencesOf } from '../../bench/suites/healing.ts'
-import { plotOf } from '../../bench/report/plots.ts'
+import { countDifferingKeys } from '../../bench/suites/healing.ts'
+import { renderPlot } from '../../bench/report/plots.ts'
 import { tablesFile, withResult } from '../../bench/report/publish.ts'
 import { describeTime, quotations } from '../../bench/report/quotations.ts'
-import { Result } from '../../bench/report/result.ts'
+import { SuiteResult } from '../../bench/report/result.ts'
 import { readSummary } from '../../bench/report/table.ts'
 import { readSection } from '../../bench/report/sections.ts'
-import { makeDirectory } from '../support/machine.ts'
+import { makeTempDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
 import { until } from '../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 symlinkSync(process.execPath, join(directory, 'node'))
 const { scripts } = JSON.parse(read('package.json')) as { scripts: { bench: string } }
-const page = (): string => readFileSync(join(directory, 'index.html'), 'utf8')
+const readHtmlReport = (): string => readFileSync(join(directory, 'index.html'), 'utf8')
 
-interface Output {
+interface BenchOutput {
   readonly isComplete: boolean
   readonly suites: readonly {
     name: string
@@ -34,7 +34,7 @@ interface Output {
  * All processes of the bench share its standard error. So `code` is set only when none of them is
  * left.
  */
-function bench(args: string) {
+function startBench(args: string) {
   const command = `exec ${scripts.bench} --json --out "$PATH" ${args}`
   const child = spawn('/bin/sh', ['-c', command], {
     cwd: root,
@@ -54,23 +54,23 @@ function bench(args: string) {
   return run
 }
 
-const rowsOf = ({ figures }: Output['suites'][number]): string[] =>
+const rowNamesOf = ({ figures }: BenchOutput['suites'][number]): string[] =>
   Object.keys(Object.values(figures)[0] ?? {})
 
 /** A wait that is over before its event would give a sample of zero or less. */
-const samplesOf = ({ figures }: Output['suites'][number]): number[] =>
+const samplesOf = ({ figures }: BenchOutput['suites'][number]): number[] =>
   Object.values(figures).flatMap((rows) => Object.values(rows).flat())
 
 describe('npm run bench', () => {
   test('measures real and simulated nodes by default, in the given sizes', async () => {
-    const run = bench('--nodes 2,3 --keys 5 --loss 0,5 --partition 2')
+    const run = startBench('--nodes 2,3 --keys 5 --loss 0,5 --partition 2')
     await until(() => run.code !== undefined, 240_000)
     expect(run).toMatchObject({
       code: 0,
       err: expect.stringMatching(/Real nodes[^]*step 1 of 11 [^]*Simulated[^]*step 11 of 11 /),
     })
-    const { suites } = JSON.parse(run.out) as Output
-    expect(Object.fromEntries(suites.map((suite) => [suite.name, rowsOf(suite)]))).toEqual({
+    const { suites } = JSON.parse(run.out) as BenchOutput
+    expect(Object.fromEntries(suites.map((suite) => [suite.name, rowNamesOf(suite)]))).toEqual({
       real: ['2 nodes', '3 nodes'],
       discovery: [],
       convergence: ['2 nodes', '3 nodes'],
@@ -86,36 +86,36 @@ describe('npm run bench', () => {
       'a node joins (ms)',
     ])
     expect(Math.min(...suites.flatMap(samplesOf))).toBeGreaterThan(0)
-    expect(page().match(/<figure>/g)).toHaveLength(5)
+    expect(readHtmlReport().match(/<figure>/g)).toHaveLength(5)
   })
 
   test('measures a crash and a join of real nodes in a run of only that suite', async () => {
-    const run = bench('--only real --nodes 2 --keys 5')
+    const run = startBench('--only real --nodes 2 --keys 5')
     await until(() => run.code !== undefined, 240_000)
 
-    const real = (JSON.parse(run.out) as Output).suites[0]!
+    const real = (JSON.parse(run.out) as BenchOutput).suites[0]!
     expect(Object.keys(real.figures).slice(3)).toEqual(['after a crash (ms)', 'a node joins (ms)'])
     expect(Math.min(...samplesOf(real))).toBeGreaterThan(0)
   })
 
   test('skips a suite that needs namespaces, and saves the rows so far after Ctrl-C', async () => {
     // The second row would take minutes.
-    const run = bench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
+    const run = startBench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
     await until(() => run.err.includes('step 1 of 2 '), 240_000)
     run.pressCtrlC()
     await until(() => run.code !== undefined)
     expect(run.code).toBe(130)
-    const { isComplete, suites } = JSON.parse(run.out) as Output
+    const { isComplete, suites } = JSON.parse(run.out) as BenchOutput
     expect(isComplete).toBe(false)
     expect(suites[0]!.leftOut).toEqual({
       'tcp-loss': expect.stringContaining('network namespaces'),
     })
-    expect(rowsOf(suites[1]!)).toEqual(['0.1 s partition'])
-    expect(page()).toContain('<td>0.1 s partition</td>')
+    expect(rowNamesOf(suites[1]!)).toEqual(['0.1 s partition'])
+    expect(readHtmlReport()).toContain('<td>0.1 s partition</td>')
   })
 
   test('refuses a bad size in one line', async () => {
-    const run = bench('--nodes 3,many')
+    const run = startBench('--nodes 3,many')
     await until(() => run.code !== undefined)
     expect(run).toMatchObject({
       code: 2,
@@ -125,30 +125,37 @@ describe('npm run bench', () => {
   })
 })
 
-function resultOf(name: string, samples = [1], baseline?: string, limitMs?: number): Result {
+function createResult(
+  name: string,
+  samples = [1],
+  baseline?: string,
+  limitMs?: number,
+): SuiteResult {
   const suite = {
     title: 'A title',
     network: 'loopback',
     limitMs,
     axis: { label: 'nodes', scale: 'log' },
   } as const
-  const result = new Result(name, suite, { seed: 1, heartbeatMs: 1000, isQuick: true })
+  const result = new SuiteResult(name, suite, { seed: 1, heartbeatMs: 1000, isQuick: true })
   for (const row of ['2 nodes', '4 nodes', '8 nodes']) {
     result.add({ name: row, baseline }, 'time (ms)', samples)
   }
   return result
 }
 
-const publish = (before: string, result: Result, machine: string): string =>
+const publishResult = (before: string, result: SuiteResult, machine: string): string =>
   withResult(before, result, { machine, load: 1 })
 
 describe('the published tables', () => {
   test('round to two significant digits', () => {
-    expect(publish('', resultOf('real', [62_594]), 'revision a')).toContain('| 63,000 ')
+    expect(publishResult('', createResult('real', [62_594]), 'revision a')).toContain('| 63,000 ')
   })
 
   test('show the median and the spread', () => {
-    expect(publish('', resultOf('real', [9, 1, 2, 4]), 'revision a')).toContain('| 3 (1 to 9) ')
+    expect(publishResult('', createResult('real', [9, 1, 2, 4]), 'revision a')).toContain(
+      '| 3 (1 to 9) ',
+    )
   })
 
   test.each([
@@ -156,17 +163,17 @@ describe('the published tables', () => {
     [[20, 2800, 30_000], '2,800 (20 to over 30 s)', 2800],
     [[20, 30_000], 'over 30 s (20 to over 30 s)', Infinity],
   ])('show %j ms, with a limit of 30 s, as "%s"', (samples, cell, median) => {
-    const table = publish('', resultOf('real', samples, undefined, 30_000), 'revision a')
+    const table = publishResult('', createResult('real', samples, undefined, 30_000), 'revision a')
     expect(table).toContain(`| ${cell} |`)
     expect(readSummary(table, '2 nodes', 'time (ms)')).toMatchObject({ median, high: Infinity })
   })
 
   test('each state the revision at which they were measured', () => {
-    const one = publish('', resultOf('real'), 'revision a')
-    const both = publish(one, resultOf('join'), 'revision a')
-    const mixed = publish(both, resultOf('join'), 'revision b')
+    const withOneSuite = publishResult('', createResult('real'), 'revision a')
+    const withBothSuites = publishResult(withOneSuite, createResult('join'), 'revision a')
+    const withMixedRevisions = publishResult(withBothSuites, createResult('join'), 'revision b')
 
-    expect(mixed.match(/^Suite .+/gm)).toEqual([
+    expect(withMixedRevisions.match(/^Suite .+/gm)).toEqual([
       'Suite `real`: revision a, load 1.',
       'Suite `join`: revision b, load 1.',
     ])
@@ -177,9 +184,12 @@ describe('the published tables', () => {
     [2800, 3000, '2.8 s'],
     [2800, Infinity, '2.8 s, at times over 30 s'],
     [Infinity, Infinity, 'over 30 s'],
-  ])('are quoted with a median of %d ms and a maximum of %d ms as "%s"', (median, high, words) => {
-    expect(describeTime({ low: 1, median, high })).toBe(words)
-  })
+  ])(
+    'are quoted with a median of %d ms and a maximum of %d ms as "%s"',
+    (median, high, comparison) => {
+      expect(describeTime({ low: 1, median, high })).toBe(comparison)
+    },
+  )
 
   test('are exactly those that --readme measures', () => {
     const names = read(tablesFile).match(/(?<=^Suite `)[\w-]+/gm)
@@ -194,19 +204,19 @@ describe('the published tables', () => {
 
 describe('a plot', () => {
   test('titles both axes, and marks a logarithmic one', () => {
-    const svg = plotOf(resultOf('real'))
+    const svg = renderPlot(createResult('real'))
     expect(svg).toContain('>time (ms)<')
     expect(svg).toContain('>nodes, log scale<')
   })
 
   test('escapes the name of another checkout', () => {
-    expect(plotOf(resultOf('real', [1], '<b>&'))).toContain('&lt;b&gt;&amp;')
+    expect(renderPlot(createResult('real', [1], '<b>&'))).toContain('&lt;b&gt;&amp;')
   })
 })
 
 describe('the timeline of a partition', () => {
   test('a key differs until all nodes show the same value, or none shows it', () => {
-    const moments = differencesOf([
+    const moments = countDifferingKeys([
       [
         { at: 1, key: 'a', value: 'INUSE' },
         { at: 4, key: 'a', value: undefined },

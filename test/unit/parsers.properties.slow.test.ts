@@ -5,16 +5,16 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
-import { authorize } from '../../src/asterisk/sip/digest.ts'
+import { createAuthorizationHeader } from '../../src/asterisk/sip/digest.ts'
 import { formatSip, parseSip } from '../../src/asterisk/sip/message.ts'
 import { parseStateMessage } from '../../src/asterisk/link/state-message.ts'
-import { durationMs } from '../../src/cli/commands/duration.ts'
-import { clusterKeyText, readClusterKeys } from '../../src/cli/configuration/cluster-key.ts'
+import { parseDurationMs } from '../../src/cli/commands/duration.ts'
+import { formatClusterKeyFile, readClusterKeys } from '../../src/cli/configuration/cluster-key.ts'
 import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
 import { Draft } from '../../src/cli/files/draft.ts'
 import { readRows } from '../../src/cli/import/formats.ts'
 import { readPhoneBook } from '../../src/cli/import/phone-book.ts'
-import { lineOf, readInvitation } from '../../src/cli/join/invitation.ts'
+import { encodeInvitation, decodeInvitation } from '../../src/cli/join/invitation.ts'
 import { readAsteriskConf } from '../../src/cli/setup/inspect/asterisk-conf.ts'
 import { UndecodableError } from '../../src/cluster/feed/codec.ts'
 import { parseEntry } from '../../src/cluster/feed/entry.ts'
@@ -25,8 +25,8 @@ import {
   SyncResponse,
 } from '../../src/cluster/feed/messages.ts'
 import { readDescription } from '../../src/cluster/membership/description.ts'
-import { parseListen, parsePeer } from '../../src/cluster/network/address.ts'
-import { contentOf, sealed } from '../../src/cluster/storage/records.ts'
+import { parseListenAddress, parsePeerAddress } from '../../src/cluster/network/address.ts'
+import { decodeStoreContent, encodeRecord } from '../../src/cluster/storage/records.ts'
 import { parseRemoteNode } from '../../src/control/client/remote.ts'
 import { readTextFile } from '../../src/control/text-file.ts'
 import { readTokenFile } from '../../src/control/token.ts'
@@ -36,9 +36,9 @@ import { LampfieldError } from '../../src/model/error.ts'
 import { parseHint } from '../../src/model/hint.ts'
 import { parseMailbox } from '../../src/model/mailbox.ts'
 import { cli } from '../support/cli.ts'
-import { makeDirectory } from '../support/machine.ts'
-import { damaged, fc, noise } from '../support/properties.ts'
-import { ServedNode } from '../support/served-node.ts'
+import { makeTempDirectory } from '../support/machine.ts'
+import { damagedSample, fc, arbitraryBytes } from '../support/properties.ts'
+import { NodeWithApi } from '../support/served-node.ts'
 
 interface Parser {
   readonly parse: (input: Buffer) => unknown
@@ -48,11 +48,11 @@ interface Parser {
   readonly isOwnError?: (error: unknown) => boolean
 }
 
-const directory = makeDirectory()
-const served = await ServedNode.start('alpha')
+const directory = makeTempDirectory()
+const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())
 
-function fileWith(input: Buffer | string, name = 'input'): string {
+function writeInputFile(input: Buffer | string, name = 'input'): string {
   const file = join(directory, name)
   writeFileSync(file, input, { mode: 0o600 })
   return file
@@ -60,25 +60,25 @@ function fileWith(input: Buffer | string, name = 'input'): string {
 
 const isLampfieldError = (error: unknown): boolean => error instanceof LampfieldError
 
-const ofString = (parse: (text: string) => unknown, ...samples: string[]): Parser => ({
+const stringParser = (parse: (text: string) => unknown, ...samples: string[]): Parser => ({
   parse: (input) => parse(input.toString()),
   samples,
   isOwnError: isLampfieldError,
 })
 
-const ofFile = (read: (file: string) => unknown, ...samples: Parser['samples']): Parser => ({
-  parse: (input) => read(fileWith(input)),
+const fileParser = (read: (file: string) => unknown, ...samples: Parser['samples']): Parser => ({
+  parse: (input) => read(writeInputFile(input)),
   samples,
   isOwnError: isLampfieldError,
 })
 
-const ofWire = (parse: Parser['parse'], hex: string): Parser => ({
+const wireParser = (parse: Parser['parse'], hex: string): Parser => ({
   parse,
   samples: [Buffer.from(hex.replaceAll(' ', ''), 'hex')],
   isOwnError: (error) => error instanceof UndecodableError,
 })
 
-const ofRequest = (method: string, path: string, type: string, sample: string): Parser => ({
+const requestParser = (method: string, path: string, type: string, sample: string): Parser => ({
   async parse(body) {
     const headers = { 'content-type': `application/${type}` }
     const response = await fetch(served.url + path, { method, headers, body })
@@ -97,20 +97,29 @@ const sipHeaders = ['Via', 'f', 'To', 'Call-ID', 'CSeq', 'Event'].map(
 const feedMessage = '0161 07 e807 01 02 00 00 02abcd 01 01016203 00  02abcd 01 0103010203'
 
 const parsers: Record<string, Parser> = {
-  'device states': ofString(parseDeviceState, 'NOT_INUSE', 'ringing'),
-  'entity IDs': ofString(parseEntityId, eid),
-  hints: ofString(parseHint, 'PJSIP/a&Custom:b,CustomPresence:c'),
-  mailboxes: ofString(parseMailbox, '100@default'),
-  durations: ofString(durationMs, '1h30m'),
-  'peer addresses': ofString(parsePeer, ...addresses, 'pbx2'),
-  'listen addresses': ofString(parseListen, ...addresses),
-  'node URLs': ofString(parseRemoteNode, 'https://pbx2:8090/lamps/'),
-  invitations: ofString(readInvitation, lineOf({ cluster: 'a', keys, peers: ['b'], latest: [] })),
+  'device states': stringParser(parseDeviceState, 'NOT_INUSE', 'ringing'),
+  'entity IDs': stringParser(parseEntityId, eid),
+  hints: stringParser(parseHint, 'PJSIP/a&Custom:b,CustomPresence:c'),
+  mailboxes: stringParser(parseMailbox, '100@default'),
+  durations: stringParser(parseDurationMs, '1h30m'),
+  'peer addresses': stringParser(parsePeerAddress, ...addresses, 'pbx2'),
+  'listen addresses': stringParser(parseListenAddress, ...addresses),
+  'node URLs': stringParser(parseRemoteNode, 'https://pbx2:8090/lamps/'),
+  invitations: stringParser(
+    decodeInvitation,
+    encodeInvitation({ cluster: 'a', keys, peers: ['b'], latest: [] }),
+  ),
 
-  'gossip messages': ofWire(GossipMessage.decode, `${feedMessage} 05`),
-  'sync requests': ofWire(SyncRequest.decode, `${feedMessage} 01016102 00 01 010162 00 01016305`),
-  'sync responses': ofWire(SyncResponse.decode, '0101610201 07 09 01 01 01 010162 01016301020506'),
-  'lasting values': ofWire(LastingItems.decode, '01 0161 0162 055b312c325d'),
+  'gossip messages': wireParser(GossipMessage.decode, `${feedMessage} 05`),
+  'sync requests': wireParser(
+    SyncRequest.decode,
+    `${feedMessage} 01016102 00 01 010162 00 01016305`,
+  ),
+  'sync responses': wireParser(
+    SyncResponse.decode,
+    '0101610201 07 09 01 01 01 010162 01016301020506',
+  ),
+  'lasting values': wireParser(LastingItems.decode, '01 0161 0162 055b312c325d'),
   entries: {
     parse: (input) => parseEntry(input.toString()),
     samples: ['["INUSE",7,"0200000000011",3,1000,1,1007]'],
@@ -130,8 +139,8 @@ const parsers: Record<string, Parser> = {
     ],
   },
   'stored records': {
-    parse: (input) => contentOf([[Buffer.from('name'), input.toString()]]),
-    samples: [sealed('name', ['INUSE', 7])],
+    parse: (input) => decodeStoreContent([[Buffer.from('name'), input.toString()]]),
+    samples: [encodeRecord('name', ['INUSE', 7])],
   },
 
   'SIP messages': {
@@ -143,23 +152,23 @@ const parsers: Record<string, Parser> = {
   },
   'digest challenges': {
     parse: (input) =>
-      authorize(input.toString(), {
+      createAuthorizationHeader(input.toString(), {
         method: 'PUBLISH',
         uri: 'sip:a',
         credentials: { username: 'a', password: 'b' },
       }),
     samples: ['Digest realm="asterisk",nonce="1/2",opaque="3",algorithm=MD5,qop="auth"'],
   },
-  "Asterisk's publications": ofString(
+  "Asterisk's publications": stringParser(
     parseStateMessage,
     JSON.stringify({ type: 'devicestate', device: 'PJSIP/a', state: 'INUSE', cachable: 1, eid }),
     JSON.stringify({ type: 'mailboxstate', uniqueid: '100@default', old: 1, new: 2, eid }),
   ),
   "Asterisk's configuration": {
     parse(input) {
-      fileWith('[200]\n', 'site-a1.conf')
+      writeInputFile('[200]\n', 'site-a1.conf')
       // Without a slash, no include leaves the directory.
-      fileWith(Buffer.from(input.filter((byte) => byte !== 0x2f)), 'pjsip.conf')
+      writeInputFile(Buffer.from(input.filter((byte) => byte !== 0x2f)), 'pjsip.conf')
       return readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
     },
     samples: [
@@ -168,15 +177,15 @@ const parsers: Record<string, Parser> = {
     ],
   },
 
-  'text files': ofFile(
+  'text files': fileParser(
     (file) => readTextFile(file, 'it'),
     'Zoë\r\n',
     Buffer.from('\ufeffZoë\n', 'utf16le'),
   ),
-  'key files': ofFile(readClusterKeys, clusterKeyText(keys)),
-  'token files': ofFile(readTokenFile, '# ours\n"a-token-that-is-long-enough"\n'),
+  'key files': fileParser(readClusterKeys, formatClusterKeyFile(keys)),
+  'token files': fileParser(readTokenFile, '# ours\n"a-token-that-is-long-enough"\n'),
   'lampfield.conf': {
-    parse: (input) => readConfiguration({ config: fileWith(input) }, {}),
+    parse: (input) => readConfiguration({ config: writeInputFile(input) }, {}),
     samples: [
       `[general]\ncluster = "a" ; b\nentity_id = ${eid}\npeer = a, b:1\nhttp = [::1]:80\nmdns = no\n`,
       '[general]\nheartbeat_ms = 500\nlog_level = warn\nadmit = known\npage_url = http://a/\n',
@@ -215,18 +224,18 @@ const parsers: Record<string, Parser> = {
     samples: ['put a 1 "Jo \\"JJ\\" Smith"', 'get a 1', 'show a', 'deltree a 1'],
   },
 
-  'JSON requests': ofRequest('PUT', '/api/v1/db/a/1', 'json', '{"value":1.5,"ttlMs":1000}'),
-  'import requests': ofRequest(
+  'JSON requests': requestParser('PUT', '/api/v1/db/a/1', 'json', '{"value":1.5,"ttlMs":1000}'),
+  'import requests': requestParser(
     'POST',
     '/api/v1/db',
     'json',
     '{"values":[{"key":"a/1","value":5,"expiresAt":null}]}',
   ),
-  forms: ofRequest('POST', '/db/a/1', 'x-www-form-urlencoded', 'value=Zo%C3%AB+1&ttlMs=1000'),
+  forms: requestParser('POST', '/db/a/1', 'x-www-form-urlencoded', 'value=Zo%C3%AB+1&ttlMs=1000'),
 }
 
 const fuzzMs = 1000 * Number(process.env['FUZZ_SECONDS'] ?? 0)
-const effort =
+const runOptions =
   fuzzMs > 0
     ? { numRuns: Infinity, interruptAfterTimeLimit: fuzzMs / Object.keys(parsers).length }
     : { numRuns: 300 }
@@ -237,7 +246,7 @@ describe('arbitrary or damaged input causes no unexpected error', () => {
     async ([, { parse, samples, isOwnError }], { annotate }) => {
       for (const sample of samples) await parse(Buffer.from(sample))
 
-      const inputs = fc.oneof(noise, { arbitrary: damaged(...samples), weight: 3 })
+      const inputs = fc.oneof(arbitraryBytes, { arbitrary: damagedSample(...samples), weight: 3 })
       // A failure prints its input as a string, with one character for each byte.
       const printed = inputs.map((bytes) => bytes.toString('latin1'))
       let count = 0
@@ -249,7 +258,7 @@ describe('arbitrary or damaged input causes no unexpected error', () => {
           if (isOwnError?.(error) !== true) throw error
         }
       })
-      await fc.assert(property, effort)
+      await fc.assert(property, runOptions)
       if (fuzzMs > 0) await annotate(`${count} inputs`)
     },
   )

@@ -7,7 +7,7 @@ import { Session } from 'node:inspector/promises'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { products } from '../../products.ts'
 import { untilConnected } from '../../products/lampfield.ts'
-import type { Place, Publish } from '../../products/product.ts'
+import type { ParticipantOptions, Publish } from '../../products/product.ts'
 import { range } from '../numbers.ts'
 import { now } from '../time.ts'
 import { Firewall } from './firewall.ts'
@@ -33,11 +33,11 @@ interface KeyRange {
 export type Commands = typeof commands
 
 export const commands = {
-  serve: (product: string, place: Place) => products[product]!.serve!(place),
+  serve: (product: string, options: ParticipantOptions) => products[product]!.serve!(options),
 
-  async join(product: string, place: Place): Promise<number> {
+  async join(product: string, options: ParticipantOptions): Promise<number> {
     const startedAt = now()
-    publish = await products[product]!.join(place, (key, value) => observer.onValue(key, value))
+    publish = await products[product]!.join(options, (key, value) => observer.onValue(key, value))
     return startedAt
   },
 
@@ -77,9 +77,9 @@ export const commands = {
 
   /** Sets the keys, and deletes each once it has been sent. Only Lampfield supports it. */
   async writeTransient({ first, keys }: KeyRange): Promise<void> {
-    const atOnce = 200
-    for (let next = first; next < first + keys; next += atOnce) {
-      const batch = range(atOnce).map((index) => `${prefixes.transient}${next + index}`)
+    const keysPerBatch = 200
+    for (let next = first; next < first + keys; next += keysPerBatch) {
+      const batch = range(keysPerBatch).map((index) => `${prefixes.transient}${next + index}`)
       for (const key of batch) publish(key, 'INUSE')
       await sleep(11)
       for (const key of batch) publish(key, '')

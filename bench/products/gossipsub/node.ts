@@ -8,7 +8,7 @@ import { identify } from '@libp2p/identify'
 import { tcp } from '@libp2p/tcp'
 import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
-import { retry, type OnValue, type Place, type Publish } from '../product.ts'
+import { retry, type ValueListener, type ParticipantOptions, type Publish } from '../product.ts'
 
 const topic = 'bench'
 const port = 4001
@@ -17,8 +17,8 @@ const timeoutMs = 120_000
 
 /** Resolves when all other participants are connected and have subscribed. */
 export async function join(
-  { address, addresses, number }: Place,
-  onValue: OnValue,
+  { address, addresses, number }: ParticipantOptions,
+  onValue: ValueListener,
 ): Promise<Publish> {
   const node = await createLibp2p({
     start: false,

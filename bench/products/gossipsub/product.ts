@@ -10,8 +10,8 @@ export const bareGossipsub: Product = {
   supportsBursts: false,
   reportsFailure: false,
 
-  async join(place, onValue) {
+  async join(participant, onValue) {
     const { join } = (await import(gossipsubBundle)) as typeof import('./node.ts')
-    return join(place, onValue)
+    return join(participant, onValue)
   },
 }

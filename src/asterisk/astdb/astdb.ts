@@ -4,26 +4,26 @@
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
-import { featuresNamed, type UserFeature } from '../../model/user-features.ts'
+import { findFeaturesByName, type UserFeature } from '../../model/user-features.ts'
 import type { Link } from '../link/link.ts'
-import type { Problems } from '../problems.ts'
+import type { ProblemTracker } from '../problems.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { Ledger } from '../reconciler/ledger.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import type { Report } from '../reconciler/report.ts'
 import type { AsteriskSettings } from '../settings.ts'
 import type { DialplanClient } from './dialplan-client.ts'
-import { dialplanFeatures } from './keys.ts'
-import { Mismatches } from './mismatches.ts'
+import { dialplanFeaturesOf } from './keys.ts'
+import { MismatchTracker } from './mismatches.ts'
 import { NightMode } from './night-mode.ts'
 import { Poller } from './poller.ts'
 import { RequestQueue } from './request-queue.ts'
-import { UserKeys } from './user-keys.ts'
+import { UserKeyReconciler } from './user-keys.ts'
 
 /** A key can change without its lamp, and Asterisk then reports nothing. */
-const pollMs = 10_000
+const pollIntervalMs = 10_000
 
-export interface AstDbOptions {
+export interface AstDbReconcilerOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
   /** Whether a device has the reducer `latest`. */
@@ -32,32 +32,32 @@ export interface AstDbOptions {
   readonly link: Link
   readonly dialplan: DialplanClient
   readonly ledger: Ledger
-  readonly problems: Problems
+  readonly problems: ProblemTracker
   readonly clock: Clock
   readonly log: Log
 }
 
-export class AstDb implements Reconciler {
+export class AstDbReconciler implements Reconciler {
   readonly nightMode: NightMode
   readonly #cluster: ClusterChannel<'shared_db'>
   readonly #queue: RequestQueue
   readonly #poller: Poller
-  readonly #mismatches: Mismatches
-  readonly #userKeys: UserKeys
+  readonly #mismatches: MismatchTracker
+  readonly #userKeys: UserKeyReconciler
   #cancelPolls: Cancel | undefined
 
-  constructor(private readonly options: AstDbOptions) {
+  constructor(private readonly options: AstDbReconcilerOptions) {
     const { node, link, dialplan, problems, clock, log } = options
     this.#cluster = new ClusterChannel(node, 'shared_db', log)
     this.#queue = new RequestQueue(link, clock)
     this.#poller = new Poller(dialplan)
-    this.#mismatches = new Mismatches(problems, clock)
+    this.#mismatches = new MismatchTracker(problems, clock)
 
-    const shared = { ...options, queue: this.#queue, mismatches: this.#mismatches }
-    this.nightMode = new NightMode(shared)
-    this.#userKeys = new UserKeys({
-      ...shared,
-      features: secureFeatures(options),
+    const sharedDeps = { ...options, queue: this.#queue, mismatches: this.#mismatches }
+    this.nightMode = new NightMode(sharedDeps)
+    this.#userKeys = new UserKeyReconciler({
+      ...sharedDeps,
+      features: securedFeaturesOf(options),
       cluster: this.#cluster,
       poller: this.#poller,
     })
@@ -70,7 +70,7 @@ export class AstDb implements Reconciler {
   start(): void {
     const reconcile = (key: string): void => this.#userKeys.reconcile(key)
     this.#cluster.watch({ onEntry: reconcile, onChange: reconcile })
-    this.#cancelPolls = every(this.options.clock, pollMs, () => this.#poll())
+    this.#cancelPolls = every(this.options.clock, pollIntervalMs, () => this.#poll())
     this.#reportInsecureFeatures()
   }
 
@@ -111,17 +111,19 @@ export class AstDb implements Reconciler {
 
   #reportInsecureFeatures(): void {
     const { node, settings, problems } = this.options
-    if (secureFeatures(this.options).length === featuresNamed(settings.follow).length) return
+    if (securedFeaturesOf(this.options).length === findFeaturesByName(settings.follow).length) {
+      return
+    }
 
-    const missing = node.keyed ? 'a SIP password' : 'a cluster key'
-    const steps = node.keyed ? 'Run' : 'Create one with "lampfield invite", and then run'
+    const missingSecret = node.keyed ? 'a SIP password' : 'a cluster key'
+    const remedyPrefix = node.keyed ? 'Run' : 'Create one with "lampfield invite", and then run'
     problems.raise('insecure-feature', {
-      message: `Call forwarding is not replicated. It sends calls to any number, so it needs ${missing}.`,
-      remedy: `${steps} "lampfield asterisk setup".`,
+      message: `Call forwarding is not replicated. It sends calls to any number, so it needs ${missingSecret}.`,
+      remedy: `${remedyPrefix} "lampfield asterisk setup".`,
     })
   }
 }
 
 /** Every member can write a call target, and without a cluster key any host can be a member. */
-const secureFeatures = ({ node, settings }: AstDbOptions): UserFeature[] =>
-  dialplanFeatures(settings).filter(({ hasTarget }) => !hasTarget || node.keyed)
+const securedFeaturesOf = ({ node, settings }: AstDbReconcilerOptions): UserFeature[] =>
+  dialplanFeaturesOf(settings).filter(({ hasCallTarget }) => !hasCallTarget || node.keyed)

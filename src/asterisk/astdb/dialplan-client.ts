@@ -4,8 +4,8 @@
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
-import { addressText, type AsteriskSettings } from '../settings.ts'
-import { authorize } from '../sip/digest.ts'
+import { formatAddress, type AsteriskSettings } from '../settings.ts'
+import { createAuthorizationHeader } from '../sip/digest.ts'
 import { challengeOf, isSuccess, type SipHeaders, type SipRequest } from '../sip/message.ts'
 import type { SipSocket } from '../sip/socket.ts'
 
@@ -21,7 +21,7 @@ export interface DialplanCall {
 
 export class DialplanClient {
   /** By request ID. Only Asterisk learns that ID, so no other program can reply. */
-  readonly #awaitingReply = new Map<string, (result: string) => void>()
+  readonly #replyHandlers = new Map<string, (result: string) => void>()
 
   constructor(
     readonly socket: SipSocket,
@@ -32,41 +32,45 @@ export class DialplanClient {
   call({ extension, args, onResponse, onReply }: DialplanCall): Cancel {
     if (onReply === undefined) return this.#send(extension, args.join('/'), onResponse)
 
-    const id = randomUUID().replaceAll('-', '')
-    this.#awaitingReply.set(id, onReply)
-    const cancelRequest = this.#send(extension, [id, ...args].join('/'), onResponse)
+    const requestId = randomUUID().replaceAll('-', '')
+    this.#replyHandlers.set(requestId, onReply)
+    const cancelRequest = this.#send(extension, [requestId, ...args].join('/'), onResponse)
     return () => {
       cancelRequest()
-      this.#awaitingReply.delete(id)
+      this.#replyHandlers.delete(requestId)
     }
   }
 
   /** Asterisk has sent a MESSAGE. */
   onMessage(body: string): void {
-    const [, id = '', result = ''] = /^(\w+)\/(.*)$/s.exec(body) ?? []
-    this.#awaitingReply.get(id)?.(result.trim())
+    const [, requestId = '', result = ''] = /^(\w+)\/(.*)$/s.exec(body) ?? []
+    this.#replyHandlers.get(requestId)?.(result.trim())
   }
 
   #send(extension: string, body: string, onResponse: (isAccepted: boolean) => void): Cancel {
     const { asterisk, credentials } = this.settings
-    const uri = `sip:${extension}@${addressText(asterisk)}`
+    const uri = `sip:${extension}@${formatAddress(asterisk)}`
 
-    let cancel = this.socket.request(this.#request(uri, body), (response) => {
+    let cancel = this.socket.request(this.#createRequest(uri, body), (response) => {
       const challenge = challengeOf(response)
       const authorization =
-        challenge && credentials && authorize(challenge, { method: 'MESSAGE', uri, credentials })
+        challenge &&
+        credentials &&
+        createAuthorizationHeader(challenge, { method: 'MESSAGE', uri, credentials })
       if (!authorization) return onResponse(isSuccess(response))
 
-      const authorized = this.#request(uri, body, [['authorization', authorization]])
-      cancel = this.socket.request(authorized, (second) => onResponse(isSuccess(second)))
+      const authorizedRequest = this.#createRequest(uri, body, [['authorization', authorization]])
+      cancel = this.socket.request(authorizedRequest, (retryResponse) =>
+        onResponse(isSuccess(retryResponse)),
+      )
     })
     return () => cancel()
   }
 
-  #request(uri: string, body: string, extraHeaders: SipHeaders = []): SipRequest {
+  #createRequest(uri: string, body: string, extraHeaders: SipHeaders = []): SipRequest {
     const { name, sipListen } = this.settings
     const headers: SipHeaders = [
-      ['from', `<sip:${name}@${addressText(sipListen)}>;tag=${randomUUID()}`],
+      ['from', `<sip:${name}@${formatAddress(sipListen)}>;tag=${randomUUID()}`],
       ['to', `<${uri}>`],
       ['call-id', randomUUID()],
       ['cseq', '1 MESSAGE'],

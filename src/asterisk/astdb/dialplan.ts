@@ -2,82 +2,90 @@
  * The dialplan through which the node reads and writes AstDB. A SIP MESSAGE runs it, so the node
  * needs no further permission on the server.
  */
-import { featureKey, phoneLamp, userLamp, type UserFeature } from '../../model/user-features.ts'
-import { addressText, type AsteriskSettings } from '../settings.ts'
-import { dialplanFeatures, nightSwitch, safeCharacters } from './keys.ts'
+import {
+  featureKeyOf,
+  phoneLampOf,
+  userLampOf,
+  type UserFeature,
+} from '../../model/user-features.ts'
+import { formatAddress, type AsteriskSettings } from '../settings.ts'
+import { dialplanFeaturesOf, nightSwitch, safeCharacters } from './keys.ts'
 
 /**
  * The context for messages of the node. A night switch has its number as the extension, and its
  * mode as the body.
  */
-export function astDbDialplan(settings: AsteriskSettings): string {
-  const entry = `${nightSwitch.keyPrefix}\${EXTEN}`
-  const night = `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
+export function formatAstDbDialplan(settings: AsteriskSettings): string {
+  const dbKey = `${nightSwitch.keyPrefix}\${EXTEN}`
+  const nightModeSection = `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
 [${settings.name}-switch]
 exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
- same => n,GotoIf($["\${mode}" = "\${FILTER(A-Z,\${DB(${entry})})}"]?end)
+ same => n,GotoIf($["\${mode}" = "\${FILTER(A-Z,\${DB(${dbKey})})}"]?end)
  same => n,Set(DB(${nightSwitch.keyPrefix}\${FILTER(0-9,\${EXTEN})})=\${mode})
  same => n(end),Hangup()
 `
-  const features = dialplanFeatures(settings)
-  if (features.length === 0) return night
+  const features = dialplanFeaturesOf(settings)
+  if (features.length === 0) return nightModeSection
   return [
-    night,
-    ...features.map((feature) => compareAndSetExtension(feature, settings)),
-    pollExtension(features, settings),
+    nightModeSection,
+    ...features.map((feature) => formatCompareAndSetExtension(feature, settings)),
+    formatPollExtension(features, settings),
   ].join('\n')
 }
 
 /** One message reads the keys of this many users. */
-export const polledUsersMax = 40
+export const maxUsersPerRead = 40
 
 /** A loop would log some lines for each user, so one step reads all keys. */
-function pollExtension(features: readonly UserFeature[], settings: AsteriskSettings): string {
+function formatPollExtension(features: readonly UserFeature[], settings: AsteriskSettings): string {
   const numbers = Array.from(
-    { length: polledUsersMax },
+    { length: maxUsersPerRead },
     (_, index) => `\${CUT(fields,/,${index + 2})}`,
   )
   const values = numbers.flatMap((number) =>
-    features.map((feature) => `\${DB(${featureKey(feature, number)})}`),
+    features.map((feature) => `\${DB(${featureKeyOf(feature, number)})}`),
   )
   return `; The body is ID/NUMBER/NUMBER… The answer is ID, and for each number its ${features.map(({ name }) => name).join(' and ')}.
 exten => read,1,Set(fields=\${FILTER(0-9a-f/,\${MESSAGE(body)})})
  same => n,Set(MESSAGE(body)=\${CUT(fields,/,1)}/${values.join('/')})
-${sendReply(settings)}`
+${formatReplySteps(settings)}`
 }
 
 /**
  * The message still has the address that it came with, for which MessageSend would log a warning.
  */
-const sendReply = ({ name, sipListen }: AsteriskSettings): string => ` same => n,Set(MESSAGE(to)=)
- same => n,MessageSend(pjsip:${name}/sip:${name}@${addressText(sipListen)})
+const formatReplySteps = ({
+  name,
+  sipListen,
+}: AsteriskSettings): string => ` same => n,Set(MESSAGE(to)=)
+ same => n,MessageSend(pjsip:${name}/sip:${name}@${formatAddress(sipListen)})
 `
 
-function compareAndSetExtension(feature: UserFeature, settings: AsteriskSettings): string {
+function formatCompareAndSetExtension(feature: UserFeature, settings: AsteriskSettings): string {
   const { name, family, lamp } = feature
-  const [id, number = '', old, value, light] = [1, 2, 3, 4, 5].map(
+  const [id, number = '', oldValue, newValue, lightFlag] = [1, 2, 3, 4, 5].map(
     (field) => `\${CUT(fields,/,${field})}`,
   )
-  const entry = featureKey(feature, number)
+  const dbKey = featureKeyOf(feature, number)
   return `; The body is ID/NUMBER/OLD/NEW. ${family}/NUMBER becomes NEW if it still is OLD, and the lamps follow. With /light at the end they
 ; follow in any case. The answer is ID/VALUE.
 exten => ${name},1,Set(fields=\${FILTER(${safeCharacters}/,\${MESSAGE(body)})})
- same => n,GotoIf($["${old}" = "${value}" | "${old}" != "\${FILTER(${safeCharacters},\${DB(${entry})})}"]?kept)
- same => n,GotoIf($["${value}" = ""]?off)
- same => n,Set(DB(${entry})=${value})
+ same => n,GotoIf($["${oldValue}" = "${newValue}" | "${oldValue}" != "\${FILTER(${safeCharacters},\${DB(${dbKey})})}"]?kept)
+ same => n,GotoIf($["${newValue}" = ""]?off)
+ same => n,Set(DB(${dbKey})=${newValue})
  same => n,Goto(light)
- same => n(off),Set(deleted=\${DB_DELETE(${entry})})
+ same => n(off),Set(deleted=\${DB_DELETE(${dbKey})})
  same => n,Goto(light)
- same => n(kept),GotoIf($["${light}" != "light"]?answer)
+ same => n(kept),GotoIf($["${lightFlag}" != "light"]?answer)
  same => n(light),Set(state=${lamp.off})
- same => n,GotoIf($[\${LEN(\${DB(${entry})})} = 0]?user)
+ same => n,GotoIf($[\${LEN(\${DB(${dbKey})})} = 0]?user)
  same => n,Set(state=${lamp.on})
- same => n(user),Set(DEVICE_STATE(${userLamp(feature, number)})=\${state})
+ same => n(user),Set(DEVICE_STATE(${userLampOf(feature, number)})=\${state})
  same => n,Set(phones=\${FILTER(0-9&,\${DB(AMPUSER/${number}/device)})})
  same => n,GotoIf($["\${phones}" != ""]?phone)
  same => n,Set(phones=${number})
- same => n(phone),Set(DEVICE_STATE(${phoneLamp(feature, '${SHIFT(phones,&)}')})=\${state})
+ same => n(phone),Set(DEVICE_STATE(${phoneLampOf(feature, '${SHIFT(phones,&)}')})=\${state})
  same => n,GotoIf($["\${phones}" != ""]?phone)
- same => n(answer),Set(MESSAGE(body)=${id}/\${DB(${entry})})
-${sendReply(settings)}`
+ same => n(answer),Set(MESSAGE(body)=${id}/\${DB(${dbKey})})
+${formatReplySteps(settings)}`
 }

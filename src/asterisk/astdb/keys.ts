@@ -1,6 +1,11 @@
 /** The AstDB keys that the bridge shares, their lamps, and the values that they can have. */
 import type { DeviceState } from '../../model/device-state.ts'
-import { featureKey, featuresNamed, userLamp, type UserFeature } from '../../model/user-features.ts'
+import {
+  featureKeyOf,
+  findFeaturesByName,
+  userLampOf,
+  type UserFeature,
+} from '../../model/user-features.ts'
 import type { AsteriskSettings } from '../settings.ts'
 
 /** A day/night switch of FreePBX has its number after each prefix. */
@@ -22,19 +27,21 @@ export interface UserKey {
 }
 
 /** The value of a key that does not exist. */
-export const off = ''
+export const offValue = ''
 
 /** None of these characters has a meaning in a dialplan expression or in an argument list. */
 export const safeCharacters = '0-9a-zA-Z+*#'
-const safeValue = new RegExp(`^[${safeCharacters}]{0,40}$`)
+const safeValuePattern = new RegExp(`^[${safeCharacters}]{0,40}$`)
 
-export const isSafeValue = (value: string): boolean => safeValue.test(value)
+export const isSafeValue = (value: string): boolean => safeValuePattern.test(value)
 
 /** The features in the node's dialplan. Without a password, any local program can call it. */
-export const dialplanFeatures = ({ follow, credentials }: AsteriskSettings): UserFeature[] =>
-  featuresNamed(follow).filter(({ hasTarget }) => !hasTarget || credentials !== undefined)
+export const dialplanFeaturesOf = ({ follow, credentials }: AsteriskSettings): UserFeature[] =>
+  findFeaturesByName(follow).filter(
+    ({ hasCallTarget }) => !hasCallTarget || credentials !== undefined,
+  )
 
-export function numberAfter(prefix: string, name: string): string | undefined {
+export function parseNumberAfterPrefix(prefix: string, name: string): string | undefined {
   const number = name.slice(prefix.length)
   return name.startsWith(prefix) && /^\d{1,20}$/.test(number) ? number : undefined
 }
@@ -42,11 +49,11 @@ export function numberAfter(prefix: string, name: string): string | undefined {
 /** Finds the feature and the user in the name of a key or of a lamp. */
 export function parseUserKey(
   features: readonly UserFeature[],
-  part: 'key' | 'lamp',
+  nameKind: 'key' | 'lamp',
   name: string,
 ): UserKey | undefined {
   for (const feature of features) {
-    const user = numberAfter(userKeyOf(feature, '')[part], name)
+    const user = parseNumberAfterPrefix(userKeyOf(feature, '')[nameKind], name)
     if (user !== undefined) return userKeyOf(feature, user)
   }
   return undefined
@@ -55,6 +62,6 @@ export function parseUserKey(
 const userKeyOf = (feature: UserFeature, user: string): UserKey => ({
   feature,
   user,
-  key: featureKey(feature, user),
-  lamp: userLamp(feature, user),
+  key: featureKeyOf(feature, user),
+  lamp: userLampOf(feature, user),
 })

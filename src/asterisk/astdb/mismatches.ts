@@ -3,10 +3,10 @@
  * exponential back-off, and becomes a problem if it persists.
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
-import type { Problem, Problems } from '../problems.ts'
+import type { Problem, ProblemTracker } from '../problems.ts'
 
 /** FreePBX writes a key up to 20 ms after its lamp. */
-const recheckMs = { min: 25, max: 60_000 }
+const recheckDelayMs = { min: 25, max: 60_000 }
 const problemAfterMs = 10_000
 
 interface Mismatch {
@@ -16,17 +16,17 @@ interface Mismatch {
   readonly cancelRecheck: Cancel
 }
 
-export class Mismatches {
-  readonly #open = new Map<string, Mismatch>()
+export class MismatchTracker {
+  readonly #mismatchesByKey = new Map<string, Mismatch>()
 
   constructor(
-    readonly problems: Problems,
+    readonly problems: ProblemTracker,
     readonly clock: Clock,
   ) {}
 
   ageMs(key: string): number {
     const now = this.clock.now()
-    return now - (this.#open.get(key)?.since ?? now)
+    return now - (this.#mismatchesByKey.get(key)?.since ?? now)
   }
 
   /** A check has found a mismatch. Without a problem, it is harmless. */
@@ -34,35 +34,35 @@ export class Mismatches {
     const ageMs = this.ageMs(key)
     const isPersistent = ageMs >= problemAfterMs
     // One check falls on the moment at which the mismatch becomes a problem.
-    const maxMs = isPersistent ? recheckMs.max : problemAfterMs - ageMs
-    const delayMs = Math.max(Math.min(ageMs, maxMs), recheckMs.min)
+    const maxMs = isPersistent ? recheckDelayMs.max : problemAfterMs - ageMs
+    const delayMs = Math.max(Math.min(ageMs, maxMs), recheckDelayMs.min)
 
-    this.#open.get(key)?.cancelRecheck()
-    this.#open.set(key, {
+    this.#mismatchesByKey.get(key)?.cancelRecheck()
+    this.#mismatchesByKey.set(key, {
       since: this.clock.now() - ageMs,
       problem: isPersistent ? problem : undefined,
       cancelRecheck: this.clock.after(delayMs, recheck),
     })
-    if (isPersistent) this.#reportOldest()
+    if (isPersistent) this.#reportOldestProblem()
   }
 
   clear(key: string): void {
-    const mismatch = this.#open.get(key)
+    const mismatch = this.#mismatchesByKey.get(key)
     if (mismatch === undefined) return
 
     mismatch.cancelRecheck()
-    this.#open.delete(key)
-    if (mismatch.problem !== undefined) this.#reportOldest()
+    this.#mismatchesByKey.delete(key)
+    if (mismatch.problem !== undefined) this.#reportOldestProblem()
   }
 
   clearAll(): void {
-    for (const { cancelRecheck } of this.#open.values()) cancelRecheck()
-    this.#open.clear()
-    this.#reportOldest()
+    for (const { cancelRecheck } of this.#mismatchesByKey.values()) cancelRecheck()
+    this.#mismatchesByKey.clear()
+    this.#reportOldestProblem()
   }
 
-  #reportOldest(): void {
-    const [oldest] = [...this.#open.values()].flatMap(({ problem }) => problem ?? [])
+  #reportOldestProblem(): void {
+    const [oldest] = [...this.#mismatchesByKey.values()].flatMap(({ problem }) => problem ?? [])
     if (oldest === undefined) this.problems.clear('astdb-mismatch')
     else this.problems.raise('astdb-mismatch', oldest)
   }

@@ -3,71 +3,71 @@
  * Asterisk logs each step of a dialplan.
  */
 import type { Cancel } from '../../cluster/environment.ts'
-import { featureKey } from '../../model/user-features.ts'
+import { featureKeyOf } from '../../model/user-features.ts'
 import type { DialplanClient } from './dialplan-client.ts'
-import { polledUsersMax } from './dialplan.ts'
-import { dialplanFeatures } from './keys.ts'
+import { maxUsersPerRead } from './dialplan.ts'
+import { dialplanFeaturesOf } from './keys.ts'
 
 /** Each poll reads this many of the keys that are read in rotation. */
-const rotationKeys = 20
+const rotatedKeysPerPoll = 20
 
 /** The value is undefined if the dialplan has not replied, as that of release 0.5 does not. */
-type OnValue = (key: string, value: string | undefined) => void
+type ValueHandler = (key: string, value: string | undefined) => void
 
 interface Batch {
   /** In the order of the reply. */
   readonly keys: readonly string[]
-  readonly onValue: OnValue
+  readonly onValue: ValueHandler
   readonly cancel: Cancel
 }
 
 export class Poller {
-  readonly #pending = new Set<Batch>()
+  readonly #pendingBatches = new Set<Batch>()
   #rotationIndex = 0
 
   constructor(readonly dialplan: DialplanClient) {}
 
   /** Advances the rotation over these keys, and returns those whose turn it is. */
-  rotate(keys: readonly string[]): Set<string> {
+  advanceRotation(keys: readonly string[]): Set<string> {
     const start = this.#rotationIndex < keys.length ? this.#rotationIndex : 0
-    this.#rotationIndex = start + rotationKeys
+    this.#rotationIndex = start + rotatedKeysPerPoll
     return new Set(keys.slice(start, this.#rotationIndex))
   }
 
   /** Reads all keys of these users. Earlier reads without a reply are given up. */
-  read(users: readonly string[], onValue: OnValue): void {
-    for (const batch of this.#pending) this.#finish(batch, [])
+  read(users: readonly string[], onValue: ValueHandler): void {
+    for (const batch of this.#pendingBatches) this.#finishBatch(batch, [])
 
-    for (let start = 0; start < users.length; start += polledUsersMax) {
-      this.#readBatch(users.slice(start, start + polledUsersMax), onValue)
+    for (let start = 0; start < users.length; start += maxUsersPerRead) {
+      this.#readBatch(users.slice(start, start + maxUsersPerRead), onValue)
     }
   }
 
   stop(): void {
-    for (const { cancel } of this.#pending) cancel()
-    this.#pending.clear()
+    for (const { cancel } of this.#pendingBatches) cancel()
+    this.#pendingBatches.clear()
   }
 
-  #readBatch(users: readonly string[], onValue: OnValue): void {
-    const features = dialplanFeatures(this.dialplan.settings)
+  #readBatch(users: readonly string[], onValue: ValueHandler): void {
+    const features = dialplanFeaturesOf(this.dialplan.settings)
     const batch: Batch = {
-      keys: users.flatMap((user) => features.map((feature) => featureKey(feature, user))),
+      keys: users.flatMap((user) => features.map((feature) => featureKeyOf(feature, user))),
       onValue,
       cancel: this.dialplan.call({
         extension: 'read',
         args: users,
         onResponse: (isAccepted) => {
-          if (!isAccepted) this.#finish(batch, [])
+          if (!isAccepted) this.#finishBatch(batch, [])
         },
-        onReply: (result) => this.#finish(batch, result.split('/')),
+        onReply: (result) => this.#finishBatch(batch, result.split('/')),
       }),
     }
-    this.#pending.add(batch)
+    this.#pendingBatches.add(batch)
   }
 
-  #finish(batch: Batch, values: readonly string[]): void {
+  #finishBatch(batch: Batch, values: readonly string[]): void {
     batch.cancel()
-    this.#pending.delete(batch)
+    this.#pendingBatches.delete(batch)
     for (const [index, key] of batch.keys.entries()) batch.onValue(key, values[index])
   }
 }

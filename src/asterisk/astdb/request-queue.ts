@@ -7,29 +7,29 @@
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Link } from '../link/link.ts'
 
-const timeoutMs = 5000
+const requestTimeoutMs = 5000
 
-export interface Request {
+export interface AstDbRequest {
   readonly key: string
   /** An urgent request overtakes the others. */
   readonly isUrgent: boolean
   /** Sends the request with the values of this moment. Returns undefined if it is obsolete. */
-  send(done: () => void): Attempt | undefined
+  send(done: () => void): RequestAttempt | undefined
 }
 
-export interface Attempt {
+export interface RequestAttempt {
   readonly cancel: Cancel
   readonly onTimeout?: () => void
 }
 
-type State =
+type QueueState =
   | { readonly kind: 'idle' }
-  | { readonly kind: 'busy'; readonly request: Request; readonly cancels: readonly Cancel[] }
+  | { readonly kind: 'busy'; readonly request: AstDbRequest; readonly cancels: readonly Cancel[] }
   | { readonly kind: 'stopped' }
 
 export class RequestQueue {
-  readonly #queued = new Map<string, Request>()
-  #state: State = { kind: 'idle' }
+  readonly #queued = new Map<string, AstDbRequest>()
+  #state: QueueState = { kind: 'idle' }
 
   constructor(
     readonly link: Link,
@@ -40,7 +40,7 @@ export class RequestQueue {
     return this.#queued.has(key)
   }
 
-  add(request: Request): void {
+  add(request: AstDbRequest): void {
     this.#queued.set(request.key, request)
     this.resume()
   }
@@ -76,14 +76,14 @@ export class RequestQueue {
     this.#state = { kind: 'stopped' }
   }
 
-  #send(request: Request): void {
+  #send(request: AstDbRequest): void {
     const attempt = request.send(() => {
       this.dropCurrent()
       this.resume()
     })
     if (attempt === undefined) return
 
-    const cancelTimeout = this.clock.after(timeoutMs, () => {
+    const cancelTimeout = this.clock.after(requestTimeoutMs, () => {
       attempt.onTimeout?.()
       this.requeueCurrent()
       this.resume()

@@ -3,9 +3,9 @@
  * the requests of Asterisk.
  */
 import type { Clock } from '../../cluster/environment.ts'
-import { setupAdvice, type Problem } from '../problems.ts'
+import { setupRemedy, type Problem } from '../problems.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
-import { addressText, type AsteriskSettings } from '../settings.ts'
+import { formatAddress, type AsteriskSettings } from '../settings.ts'
 import {
   headerOf,
   isInitialPublish,
@@ -15,31 +15,31 @@ import {
 } from '../sip/message.ts'
 import { SipSocket, type SipReply } from '../sip/socket.ts'
 import type { Udp } from '../sip/udp.ts'
-import { Identity, type IdentityOptions } from './identity.ts'
+import { EntityIdentity, type EntityIdentityOptions } from './identity.ts'
 import { Link, linkStates, type LinkState } from './link.ts'
 import { eventPackages, parseStateMessage, type EventPackage } from './state-message.ts'
 import { Watchdog } from './watchdog.ts'
 
-const allow: SipHeaders = [['allow', 'PUBLISH, MESSAGE, OPTIONS']]
-const defaultExpiresS = 3600
+const allowHeaders: SipHeaders = [['allow', 'PUBLISH, MESSAGE, OPTIONS']]
+const defaultExpiresSeconds = 3600
 
-export interface ConnectionOptions extends IdentityOptions {
+export interface AsteriskConnectionOptions extends EntityIdentityOptions {
   readonly settings: AsteriskSettings
   readonly udp: Udp
   readonly clock: Clock
 }
 
-export class Connection {
+export class AsteriskConnection {
   readonly socket: SipSocket
-  readonly identity: Identity
+  readonly identity: EntityIdentity
   readonly links: Readonly<Record<EventPackage, Link>>
   readonly #watchdog: Watchdog
 
-  constructor(private readonly options: ConnectionOptions) {
+  constructor(private readonly options: AsteriskConnectionOptions) {
     const { sipListen, asterisk } = options.settings
 
     this.socket = new SipSocket({ ...options, listen: sipListen, peer: asterisk })
-    this.identity = new Identity(options)
+    this.identity = new EntityIdentity(options)
     this.links = {
       'asterisk-devicestate': this.#createLink('asterisk-devicestate'),
       'asterisk-mwi': this.#createLink('asterisk-mwi'),
@@ -71,11 +71,11 @@ export class Connection {
             return this.#onPublish(request)
           case 'MESSAGE':
             onMessage(request.body)
-            return { status: 200, headers: allow }
+            return { status: 200, headers: allowHeaders }
           case 'OPTIONS':
-            return { status: 200, headers: allow }
+            return { status: 200, headers: allowHeaders }
           default:
-            return { status: 405, headers: allow }
+            return { status: 405, headers: allowHeaders }
         }
       },
     })
@@ -98,7 +98,7 @@ export class Connection {
       event,
       socket: this.socket,
       identity: this.identity,
-      uri: `sip:${settings.name}@${addressText(settings.asterisk)}`,
+      uri: `sip:${settings.name}@${formatAddress(settings.asterisk)}`,
       credentials: settings.credentials,
       clock,
       log,
@@ -109,8 +109,8 @@ export class Connection {
 
   /** Asterisk discards a state that is refused. Each state is complete, so any tag is accepted. */
   #onPublish(request: SipRequest): SipReply {
-    const expires = headerOf(request, 'expires') ?? String(defaultExpiresS)
-    this.#watchdog.onPublication(1000 * (Number(expires) || defaultExpiresS))
+    const expires = headerOf(request, 'expires') ?? String(defaultExpiresSeconds)
+    this.#watchdog.onPublication(1000 * (Number(expires) || defaultExpiresSeconds))
 
     const event = eventPackages.find((name) => name === headerOf(request, 'event'))
     if (event === undefined) {
@@ -145,7 +145,7 @@ export class Connection {
   }
 
   #describeRefusal({ status, reason }: SipResponse): Problem {
-    const address = addressText(this.socket.peer)
+    const address = formatAddress(this.socket.peer)
     const remedy = this.#remedyFor(status)
     return { message: `Asterisk at ${address} refuses this node (${status} ${reason}).`, remedy }
   }
@@ -162,9 +162,9 @@ export class Connection {
     if (status === 401 && settings.credentials !== undefined) {
       return (
         'Compare username and password in [asterisk] of lampfield.conf with its auth section. ' +
-        setupAdvice
+        setupRemedy
       )
     }
-    return setupAdvice
+    return setupRemedy
   }
 }

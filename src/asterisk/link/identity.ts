@@ -1,50 +1,50 @@
 /** Gives a node and its Asterisk the same entity ID, or reports that they have different ones. */
 import type { Log } from '../../cluster/environment.ts'
-import { dockerAddresses } from '../../cluster/network/identity.ts'
+import { dockerMacAddresses } from '../../cluster/network/identity.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { EntityId } from '../../model/entity-id.ts'
-import type { Problems } from '../problems.ts'
-import type { Store } from '../storage/store.ts'
+import type { ProblemTracker } from '../problems.ts'
+import type { BridgeStore } from '../storage/store.ts'
 
-export interface IdentityOptions {
+export interface EntityIdentityOptions {
   readonly node: Node
   /** Whether the user chose the entity ID of the node. */
   readonly isEntityFixed: boolean
-  readonly store: Store
-  readonly problems: Problems
+  readonly store: BridgeStore
+  readonly problems: ProblemTracker
   readonly log: Log
 }
 
-export class Identity {
+export class EntityIdentity {
   /** The entity ID in the last report of Asterisk. */
-  reported: EntityId | undefined
+  reportedId: EntityId | undefined
   /** Whether that differs from the ID that the user chose. Then no state is exchanged. */
   hasConflict = false
   /** The entity ID that the node has without Asterisk. */
-  #default: EntityId = ''
+  #defaultId: EntityId = ''
   /** Containers on other hosts can have these entity IDs too, so the node does not adopt them. */
-  readonly #ambiguous = dockerAddresses()
+  readonly #ambiguousIds = dockerMacAddresses()
 
-  constructor(private readonly options: IdentityOptions) {}
+  constructor(private readonly options: EntityIdentityOptions) {}
 
   /** The entity ID of Asterisk, as far as it is known. */
-  get asterisk(): EntityId {
-    return this.reported ?? this.options.node.entity
+  get asteriskId(): EntityId {
+    return this.reportedId ?? this.options.node.entity
   }
 
   /** In a container, Asterisk can have the entity ID of any node, and only a report shows it. */
   get isUncertain(): boolean {
-    return this.reported === undefined && this.#ambiguous.length > 0
+    return this.reportedId === undefined && this.#ambiguousIds.length > 0
   }
 
   /**
    * The entity ID under which Asterisk gets the states of a server. If the IDs of this node and of
    * Asterisk differ, they are swapped, because another node can have that of Asterisk.
    */
-  toAsterisk(entity: EntityId): EntityId {
+  translateForAsterisk(entity: EntityId): EntityId {
     const { node } = this.options
-    if (entity === node.entity) return this.asterisk
-    return entity === this.asterisk ? node.entity : entity
+    if (entity === node.entity) return this.asteriskId
+    return entity === this.asteriskId ? node.entity : entity
   }
 
   /**
@@ -53,19 +53,19 @@ export class Identity {
    */
   async restore(): Promise<void> {
     const { node, isEntityFixed, store } = this.options
-    this.#default = node.entity
+    this.#defaultId = node.entity
 
-    const adopted = store.entities.get(node.entity) ?? ''
-    const isValid = /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(adopted)
-    if (isValid && !isEntityFixed) await node.useEntity(adopted)
+    const adoptedId = store.adoptedEntityIds.get(node.entity) ?? ''
+    const isValid = /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(adoptedId)
+    if (isValid && !isEntityFixed) await node.useEntity(adoptedId)
   }
 
   /** A node without a fixed entity ID adopts that of the report. */
   onReport(entity: EntityId): void {
     const { node, isEntityFixed, store, problems, log } = this.options
-    const differs = entity !== node.entity && !this.#ambiguous.includes(entity)
-    this.reported = entity
-    this.hasConflict = differs && isEntityFixed
+    const isDifferent = entity !== node.entity && !this.#ambiguousIds.includes(entity)
+    this.reportedId = entity
+    this.hasConflict = isDifferent && isEntityFixed
 
     if (this.hasConflict) {
       return problems.raise('entity-conflict', {
@@ -74,10 +74,10 @@ export class Identity {
       })
     }
 
-    if (differs) {
+    if (isDifferent) {
       log.info(`asterisk: this node adopts the entity ID of its Asterisk, ${entity}`)
       void node.useEntity(entity)
-      store.entities.set(this.#default, entity)
+      store.adoptedEntityIds.set(this.#defaultId, entity)
     }
     problems.clear('entity-conflict')
   }

@@ -7,14 +7,20 @@
  *     any state ── silence ──► absent          any state ── an error response ──► refused
  */
 import type { Cancel, Clock, Log } from '../../cluster/environment.ts'
-import { nameFault } from '../../model/name.ts'
+import { nameErrorMessage } from '../../model/name.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import { logReport, type Report } from '../reconciler/report.ts'
 import { isSuccess, type SipResponse } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
-import type { Identity } from './identity.ts'
-import { markerIdOf, markerMessage, newMarkerId, PendingMarker, silentMarker } from './marker.ts'
-import { Publisher } from './publisher.ts'
+import type { EntityIdentity } from './identity.ts'
+import {
+  markerIdOf,
+  createMarkerMessage,
+  newMarkerId,
+  PendingMarker,
+  createSilentMarker,
+} from './marker.ts'
+import { StatePublisher } from './publisher.ts'
 import {
   isTransient,
   keyAndValueOf,
@@ -34,16 +40,16 @@ export type LinkState = (typeof linkStates)[number]
 export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
 
 /** A refused handshake is repeated after this time, since the user may load the configuration. */
-export const handshakeRetryMs = 5000
+export const handshakeRetryDelayMs = 5000
 /** When Asterisk refuses a state, it is stopping, or its configuration was removed. */
-const stateRetryMs = 1000
+const refusedStateRetryDelayMs = 1000
 
 /** Asterisk writes each authenticated request into its security log, so most probes are pings. */
-const authenticatedProbeMs = 60_000
+const authenticatedProbeIntervalMs = 60_000
 
 export interface LinkOptions extends PublicationOptions {
   readonly event: EventPackage
-  readonly identity: Identity
+  readonly identity: EntityIdentity
   readonly clock: Clock
   readonly log: Log
   /** Asterisk has accepted the handshake. */
@@ -53,7 +59,7 @@ export interface LinkOptions extends PublicationOptions {
 }
 
 export class Link {
-  readonly publisher: Publisher
+  readonly publisher: StatePublisher
   /** Whether the last marker returned, which proves that states flow both ways. */
   hasRoundTrip = false
   reportCount = 0
@@ -66,18 +72,18 @@ export class Link {
   readonly #backlog = new Map<string, Report>()
 
   /** Carries handshakes, markers and probes, which Asterisk then handles in order. */
-  #control: Publication
+  #controlPublication: Publication
   #cancelRetry: Cancel | undefined
-  #probedAt = Number.NEGATIVE_INFINITY
+  #lastRefreshProbeAt = Number.NEGATIVE_INFINITY
 
   /** Tells the current markers from those that are left in Asterisk's queue. */
   #markerId = 0
-  #marker: PendingMarker | undefined
-  #awaitingNextMarker: (() => void)[] = []
+  #pendingMarker: PendingMarker | undefined
+  #nextMarkerCallbacks: (() => void)[] = []
 
   constructor(private readonly options: LinkOptions) {
-    this.#control = new Publication(options)
-    this.publisher = new Publisher(options, () => this.#backOff(stateRetryMs))
+    this.#controlPublication = new Publication(options)
+    this.publisher = new StatePublisher(options, () => this.#backOff(refusedStateRetryDelayMs))
   }
 
   get state(): LinkState {
@@ -100,7 +106,7 @@ export class Link {
   }
 
   stop(): void {
-    this.#reset('absent')
+    this.#resetToState('absent')
     this.#reconcilers = []
   }
 
@@ -109,7 +115,7 @@ export class Link {
     if (this.#state !== 'starting') {
       this.#needsRefresh = this.#state === 'catching up' || this.#state === 'refused'
     }
-    this.#reset('starting')
+    this.#resetToState('starting')
     this.#backlog.clear()
 
     for (const reconciler of this.#reconcilers) reconciler.onAsteriskRestart()
@@ -119,34 +125,34 @@ export class Link {
   /** Requests all states, because reports may have been lost. */
   catchUp(): void {
     this.#needsRefresh = true
-    this.#reset('catching up')
+    this.#resetToState('catching up')
     this.#sendHandshake()
   }
 
   /** Asterisk is gone. Any response ends this state. */
   disconnect(): void {
-    this.#goDown('absent')
-    this.#control.refresh(() => this.catchUp())
+    this.#enterDownState('absent')
+    this.#controlPublication.refresh(() => this.catchUp())
   }
 
   /** Exchanges nothing more until Asterisk restarts. */
   suspend(): void {
     if (this.#state === 'refused') this.#cancelRetry?.()
-    else this.#goDown('refused')
+    else this.#enterDownState('refused')
   }
 
-  #backOff(retryMs: number): void {
-    this.#goDown('refused')
-    this.#cancelRetry = this.options.clock.after(retryMs, () => this.catchUp())
+  #backOff(retryDelayMs: number): void {
+    this.#enterDownState('refused')
+    this.#cancelRetry = this.options.clock.after(retryDelayMs, () => this.catchUp())
   }
 
-  #goDown(state: 'absent' | 'refused'): void {
-    this.#reset(state)
+  #enterDownState(state: 'absent' | 'refused'): void {
+    this.#resetToState(state)
     for (const reconciler of this.#reconcilers) reconciler.onAsteriskLost?.()
   }
 
   #finishCatchUp(): void {
-    for (const [key, report] of this.#backlog) this.#deliver(key, report)
+    for (const [key, report] of this.#backlog) this.#dispatchReport(key, report)
     const keys = new Set(this.#backlog.keys())
     this.#backlog.clear()
 
@@ -155,14 +161,14 @@ export class Link {
   }
 
   /** Enters a state, and cancels all that the previous one had begun. */
-  #reset(state: LinkState): void {
+  #resetToState(state: LinkState): void {
     this.#setState(state)
     this.publisher.close()
     this.#cancelRetry?.()
-    this.#control.cancel()
-    this.#control = new Publication(this.options)
-    this.#marker = undefined
-    this.#awaitingNextMarker = []
+    this.#controlPublication.cancel()
+    this.#controlPublication = new Publication(this.options)
+    this.#pendingMarker = undefined
+    this.#nextMarkerCallbacks = []
     this.hasRoundTrip = false
   }
 
@@ -176,8 +182,8 @@ export class Link {
 
   onMessage(message: StateMessage): void {
     if (this.#state === 'absent') this.catchUp()
-    if (this.#marker !== undefined && this.#marker.entity !== message.eid) {
-      this.#sendMarker(this.#marker.callbacks)
+    if (this.#pendingMarker !== undefined && this.#pendingMarker.entity !== message.eid) {
+      this.#sendMarker(this.#pendingMarker.callbacks)
     }
 
     if (message.type === 'refresh') {
@@ -198,7 +204,7 @@ export class Link {
   #onReport(message: ValueMessage): void {
     const { log } = this.options
     const { key, value } = keyAndValueOf(message)
-    if (nameFault(key) !== undefined) {
+    if (nameErrorMessage(key) !== undefined) {
       return logReport(log, JSON.stringify(key), value, { kind: 'ignored', rule: 'invalid' })
     }
     if (isTransient(message)) {
@@ -206,20 +212,25 @@ export class Link {
     }
 
     this.reportCount += 1
-    this.#marker?.onReport()
-    if (this.isInStep) this.#deliver(key, { value, isLive: true })
+    this.#pendingMarker?.onReport()
+    if (this.isInStep) this.#dispatchReport(key, { value, isLive: true })
     else this.#addToBacklog(key, value)
   }
 
   #addToBacklog(key: string, value: string): void {
-    const earlier = this.#backlog.get(key)
-    this.#backlog.set(key, { value, first: earlier?.first ?? value, isLive: false })
+    const previousReport = this.#backlog.get(key)
+    this.#backlog.set(key, { value, first: previousReport?.first ?? value, isLive: false })
 
-    if (earlier === undefined) this.#marker?.onNewKey()
-    else logReport(this.options.log, key, earlier.value, { kind: 'ignored', rule: 'superseded' })
+    if (previousReport === undefined) this.#pendingMarker?.onNewKey()
+    else {
+      logReport(this.options.log, key, previousReport.value, {
+        kind: 'ignored',
+        rule: 'superseded',
+      })
+    }
   }
 
-  #deliver(key: string, report: Report): void {
+  #dispatchReport(key: string, report: Report): void {
     for (const reconciler of this.#reconcilers) reconciler.onReport(key, report)
   }
 
@@ -227,15 +238,18 @@ export class Link {
 
   /** Provokes a response. An Asterisk that has restarted with another configuration refuses it. */
   probe(): void {
-    if (this.#state === 'refused' || this.#control.isBusy) return
+    if (this.#state === 'refused' || this.#controlPublication.isBusy) return
 
     const { clock, credentials } = this.options
-    if (credentials !== undefined && clock.now() < this.#probedAt + authenticatedProbeMs) {
-      return this.#control.ping(() => this.#sendMarkerIfAwaited())
+    if (
+      credentials !== undefined &&
+      clock.now() < this.#lastRefreshProbeAt + authenticatedProbeIntervalMs
+    ) {
+      return this.#controlPublication.ping(() => this.#sendMarkerIfAwaited())
     }
 
-    this.#probedAt = clock.now()
-    this.#control.refresh((response) => {
+    this.#lastRefreshProbeAt = clock.now()
+    this.#controlPublication.refresh((response) => {
       if (isSuccess(response)) this.#sendMarkerIfAwaited()
       else this.catchUp()
     })
@@ -246,9 +260,9 @@ export class Link {
     if (this.#reconcilers.length === 0) return
 
     const { event, identity, onAccepted } = this.options
-    const refresh = { type: 'refresh', eid: identity.asterisk } as const
+    const refresh = { type: 'refresh', eid: identity.asteriskId } as const
     this.#markerId = newMarkerId()
-    this.#sendControl(this.#needsRefresh ? refresh : silentMarker(event), () => {
+    this.#sendControlMessage(this.#needsRefresh ? refresh : createSilentMarker(event), () => {
       onAccepted()
       this.publisher.open()
       this.#sendMarker([() => this.#finishCatchUp()])
@@ -256,12 +270,12 @@ export class Link {
     })
   }
 
-  #sendControl(message: StateMessage, onSuccess: () => void): void {
-    this.#control.cancel()
-    this.#control.publish(message, (response) => {
+  #sendControlMessage(message: StateMessage, onSuccess: () => void): void {
+    this.#controlPublication.cancel()
+    this.#controlPublication.publish(message, (response) => {
       if (isSuccess(response)) return onSuccess()
       this.options.onRefused(response)
-      this.#backOff(handshakeRetryMs)
+      this.#backOff(handshakeRetryDelayMs)
     })
   }
 
@@ -272,33 +286,33 @@ export class Link {
    * its state before.
    */
   afterQueuedReports(callback: () => void): void {
-    this.#awaitingNextMarker.push(callback)
+    this.#nextMarkerCallbacks.push(callback)
     this.#sendMarkerIfAwaited()
   }
 
   /** Gives up a marker that Asterisk has dropped. */
   onTick(asterisk: { readonly isResponsive: boolean }): void {
-    if (this.#marker === undefined) return
-    this.#marker.onTick(asterisk)
-    if (this.#marker.isLost && !this.#control.isBusy) this.#completeMarker('lost')
+    if (this.#pendingMarker === undefined) return
+    this.#pendingMarker.onTick(asterisk)
+    if (this.#pendingMarker.isLost && !this.#controlPublication.isBusy) this.#completeMarker('lost')
   }
 
   #sendMarkerIfAwaited(): void {
-    if (this.#marker !== undefined || this.#control.isBusy) return
-    if (this.#awaitingNextMarker.length > 0) this.#sendMarker(this.#awaitingNextMarker.splice(0))
+    if (this.#pendingMarker !== undefined || this.#controlPublication.isBusy) return
+    if (this.#nextMarkerCallbacks.length > 0) this.#sendMarker(this.#nextMarkerCallbacks.splice(0))
   }
 
   #sendMarker(callbacks: readonly (() => void)[]): void {
     const { event, identity, clock } = this.options
-    const message = markerMessage(event, this.#markerId, identity.asterisk)
-    this.#marker = new PendingMarker(message.eid, callbacks, clock)
-    this.#sendControl(message, () => this.#sendMarkerIfAwaited())
+    const message = createMarkerMessage(event, this.#markerId, identity.asteriskId)
+    this.#pendingMarker = new PendingMarker(message.eid, callbacks, clock)
+    this.#sendControlMessage(message, () => this.#sendMarkerIfAwaited())
   }
 
   #completeMarker(result: 'returned' | 'lost'): void {
-    if (this.#marker === undefined) return
-    const { callbacks } = this.#marker
-    this.#marker = undefined
+    if (this.#pendingMarker === undefined) return
+    const { callbacks } = this.#pendingMarker
+    this.#pendingMarker = undefined
     this.hasRoundTrip = result === 'returned'
     // A marker that was given up can still arrive.
     if (result === 'lost') this.#markerId = newMarkerId()
@@ -307,7 +321,7 @@ export class Link {
 
     // Asterisk caches the marker of mailboxes, and would report it to a node of an earlier release.
     const { event } = this.options
-    if (event === 'asterisk-mwi') this.publisher.send('', silentMarker(event))
+    if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendMarkerIfAwaited()
   }
 }

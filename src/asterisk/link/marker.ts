@@ -6,17 +6,17 @@
 import { randomInt } from 'node:crypto'
 import type { Clock } from '../../cluster/environment.ts'
 import type { EntityId } from '../../model/entity-id.ts'
-import { foreignEntity, type EventPackage, type StateMessage } from './state-message.ts'
+import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 
 /** No phone watches these names, and the usual filters let them pass. */
-const names = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
+const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
 
 /**
  * A filter in pjsip.conf can drop the marker. The queue is taken to be empty when Asterisk has
  * responded for this time, with few reports and no new key. The time is longer than Asterisk's
  * longest retransmission interval (timer T2 of RFC 3261).
  */
-const quiet = { ms: 6000, reportsMax: 300 }
+const quietPeriod = { durationMs: 6000, maxReports: 300 }
 
 /** A marker on its way through Asterisk. */
 export class PendingMarker {
@@ -34,7 +34,7 @@ export class PendingMarker {
 
   /** Whether Asterisk has been quiet for so long that the marker must have been dropped. */
   get isLost(): boolean {
-    return this.clock.now() - this.#quietSince >= quiet.ms
+    return this.clock.now() - this.#quietSince >= quietPeriod.durationMs
   }
 
   onReport(): void {
@@ -46,7 +46,7 @@ export class PendingMarker {
   }
 
   onTick({ isResponsive }: { readonly isResponsive: boolean }): void {
-    if (isResponsive && this.#reportCount <= quiet.reportsMax) return
+    if (isResponsive && this.#reportCount <= quietPeriod.maxReports) return
     this.#quietSince = this.clock.now()
     this.#reportCount = 0
   }
@@ -55,23 +55,25 @@ export class PendingMarker {
 export const newMarkerId = (): number => randomInt(1, 2 ** 31)
 
 /** Asterisk does not cache the device, and the mailbox has no new messages. */
-export function markerMessage(event: EventPackage, id: number, eid: EntityId): StateMessage {
+export function createMarkerMessage(event: EventPackage, id: number, eid: EntityId): StateMessage {
   if (event === 'asterisk-mwi') {
-    return { type: 'mailboxstate', uniqueid: names.mailbox, old: id, new: 0, eid }
+    return { type: 'mailboxstate', uniqueid: markerNames.mailbox, old: id, new: 0, eid }
   }
-  const device = `${names.devicePrefix}${id}`
+  const device = `${markerNames.devicePrefix}${id}`
   return { type: 'devicestate', device, state: 'NOT_INUSE', cachable: 0, eid }
 }
 
 /** A marker that Asterisk accepts and never reports. */
-export const silentMarker = (event: EventPackage): StateMessage =>
-  markerMessage(event, 0, foreignEntity)
+export const createSilentMarker = (event: EventPackage): StateMessage =>
+  createMarkerMessage(event, 0, unreportedEntityId)
 
 /** The ID of a marker, or undefined for any other message. */
 export function markerIdOf(message: StateMessage): number | undefined {
-  if (message.type === 'mailboxstate' && message.uniqueid === names.mailbox) return message.old
-  if (message.type === 'devicestate' && message.device.startsWith(names.devicePrefix)) {
-    return Number(message.device.slice(names.devicePrefix.length))
+  if (message.type === 'mailboxstate' && message.uniqueid === markerNames.mailbox) {
+    return message.old
+  }
+  if (message.type === 'devicestate' && message.device.startsWith(markerNames.devicePrefix)) {
+    return Number(message.device.slice(markerNames.devicePrefix.length))
   }
   return undefined
 }

@@ -1,9 +1,9 @@
 /** The sections of pjsip.conf with which Asterisk and its node publish to each other. */
 import { isIP } from 'node:net'
-import { addressText, type AsteriskSettings } from '../settings.ts'
+import { formatAddress, type AsteriskSettings } from '../settings.ts'
 
 /** Asterisk repeats its last publication after this time without a change. */
-const expirationS = 60
+const expirationSeconds = 60
 
 /** What the block must respect on one server. */
 export interface PjsipOptions {
@@ -14,22 +14,22 @@ export interface PjsipOptions {
 }
 
 /** The block of pjsip.conf that makes Asterisk exchange its states with this node. */
-export function pjsipConf(
+export function formatPjsipConf(
   settings: AsteriskSettings,
   { transport, hasEndpoint = true }: PjsipOptions = {},
 ): string {
   const { name, sipListen } = settings
-  const outbound = (event: string): string => `type=outbound-publish
-server_uri=sip:${name}@${addressText(sipListen)}
+  const formatOutboundPublish = (event: string): string => `type=outbound-publish
+server_uri=sip:${name}@${formatAddress(sipListen)}
 event=${event}
-expiration=${expirationS}${transportLine(transport)}`
+expiration=${expirationSeconds}${formatTransportLine(transport)}`
   return `; Printed by "lampfield asterisk config". Include this file in pjsip.conf, then run "core reload" in Asterisk.
-${hasEndpoint ? endpointConf(settings, transport) : ''}
+${hasEndpoint ? formatEndpointConf(settings, transport) : ''}
 [${name}-devicestate]
-${outbound('asterisk-devicestate')}
+${formatOutboundPublish('asterisk-devicestate')}
 
 [${name}-mwi]
-${outbound('asterisk-mwi')}
+${formatOutboundPublish('asterisk-mwi')}
 
 [${name}]
 type=inbound-publication
@@ -46,69 +46,72 @@ mailbox_state=yes
 `
 }
 
-function endpointConf(settings: AsteriskSettings, transport: string | undefined): string {
+function formatEndpointConf(settings: AsteriskSettings, transport: string | undefined): string {
   const { name, credentials } = settings
-  const auth =
+  const authConf =
     credentials === undefined
       ? ''
       : `
 [${name}-auth]
 type=auth
 auth_type=userpass
-username=${escaped(credentials.username)}
-password=${escaped(credentials.password)}
+username=${escapeConfValue(credentials.username)}
+password=${escapeConfValue(credentials.password)}
 `
   const authLine = credentials === undefined ? '' : `\nauth=${name}-auth`
   // Asterisk would look up a name only once, and a container changes its address.
-  const hasAddress = isIP(settings.sipListen.host) > 0
-  const identify = `
+  const hasIpAddress = isIP(settings.sipListen.host) > 0
+  const identifySection = `
 ; Of all sections that match an address, Asterisk takes the one whose name comes first.
 [0-${name}-identify]
 type=identify
 endpoint=${name}
-match=${matchOf(settings)}
+match=${identifyMatchOf(settings)}
 `
   return `
 [${name}]
 type=endpoint
-identify_by=${hasAddress ? 'ip' : 'username'}
-message_context=${name}-switch${transportLine(transport)}${authLine}
-${hasAddress ? identify : ''}${auth}`
+identify_by=${hasIpAddress ? 'ip' : 'username'}
+message_context=${name}-switch${formatTransportLine(transport)}${authLine}
+${hasIpAddress ? identifySection : ''}${authConf}`
 }
 
 /**
  * The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its
  * endpoints from a database.
  */
-export function wizardConf(settings: AsteriskSettings, transport: string | undefined): string {
+export function formatWizardConf(
+  settings: AsteriskSettings,
+  transport: string | undefined,
+): string {
   const { name, sipListen, credentials } = settings
-  const auth =
+  const authConf =
     credentials === undefined
       ? ''
       : `accepts_auth=yes
-inbound_auth/username=${escaped(credentials.username)}
-inbound_auth/password=${escaped(credentials.password)}
+inbound_auth/username=${escapeConfValue(credentials.username)}
+inbound_auth/password=${escapeConfValue(credentials.password)}
 `
   return `[${name}]
 type=wizard
-remote_hosts=${addressText(sipListen)}
+remote_hosts=${formatAddress(sipListen)}
 aor/contact=
-identify/match=${matchOf(settings)}
+identify/match=${identifyMatchOf(settings)}
 endpoint/identify_by=ip
-endpoint/message_context=${name}-switch${transportLine(transport)}
-${auth}`
+endpoint/message_context=${name}-switch${formatTransportLine(transport)}
+${authConf}`
 }
 
 /**
  * Other programs on this machine can have the same address as the node, but not one that was chosen
  * for the node alone.
  */
-const matchOf = ({ sipListen }: AsteriskSettings): string =>
+const identifyMatchOf = ({ sipListen }: AsteriskSettings): string =>
   sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1'
     ? sipListen.host
-    : addressText(sipListen)
+    : formatAddress(sipListen)
 
-const transportLine = (transport: string | undefined): string =>
-  transport === undefined ? '' : `\ntransport=${escaped(transport)}`
+const formatTransportLine = (transport: string | undefined): string =>
+  transport === undefined ? '' : `\ntransport=${escapeConfValue(transport)}`
 
-const escaped = (text: string): string => text.replaceAll(';', '\\;')
+const escapeConfValue = (text: string): string => text.replaceAll(';', '\\;')

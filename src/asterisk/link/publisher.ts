@@ -4,10 +4,10 @@ import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'
 
 /** With this many states in the queue, a new one replaces the queued states of its key. */
-const queuedMax = 500
+const coalesceThreshold = 500
 
 /** A publication has one request in flight. Four carry as much as Asterisk can process. */
-const publicationCount = 4
+const concurrentPublications = 4
 
 interface QueuedState {
   readonly key: string
@@ -15,7 +15,7 @@ interface QueuedState {
   readonly onDelivered: (() => void) | undefined
 }
 
-export class Publisher {
+export class StatePublisher {
   /** The number of states that Asterisk has accepted. */
   deliveredCount = 0
   /** The states of each key, oldest first. No list is empty. */
@@ -44,7 +44,7 @@ export class Publisher {
   open(): void {
     this.close()
     this.#publications = Array.from(
-      { length: publicationCount },
+      { length: concurrentPublications },
       () => new Publication(this.options),
     )
   }
@@ -62,7 +62,7 @@ export class Publisher {
     if (!this.isOpen) return
 
     const queue = this.#queues.get(key) ?? []
-    if (this.#queuedCount >= queuedMax) {
+    if (this.#queuedCount >= coalesceThreshold) {
       this.#queuedCount -= queue.length
       queue.length = 0
     }

@@ -1,8 +1,8 @@
 /** The JSON bodies in which Asterisk publishes device states and mailboxes. */
 import { isDeviceState, type DeviceState } from '../../model/device-state.ts'
 import { parseEntityId, type EntityId } from '../../model/entity-id.ts'
-import { invalid } from '../../model/error.ts'
-import { messagesMax } from '../../model/mailbox.ts'
+import { invalidArgument } from '../../model/error.ts'
+import { maxMessageCount } from '../../model/mailbox.ts'
 
 /** The event packages of Asterisk's module res_pjsip_publish_asterisk. */
 export type EventPackage = 'asterisk-devicestate' | 'asterisk-mwi'
@@ -40,27 +40,27 @@ export type ValueMessage =
  */
 export function parseStateMessage(text: string): StateMessage {
   const fields = parseObject(text)
-  const eid = parseEntityId(textOf(fields, 'eid'))
-  const type = textOf(fields, 'type')
+  const eid = parseEntityId(requireString(fields, 'eid'))
+  const type = requireString(fields, 'type')
 
   if (type === 'refresh') return { type, eid }
   if (type === 'mailboxstate') {
     return {
       type,
-      uniqueid: textOf(fields, 'uniqueid'),
-      old: countOf(fields['old']),
-      new: countOf(fields['new']),
+      uniqueid: requireString(fields, 'uniqueid'),
+      old: parseMessageCount(fields['old']),
+      new: parseMessageCount(fields['new']),
       eid,
     }
   }
   if (type !== 'devicestate') {
-    throw invalid(`Asterisk published the unknown type "${type.slice(0, 40)}"`)
+    throw invalidArgument(`Asterisk published the unknown type "${type.slice(0, 40)}"`)
   }
 
-  const state = textOf(fields, 'state')
+  const state = requireString(fields, 'state')
   return {
     type,
-    device: textOf(fields, 'device'),
+    device: requireString(fields, 'device'),
     // As Asterisk reads a state that it does not know.
     state: isDeviceState(state) ? state : 'UNKNOWN',
     cachable: fields['cachable'] === 1 ? 1 : 0,
@@ -75,24 +75,24 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
   }
-  throw invalid(`Asterisk published "${text.slice(0, 40)}", which is not a JSON object`)
+  throw invalidArgument(`Asterisk published "${text.slice(0, 40)}", which is not a JSON object`)
 }
 
-function textOf(fields: Readonly<Record<string, unknown>>, name: string): string {
+function requireString(fields: Readonly<Record<string, unknown>>, name: string): string {
   const value = fields[name]
   if (typeof value === 'string' && value !== '') return value
-  throw invalid(`Asterisk published a message without "${name}"`)
+  throw invalidArgument(`Asterisk published a message without "${name}"`)
 }
 
 /** Asterisk accepts negative counts, which can only mean none. */
-const countOf = (value: unknown): number =>
-  Number.isInteger(value) ? Math.min(Math.max(value as number, 0), messagesMax) : 0
+const parseMessageCount = (value: unknown): number =>
+  Number.isInteger(value) ? Math.min(Math.max(value as number, 0), maxMessageCount) : 0
 
 /**
  * Asterisk does not report what it receives under this entity ID. No network interface has an
  * address with this first byte.
  */
-export const foreignEntity: EntityId = '03:00:00:00:00:00'
+export const unreportedEntityId: EntityId = '03:00:00:00:00:00'
 
 /** A device and its state, or a mailbox and its counts as `new/old`. */
 export function keyAndValueOf(message: ValueMessage): { key: string; value: string } {

@@ -1,47 +1,47 @@
 /** Detects whether the local Asterisk runs, and puts the node on standby while it does not. */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
-import type { Problems } from '../problems.ts'
-import { addressText } from '../settings.ts'
+import type { ProblemTracker } from '../problems.ts'
+import { formatAddress } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'
-import type { Identity } from './identity.ts'
-import { handshakeRetryMs, type Link } from './link.ts'
+import type { EntityIdentity } from './identity.ts'
+import { handshakeRetryDelayMs, type Link } from './link.ts'
 import { eventPackages, type EventPackage } from './state-message.ts'
 
 /** After this silence, Asterisk is probed. */
-const probeMs = 1000
+const probeAfterSilenceMs = 1000
 /** After this silence Asterisk is gone, if its port is closed. */
-const goneMs = 3000
+const closedPortTimeoutMs = 3000
 /**
  * After this silence Asterisk is gone, even if its port is open. An overloaded Asterisk ignores
  * everything for seconds, and its calls go on.
  */
-const hungMs = 30_000
-const tickMs = 500
+const hungTimeoutMs = 30_000
+const tickIntervalMs = 500
 /** After a longer pause between two ticks this process was stalled, so silence is no evidence. */
-const stalledMs = 2000
+const stallThresholdMs = 2000
 /**
  * Asterisk repeats each publication within its lifetime. After this many lifetimes without one it has
  * lost them, and is asked again.
  */
-const lifetimesMax = 2.5
+const maxMissedLifetimes = 2.5
 
 export interface WatchdogOptions {
   readonly node: Node
   readonly socket: SipSocket
   readonly links: Readonly<Record<EventPackage, Link>>
-  readonly identity: Identity
-  readonly problems: Problems
+  readonly identity: EntityIdentity
+  readonly problems: ProblemTracker
   readonly clock: Clock
   readonly log: Log
 }
 
 export class Watchdog {
   readonly #links: readonly Link[]
-  #asterisk: 'unknown' | 'connected' | 'gone' = 'unknown'
-  #heardAt = 0
+  #asteriskState: 'unknown' | 'connected' | 'gone' = 'unknown'
+  #lastSeenAt = 0
   #publicationDueAt = Number.POSITIVE_INFINITY
-  #tickedAt = 0
+  #lastTickAt = 0
   /** Undefined while the watchdog is stopped. */
   #cancelTicks: Cancel | undefined
 
@@ -50,14 +50,14 @@ export class Watchdog {
   }
 
   get isConnected(): boolean {
-    return this.#asterisk === 'connected'
+    return this.#asteriskState === 'connected'
   }
 
   start(): void {
     const { clock } = this.options
-    this.#heardAt = clock.now()
-    this.#tickedAt = clock.now()
-    this.#cancelTicks = every(clock, tickMs, () => this.#tick())
+    this.#lastSeenAt = clock.now()
+    this.#lastTickAt = clock.now()
+    this.#cancelTicks = every(clock, tickIntervalMs, () => this.#tick())
   }
 
   stop(): void {
@@ -68,10 +68,10 @@ export class Watchdog {
   /** Asterisk has sent a request or a response. */
   onActivity(): void {
     const { node, problems, clock, log } = this.options
-    this.#heardAt = clock.now()
+    this.#lastSeenAt = clock.now()
     if (this.isConnected) return
 
-    this.#asterisk = 'connected'
+    this.#asteriskState = 'connected'
     node.standBy(false)
     problems.clear('no-response')
     log.info(`asterisk: connected to Asterisk at ${this.#address}`)
@@ -79,40 +79,40 @@ export class Watchdog {
 
   /** Asterisk has published a state, which it will repeat within this time. */
   onPublication(lifetimeMs: number): void {
-    this.#publicationDueAt = this.options.clock.now() + lifetimesMax * lifetimeMs
+    this.#publicationDueAt = this.options.clock.now() + maxMissedLifetimes * lifetimeMs
   }
 
   get #address(): string {
-    return addressText(this.options.socket.peer)
+    return formatAddress(this.options.socket.peer)
   }
 
   #tick(): void {
     const now = this.options.clock.now()
-    const pausedMs = now - this.#tickedAt
-    const wasStalled = pausedMs > stalledMs
-    this.#tickedAt = now
-    if (wasStalled) this.#heardAt = now
+    const sinceLastTickMs = now - this.#lastTickAt
+    const wasStalled = sinceLastTickMs > stallThresholdMs
+    this.#lastTickAt = now
+    if (wasStalled) this.#lastSeenAt = now
 
     // Asterisk gives up a report that gets no response for about `hungMs`.
-    const mayHaveLostReports = now > this.#publicationDueAt || pausedMs > hungMs
+    const mayHaveLostReports = now > this.#publicationDueAt || sinceLastTickMs > hungTimeoutMs
     if (this.isConnected && mayHaveLostReports) {
       this.#publicationDueAt = Number.POSITIVE_INFINITY
       for (const link of this.#links) link.catchUp()
     }
 
-    const silentMs = now - this.#heardAt
-    const isResponsive = silentMs < 2 * probeMs && !wasStalled
+    const silentMs = now - this.#lastSeenAt
+    const isResponsive = silentMs < 2 * probeAfterSilenceMs && !wasStalled
     for (const link of this.#links) link.onTick({ isResponsive })
-    this.#checkReports()
-    if (silentMs < probeMs) return
+    this.#checkForMissingReports()
+    if (silentMs < probeAfterSilenceMs) return
 
     this.#probe()
-    if (this.#asterisk !== 'gone') void this.#judgeSilence(silentMs)
+    if (this.#asteriskState !== 'gone') void this.#disconnectIfGone(silentMs)
   }
 
-  #checkReports(): void {
+  #checkForMissingReports(): void {
     const { identity, links, problems } = this.options
-    if (identity.reported !== undefined || !links['asterisk-devicestate'].isInStep) {
+    if (identity.reportedId !== undefined || !links['asterisk-devicestate'].isInStep) {
       return problems.clear('no-reports')
     }
     problems.raise('no-reports', {
@@ -126,27 +126,29 @@ export class Watchdog {
     this.#links.find(({ state }) => state !== 'refused')?.probe()
   }
 
-  async #judgeSilence(silentMs: number): Promise<void> {
+  async #disconnectIfGone(silentMs: number): Promise<void> {
     const { socket, identity, problems } = this.options
     const isRefused = eventPackages.some((event) => problems.has(`${event}-refused`))
-    const timeoutMs = isRefused ? goneMs + handshakeRetryMs : goneMs
+    const timeoutMs = isRefused ? closedPortTimeoutMs + handshakeRetryDelayMs : closedPortTimeoutMs
     if (silentMs < timeoutMs) return
 
-    const heardAt = this.#heardAt
+    const lastSeenAt = this.#lastSeenAt
     // A suspended link sends no probes, so its silence means nothing.
-    const isHung = silentMs >= hungMs && !identity.hasConflict
-    const isGone = this.#asterisk === 'unknown' || isHung || (await socket.isPeerClosed())
+    const isHung = silentMs >= hungTimeoutMs && !identity.hasConflict
+    const isGone = this.#asteriskState === 'unknown' || isHung || (await socket.isPeerPortClosed())
 
     const isVerdictStale =
-      heardAt !== this.#heardAt || this.#asterisk === 'gone' || this.#cancelTicks === undefined
+      lastSeenAt !== this.#lastSeenAt ||
+      this.#asteriskState === 'gone' ||
+      this.#cancelTicks === undefined
     if (isGone && !isVerdictStale) this.#disconnect()
   }
 
   #disconnect(): void {
     const { node, socket, problems } = this.options
     // After a reboot the node runs long before Asterisk does.
-    const severity = this.#asterisk === 'unknown' ? 'pending' : 'alarm'
-    this.#asterisk = 'gone'
+    const severity = this.#asteriskState === 'unknown' ? 'pending' : 'alarm'
+    this.#asteriskState = 'gone'
     this.#publicationDueAt = Number.POSITIVE_INFINITY
     node.standBy(true)
 

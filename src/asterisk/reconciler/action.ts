@@ -3,7 +3,7 @@
  * rules as a table, whose rows are cited here.
  */
 
-export interface KeyFacts<Value extends string> {
+export interface ActionInputs<Value extends string> {
   /** The value that Asterisk should have. Undefined if the cluster has none. */
   readonly desired: Value | undefined
   /** The value that Asterisk has. Undefined if that is not known. */
@@ -33,9 +33,9 @@ export type Action<Value extends string> =
 /** A value of unknown age is published with this time, so that any change replaces it. */
 export const seedTime = 0
 
-export function actionOf<Value extends string>(facts: KeyFacts<Value>): Action<Value> {
-  const { desired, observed, unacknowledged, hasJoined } = facts
-  const { canSeed = false, clearsLamp = false } = facts
+export function decideAction<Value extends string>(inputs: ActionInputs<Value>): Action<Value> {
+  const { desired, observed, unacknowledged, hasJoined } = inputs
+  const { canSeed = false, clearsLamp = false } = inputs
 
   if (desired === undefined) {
     // Row 1

@@ -19,7 +19,7 @@ export interface ChannelWatcher<Value> {
 export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInValues[Name]> {
   /** Whether the node has had time to find the other servers, so that no entry is missing. */
   hasJoined = false
-  readonly #closed = new AbortController()
+  readonly #abortController = new AbortController()
   #roles: readonly ChannelRole[] | undefined
 
   constructor(
@@ -29,12 +29,12 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   ) {}
 
   get isClosed(): boolean {
-    return this.#closed.signal.aborted
+    return this.#abortController.signal.aborted
   }
 
   /** Calls the watcher until the channel is closed. */
   watch(watcher: ChannelWatcher<Value>): void {
-    const { signal } = this.#closed
+    const { signal } = this.#abortController
     this.node.addEventListener(
       'entry',
       ({ detail: { channel, key, entity, value } }) => {
@@ -52,46 +52,46 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   close(): void {
-    this.#closed.abort()
+    this.#abortController.abort()
   }
 
   /** The cluster state of a key. */
   get(key: string): Value | undefined {
-    if (!this.#can('subscribe')) return undefined
+    if (!this.#hasRole('subscribe')) return undefined
     return this.node.get(this.name, key) as Value | undefined
   }
 
   /** What this node publishes for a key. */
-  own(key: string): Value | undefined {
-    if (!this.#can('publish')) return undefined
+  ownValue(key: string): Value | undefined {
+    if (!this.#hasRole('publish')) return undefined
     return this.node.own(this.name, key) as Value | undefined
   }
 
   keys(): Iterable<string> {
-    if (!this.#can('subscribe')) return []
+    if (!this.#hasRole('subscribe')) return []
     return this.node.snapshot(this.name).keys()
   }
 
   entries(): Iterable<EntryView<Value>> {
-    if (!this.#can('subscribe')) return []
+    if (!this.#hasRole('subscribe')) return []
     return this.node.entries(this.name) as Iterable<EntryView<Value>>
   }
 
   /** The time of the newest entry of a key. */
-  timeOf(key: string): number | undefined {
-    if (!this.#can('subscribe')) return undefined
+  newestTimeOf(key: string): number | undefined {
+    if (!this.#hasRole('subscribe')) return undefined
     const times = this.node.explain(this.name, key).entries.map(({ time }) => time)
     return times.length === 0 ? undefined : Math.max(...times)
   }
 
   /** The time of the value or the tombstone that decides a lasting key. */
   timeOfWinner(key: string): number | undefined {
-    return this.#can('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
+    return this.#hasRole('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
   }
 
   /** Whether a lasting key was unset, and not merely never set. */
   hasTombstone(key: string): boolean {
-    if (!this.#can('subscribe') || this.get(key) !== undefined) return false
+    if (!this.#hasRole('subscribe') || this.get(key) !== undefined) return false
     return this.node.explain(this.name, key).setBy !== undefined
   }
 
@@ -114,11 +114,11 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   #isOutdated(key: string, time: number): boolean {
-    return this.own(key) !== undefined && time < (this.timeOf(key) ?? 0)
+    return this.ownValue(key) !== undefined && time < (this.newestTimeOf(key) ?? 0)
   }
 
-  #can(role: 'publish' | 'subscribe'): boolean {
+  #hasRole(role: 'publish' | 'subscribe'): boolean {
     this.#roles ??= this.node.channels()
-    return this.#roles.some((each) => each.channel === this.name && each[role])
+    return this.#roles.some((channelRole) => channelRole.channel === this.name && channelRole[role])
   }
 }

@@ -24,7 +24,7 @@ interface StoredRecord<Value> {
   readonly time: number | undefined
 }
 
-const unknownKey: KeyRecord<never> = { unacknowledged: [] }
+const emptyRecord: KeyRecord<never> = { unacknowledged: [] }
 
 export class Ledger<Value extends string = string> {
   readonly #records = new Map<string, KeyRecord<Value>>()
@@ -38,7 +38,7 @@ export class Ledger<Value extends string = string> {
   restore(log: Log): void {
     for (const [key, json] of this.journal.entries()) {
       try {
-        this.#records.set(key, decode(json))
+        this.#records.set(key, decodeRecord(json))
       } catch (error) {
         if (!(error instanceof SyntaxError)) throw error
         log.debug(`asterisk: the saved record of ${key} is damaged: ${error.message}`)
@@ -51,26 +51,28 @@ export class Ledger<Value extends string = string> {
   }
 
   get(key: string): KeyRecord<Value> {
-    return this.#records.get(key) ?? unknownKey
+    return this.#records.get(key) ?? emptyRecord
   }
 
   update(key: string, change: Partial<KeyRecord<Value>>): void {
     const record = { ...this.get(key), ...change }
-    if (isEmpty(record)) {
+    if (isEmptyRecord(record)) {
       this.#records.delete(key)
       this.journal.delete(key)
       return
     }
 
     this.#records.set(key, record)
-    if (this.isPersistent(key)) this.journal.set(key, encode(record))
+    if (this.isPersistent(key)) this.journal.set(key, encodeRecord(record))
     else this.journal.delete(key)
   }
 
   /** Records a value as unacknowledged. Returns the list to pass to `acknowledge`. */
   expectEcho(key: string, value: Value): readonly Value[] {
-    const earlier = this.get(key).unacknowledged.filter((each) => each !== value)
-    const unacknowledged = [...earlier, value]
+    const otherValues = this.get(key).unacknowledged.filter(
+      (pendingValue) => pendingValue !== value,
+    )
+    const unacknowledged = [...otherValues, value]
     this.update(key, { unacknowledged })
     return unacknowledged
   }
@@ -83,15 +85,15 @@ export class Ledger<Value extends string = string> {
   }
 }
 
-const isEmpty = ({ observed, unacknowledged, syncedTime }: KeyRecord): boolean =>
+const isEmptyRecord = ({ observed, unacknowledged, syncedTime }: KeyRecord): boolean =>
   observed === undefined && unacknowledged.length === 0 && syncedTime === undefined
 
-function encode({ observed, unacknowledged, unsaved, syncedTime }: KeyRecord): string {
+function encodeRecord({ observed, unacknowledged, unsaved, syncedTime }: KeyRecord): string {
   const stored = { told: unacknowledged, held: observed, unsaved, time: syncedTime }
   return JSON.stringify(stored satisfies StoredRecord<string>)
 }
 
-function decode<Value extends string>(json: string): KeyRecord<Value> {
+function decodeRecord<Value extends string>(json: string): KeyRecord<Value> {
   const { held, told, unsaved, time } = (JSON.parse(json) ?? {}) as StoredRecord<Value>
   if (!Array.isArray(told)) throw new SyntaxError('a field is missing')
   return { observed: held, unacknowledged: told, unsaved, syncedTime: time }

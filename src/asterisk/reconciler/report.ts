@@ -22,12 +22,15 @@ export interface Report {
  * A change was made by a person or a program. A repetition is an old value, and an echo is one that
  * came from this node. Only a change may replace a value that another server has set.
  */
-export type Verdict =
+export type ReportVerdict =
   | { readonly kind: 'change'; readonly rule: 'differs' | 'shared-storage' | 'missed' }
   | { readonly kind: 'repetition'; readonly rule: 'unchanged' | 'unknown-age' }
   | { readonly kind: 'echo'; readonly rule: 'unacknowledged' }
 
-export function verdictOf(report: Report, { observed, unacknowledged }: KeyRecord): Verdict {
+export function classifyReport(
+  report: Report,
+  { observed, unacknowledged }: KeyRecord,
+): ReportVerdict {
   const { value, first, isLive, isFromSharedStorage = false } = report
 
   // Row 1
@@ -58,12 +61,17 @@ export function timeOfChange(report: Report, { syncedTime = 0 }: KeyRecord): num
 }
 
 /** A report that gets no verdict. */
-interface Ignored {
+interface IgnoredReport {
   readonly kind: 'ignored'
   readonly rule: 'filtered' | 'not-cachable' | 'invalid' | 'superseded'
 }
 
 /** Logs which rule has decided on a report. */
-export function logReport(log: Log, key: string, value: string, result: Verdict | Ignored): void {
+export function logReport(
+  log: Log,
+  key: string,
+  value: string,
+  result: ReportVerdict | IgnoredReport,
+): void {
   log.debug(`asterisk: report ${key} = "${value}": ${result.kind} (${result.rule})`)
 }

@@ -4,13 +4,13 @@
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel, Clock } from '../../cluster/environment.ts'
-import { addressText, type Address } from '../settings.ts'
+import { formatAddress, type Address } from '../settings.ts'
 import { formatSip, headerOf, type SipRequest, type SipResponse } from './message.ts'
 
 /** The interval before the first retransmission. */
-const t1Ms = 500
+const timerT1Ms = 500
 /** All later intervals. The RFC has 4 s, but Asterisk runs on the same machine. */
-const t2Ms = 1000
+const timerT2Ms = 1000
 
 interface Transaction {
   readonly datagram: string
@@ -22,7 +22,7 @@ export class ClientTransactions {
   /** By the branch parameter of Via. */
   readonly #transactions = new Map<string, Transaction>()
   readonly #branchPrefix = `z9hG4bK${randomUUID()}`
-  #started = 0
+  #startedCount = 0
 
   constructor(
     readonly sentBy: Address,
@@ -35,9 +35,9 @@ export class ClientTransactions {
   }
 
   start(request: SipRequest, onResponse: (response: SipResponse) => void): Cancel {
-    this.#started += 1
-    const branch = `${this.#branchPrefix}-${this.#started}`
-    const via = `SIP/2.0/UDP ${addressText(this.sentBy)};rport;branch=${branch}`
+    this.#startedCount += 1
+    const branch = `${this.#branchPrefix}-${this.#startedCount}`
+    const via = `SIP/2.0/UDP ${formatAddress(this.sentBy)};rport;branch=${branch}`
     const datagram = formatSip(
       `${request.method} ${request.uri} SIP/2.0`,
       [['via', via], ['max-forwards', '70'], ...request.headers],
@@ -46,7 +46,7 @@ export class ClientTransactions {
 
     const transaction = { datagram, onResponse }
     this.#transactions.set(branch, transaction)
-    this.#transmit(transaction, t1Ms)
+    this.#transmit(transaction, timerT1Ms)
     return () => this.#terminate(branch)
   }
 
@@ -60,7 +60,7 @@ export class ClientTransactions {
   }
 
   retransmitAll(): void {
-    for (const transaction of this.#transactions.values()) this.#transmit(transaction, t1Ms)
+    for (const transaction of this.#transactions.values()) this.#transmit(transaction, timerT1Ms)
   }
 
   terminateAll(): void {
@@ -70,7 +70,9 @@ export class ClientTransactions {
   #transmit(transaction: Transaction, intervalMs: number): void {
     this.send(transaction.datagram)
     transaction.cancelTimer?.()
-    transaction.cancelTimer = this.clock.after(intervalMs, () => this.#transmit(transaction, t2Ms))
+    transaction.cancelTimer = this.clock.after(intervalMs, () =>
+      this.#transmit(transaction, timerT2Ms),
+    )
   }
 
   #terminate(branch: string): void {

@@ -2,7 +2,7 @@
 import { createHash, randomUUID } from 'node:crypto'
 import type { Credentials } from '../settings.ts'
 
-const hashes = new Map([
+const hashByAlgorithm = new Map([
   ['MD5', 'md5'],
   ['SHA-256', 'sha256'],
 ])
@@ -17,18 +17,21 @@ export interface DigestRequest {
 }
 
 /** The Authorization header for a challenge, or undefined if its scheme is not supported. */
-export function authorize(challenge: string, request: DigestRequest): string | undefined {
-  const realm = parameterOf(challenge, 'realm')
-  const nonce = parameterOf(challenge, 'nonce')
-  const opaque = parameterOf(challenge, 'opaque')
-  const algorithm = parameterOf(challenge, 'algorithm') ?? 'MD5'
-  const hash = hashes.get(algorithm.toUpperCase())
-  if (!/^digest /i.test(challenge) || hash === undefined) return undefined
+export function createAuthorizationHeader(
+  challenge: string,
+  request: DigestRequest,
+): string | undefined {
+  const realm = challengeParameterOf(challenge, 'realm')
+  const nonce = challengeParameterOf(challenge, 'nonce')
+  const opaque = challengeParameterOf(challenge, 'opaque')
+  const algorithm = challengeParameterOf(challenge, 'algorithm') ?? 'MD5'
+  const hashName = hashByAlgorithm.get(algorithm.toUpperCase())
+  if (!/^digest /i.test(challenge) || hashName === undefined) return undefined
   if (realm === undefined || nonce === undefined) return undefined
 
   const { method, uri, credentials, nonceCount = 1, cnonce = randomUUID() } = request
   const digest = (...parts: readonly string[]): string =>
-    createHash(hash).update(parts.join(':')).digest('hex')
+    createHash(hashName).update(parts.join(':')).digest('hex')
   const nc = nonceCount.toString(16).padStart(8, '0')
   const ha1 = digest(credentials.username, realm, credentials.password)
   const ha2 = digest(method, uri)
@@ -49,7 +52,7 @@ export function authorize(challenge: string, request: DigestRequest): string | u
 }
 
 /** Whether the server rejects only the nonce, and not the credentials. */
-export const isStale = (challenge: string): boolean => /stale\s*=\s*"?true/i.test(challenge)
+export const isNonceStale = (challenge: string): boolean => /stale\s*=\s*"?true/i.test(challenge)
 
-const parameterOf = (challenge: string, name: string): string | undefined =>
+const challengeParameterOf = (challenge: string, name: string): string | undefined =>
   new RegExp(`\\b${name}\\s*=\\s*"?([^",]+)`, 'i').exec(challenge)?.[1]

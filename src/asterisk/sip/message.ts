@@ -1,6 +1,6 @@
 /** Reads and writes SIP messages (RFC 3261), as far as publications need them. */
 import { randomUUID } from 'node:crypto'
-import { invalid } from '../../model/error.ts'
+import { invalidArgument } from '../../model/error.ts'
 
 /** Names are complete and in lower case. */
 export type SipHeaders = readonly (readonly [name: string, value: string])[]
@@ -20,10 +20,10 @@ export interface SipResponse {
 }
 
 /** Asterisk's longest message about a state, with a name of 512 bytes, has some 1,500 bytes. */
-const messageMaxBytes = 8192
+const maxMessageBytes = 8192
 
 /** Asterisk uses the short names with `compact_headers = yes`. */
-const shortNames = new Map([
+const compactHeaderNames = new Map([
   ['c', 'content-type'],
   ['f', 'from'],
   ['i', 'call-id'],
@@ -34,9 +34,9 @@ const shortNames = new Map([
 ])
 
 /** Each message has these headers, and a response copies them from its request. */
-const mandatory = ['via', 'from', 'to', 'call-id', 'cseq']
+const mandatoryHeaders = ['via', 'from', 'to', 'call-id', 'cseq']
 
-const reasons: Readonly<Record<number, string>> = {
+const reasonPhrases: Readonly<Record<number, string>> = {
   200: 'OK',
   400: 'Bad Request',
   405: 'Method Not Allowed',
@@ -46,7 +46,7 @@ const reasons: Readonly<Record<number, string>> = {
 export const headerOf = (
   { headers }: { readonly headers: SipHeaders },
   name: string,
-): string | undefined => headers.find(([known]) => known === name)?.[1]
+): string | undefined => headers.find(([headerName]) => headerName === name)?.[1]
 
 export const isSuccess = ({ status }: SipResponse): boolean => status >= 200 && status < 300
 
@@ -59,19 +59,23 @@ export const isInitialPublish = (request: SipRequest): boolean =>
 
 /** Reads one datagram. Throws an `invalid-argument` error that says what is wrong with it. */
 export function parseSip(data: Buffer): SipRequest | SipResponse {
-  if (data.length > messageMaxBytes) {
-    throw invalid(`a SIP message has ${data.length} bytes: at most ${messageMaxBytes} are read`)
+  if (data.length > maxMessageBytes) {
+    throw invalidArgument(
+      `a SIP message has ${data.length} bytes: at most ${maxMessageBytes} are read`,
+    )
   }
-  const headEnd = data.indexOf('\r\n\r\n')
-  if (headEnd < 0) throw invalid('a SIP message has no empty line after its headers')
+  const headersEnd = data.indexOf('\r\n\r\n')
+  if (headersEnd < 0) throw invalidArgument('a SIP message has no empty line after its headers')
 
-  const unfolded = data.toString('utf8', 0, headEnd).replaceAll(/\r\n[ \t]+/g, ' ')
+  const unfolded = data.toString('utf8', 0, headersEnd).replaceAll(/\r\n[ \t]+/g, ' ')
   const [startLine = '', ...lines] = unfolded.split('\r\n')
   const headers = lines.map(parseHeader)
-  const missing = mandatory.find((name) => headerOf({ headers }, name) === undefined)
-  if (missing !== undefined) throw invalid(`a SIP message has no ${missing} header`)
+  const missingHeader = mandatoryHeaders.find((name) => headerOf({ headers }, name) === undefined)
+  if (missingHeader !== undefined) {
+    throw invalidArgument(`a SIP message has no ${missingHeader} header`)
+  }
 
-  const body = parseBody(data.subarray(headEnd + 4), headers)
+  const body = parseBody(data.subarray(headersEnd + 4), headers)
 
   const [, method, uri] = /^([A-Z]+) (\S+) SIP\/2\.0$/.exec(startLine) ?? []
   if (method !== undefined && uri !== undefined) return { method, uri, headers, body }
@@ -79,13 +83,13 @@ export function parseSip(data: Buffer): SipRequest | SipResponse {
   const [, status, reason = ''] = /^SIP\/2\.0 ([1-6]\d\d) ?(.*)$/.exec(startLine) ?? []
   if (status !== undefined) return { status: Number(status), reason, headers, body }
 
-  throw invalid(`a SIP message begins with "${startLine.slice(0, 40)}"`)
+  throw invalidArgument(`a SIP message begins with "${startLine.slice(0, 40)}"`)
 }
 
 function parseBody(data: Buffer, headers: SipHeaders): string {
   const length = headerOf({ headers }, 'content-length') ?? String(data.length)
   if (!/^\d+$/.test(length) || Number(length) > data.length) {
-    throw invalid(
+    throw invalidArgument(
       `a SIP message has the Content-Length "${length.slice(0, 20)}" ` +
         `and a body of ${data.length} bytes`,
     )
@@ -96,16 +100,16 @@ function parseBody(data: Buffer, headers: SipHeaders): string {
 function parseHeader(line: string): readonly [string, string] {
   const colon = line.indexOf(':')
   if (colon < 1) {
-    throw invalid(`a SIP message has the header line "${line.slice(0, 40)}" without a name`)
+    throw invalidArgument(`a SIP message has the header line "${line.slice(0, 40)}" without a name`)
   }
   const name = line.slice(0, colon).trim().toLowerCase()
-  return [shortNames.get(name) ?? name, line.slice(colon + 1).trim()]
+  return [compactHeaderNames.get(name) ?? name, line.slice(colon + 1).trim()]
 }
 
 /** `start` is the request line or the status line. Content-Length is added. */
-export function formatSip(start: string, headers: SipHeaders, body = ''): string {
+export function formatSip(startLine: string, headers: SipHeaders, body = ''): string {
   const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`).join('')
-  return `${start}\r\n${lines}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`
+  return `${startLine}\r\n${lines}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`
 }
 
 /** The response to a request from this address, which it adds to Via (RFC 3581). */
@@ -116,8 +120,8 @@ export function formatResponse(
   host: string,
   port: number,
 ): string {
-  const copied = request.headers
-    .filter(([name]) => mandatory.includes(name))
+  const copiedHeaders = request.headers
+    .filter(([name]) => mandatoryHeaders.includes(name))
     .map(([name, value]): readonly [string, string] => {
       if (name === 'via') {
         return [name, value.replace(/;rport(?=;|$)/, `;received=${host};rport=${port}`)]
@@ -125,5 +129,8 @@ export function formatResponse(
       if (name === 'to' && !value.includes(';tag=')) return [name, `${value};tag=${randomUUID()}`]
       return [name, value]
     })
-  return formatSip(`SIP/2.0 ${status} ${reasons[status] ?? ''}`, [...copied, ...headers])
+  return formatSip(`SIP/2.0 ${status} ${reasonPhrases[status] ?? ''}`, [
+    ...copiedHeaders,
+    ...headers,
+  ])
 }

@@ -5,40 +5,42 @@
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
 import type { Cancel, Clock } from '../../cluster/environment.ts'
-import { interfaceTable } from '../../cluster/network/interfaces.ts'
+import { readInterfaceTable } from '../../cluster/network/interfaces.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
 /** A container that is replaced has another address within seconds. */
-const lookupMs = 2000
+const lookupIntervalMs = 2000
 
-const addressOf = async (host: string): Promise<string> =>
+const resolveHost = async (host: string): Promise<string> =>
   isIP(host) > 0 ? host : (await lookup(host, 4)).address
 
 /**
  * The address of this host on the network of the peer. Docker resolves the own name to that on the
  * first network, which can be another one.
  */
-function addressTowards(peer: string, named: string): string {
-  const interfaces = Object.values(interfaceTable()).flatMap((infos = []) =>
+function findLocalAddressFor(peer: string, resolvedAddress: string): string {
+  const interfaces = Object.values(readInterfaceTable()).flatMap((infos = []) =>
     infos.filter(({ family }) => family === 'IPv4'),
   )
-  const near = interfaces.flatMap(({ address, cidr }) => {
-    const network = new BlockList()
-    network.addSubnet(address, Number(cidr?.split('/')[1] ?? 32))
-    return network.check(peer) ? [address] : []
+  const addressesOnPeerSubnet = interfaces.flatMap(({ address, cidr }) => {
+    const subnet = new BlockList()
+    subnet.addSubnet(address, Number(cidr?.split('/')[1] ?? 32))
+    return subnet.check(peer) ? [address] : []
   })
-  return near.includes(named) || near.includes(peer) || peer.startsWith('127.')
-    ? named
-    : (near[0] ?? named)
+  return addressesOnPeerSubnet.includes(resolvedAddress) ||
+    addressesOnPeerSubnet.includes(peer) ||
+    peer.startsWith('127.')
+    ? resolvedAddress
+    : (addressesOnPeerSubnet[0] ?? resolvedAddress)
 }
 
 /** `peer` is the host of Asterisk. It need not exist yet. */
-export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
+export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
   let peerAddress = isIP(peer) > 0 ? peer : undefined
-  let ownAddress = ''
-  const refresh = async (onError: (error: Error) => void): Promise<void> => {
+  let localAddress = ''
+  const resolvePeer = async (onError: (error: Error) => void): Promise<void> => {
     try {
-      peerAddress = await addressOf(peer)
+      peerAddress = await resolveHost(peer)
     } catch (error) {
       // While the name server fails, the last address stays.
       if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') peerAddress = undefined
@@ -47,7 +49,7 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
   }
 
   return {
-    async bind({ host: own, port }, onDatagram, onError) {
+    async bind({ host: localHost, port }, onDatagram, onError) {
       const bind = (host: string): Promise<UdpSocket> =>
         udp.bind(
           { host, port },
@@ -56,31 +58,33 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
           onError,
         )
 
-      const named = await addressOf(own)
-      ownAddress = named
-      let socket = await bind(named)
+      const resolvedAddress = await resolveHost(localHost)
+      localAddress = resolvedAddress
+      let socket = await bind(resolvedAddress)
       let isOpen = true
-      let cancel: Cancel = () => {}
+      let cancelNextLookup: Cancel = () => {}
 
-      const moveTo = async (host: string): Promise<void> => {
-        const next = await bind(host)
-        if (!isOpen) return next.close()
+      const rebindTo = async (host: string): Promise<void> => {
+        const newSocket = await bind(host)
+        if (!isOpen) return newSocket.close()
         socket.close()
-        socket = next
-        ownAddress = host
+        socket = newSocket
+        localAddress = host
       }
 
-      const follow = async (): Promise<void> => {
-        await refresh(onError)
-        const wanted =
-          isIP(own) > 0 || peerAddress === undefined
-            ? ownAddress
-            : addressTowards(peerAddress, named)
-        if (wanted !== ownAddress) await moveTo(wanted).catch(onError)
-        if (isOpen && isIP(peer) === 0) cancel = clock.after(lookupMs, () => void follow())
+      const trackAddressChanges = async (): Promise<void> => {
+        await resolvePeer(onError)
+        const desiredAddress =
+          isIP(localHost) > 0 || peerAddress === undefined
+            ? localAddress
+            : findLocalAddressFor(peerAddress, resolvedAddress)
+        if (desiredAddress !== localAddress) await rebindTo(desiredAddress).catch(onError)
+        if (isOpen && isIP(peer) === 0) {
+          cancelNextLookup = clock.after(lookupIntervalMs, () => void trackAddressChanges())
+        }
       }
 
-      await follow()
+      await trackAddressChanges()
       return {
         send(text, to) {
           const host = to.host === peer ? peerAddress : to.host
@@ -88,12 +92,12 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
         },
         close() {
           isOpen = false
-          cancel()
+          cancelNextLookup()
           socket.close()
         },
       }
     },
-    isClosed: async (_, { port }) =>
-      peerAddress === undefined || udp.isClosed(ownAddress, { host: peerAddress, port }),
+    isPortClosed: async (_, { port }) =>
+      peerAddress === undefined || udp.isPortClosed(localAddress, { host: peerAddress, port }),
   }
 }

@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
 import type { Credentials } from '../settings.ts'
-import { authorize, isStale } from './digest.ts'
+import { createAuthorizationHeader, isNonceStale } from './digest.ts'
 import {
   challengeOf,
   headerOf,
@@ -17,9 +17,9 @@ import {
 import type { SipSocket } from './socket.ts'
 
 /** Asterisk forgets the publication after a day. The next request then begins a new one. */
-const expiresS = 86_400
+const expiresSeconds = 86_400
 
-type OnResponse = (response: SipResponse) => void
+type ResponseHandler = (response: SipResponse) => void
 
 export interface PublicationOptions {
   readonly socket: SipSocket
@@ -31,7 +31,7 @@ export interface PublicationOptions {
 }
 
 export class Publication {
-  readonly #from: string
+  readonly #fromHeader: string
   #callId = randomUUID()
   #sequence = 0
   #entityTag: string | undefined
@@ -39,7 +39,7 @@ export class Publication {
   #cancelRequest: Cancel | undefined
 
   constructor(private readonly options: PublicationOptions) {
-    this.#from = `<${options.uri}>;tag=${randomUUID()}`
+    this.#fromHeader = `<${options.uri}>;tag=${randomUUID()}`
   }
 
   get isBusy(): boolean {
@@ -47,12 +47,12 @@ export class Publication {
   }
 
   /** Publishes a state as JSON. */
-  publish(state: object, onResponse: OnResponse): void {
+  publish(state: object, onResponse: ResponseHandler): void {
     this.#sendPublish(JSON.stringify(state), onResponse)
   }
 
   /** Succeeds if Asterisk still knows and accepts the publication. */
-  refresh(onResponse: OnResponse): void {
+  refresh(onResponse: ResponseHandler): void {
     this.#sendPublish('', onResponse)
   }
 
@@ -60,15 +60,15 @@ export class Publication {
    * Tests only whether Asterisk runs. A CANCEL that matches no request gets 481, and is never
    * authenticated (RFC 3261, 9.2 and 22.1).
    */
-  ping(onResponse: OnResponse): void {
+  ping(onResponse: ResponseHandler): void {
     const { uri } = this.options
     const headers: SipHeaders = [
-      ['from', this.#from],
+      ['from', this.#fromHeader],
       ['to', `<${uri}>`],
       ['call-id', randomUUID()],
       ['cseq', '1 CANCEL'],
     ]
-    this.#request({ method: 'CANCEL', uri, headers, body: '' }, onResponse)
+    this.#sendRequest({ method: 'CANCEL', uri, headers, body: '' }, onResponse)
   }
 
   cancel(): void {
@@ -76,39 +76,42 @@ export class Publication {
     this.#cancelRequest = undefined
   }
 
-  #request(request: SipRequest, onResponse: OnResponse): void {
+  #sendRequest(request: SipRequest, onResponse: ResponseHandler): void {
     this.#cancelRequest = this.options.socket.request(request, (response) => {
       this.#cancelRequest = undefined
       onResponse(response)
     })
   }
 
-  #sendPublish(body: string, onResponse: OnResponse): void {
+  #sendPublish(body: string, onResponse: ResponseHandler): void {
     const { uri } = this.options
-    this.#request({ method: 'PUBLISH', uri, headers: this.#nextHeaders(), body }, (response) => {
-      // Asterisk has restarted, or the publication has expired.
-      if (response.status === 412 && this.#entityTag !== undefined && body !== '') {
-        this.#entityTag = undefined
-        this.#callId = randomUUID()
-        return this.#sendPublish(body, onResponse)
-      }
-      if (this.#acceptChallenge(response)) return this.#sendPublish(body, onResponse)
+    this.#sendRequest(
+      { method: 'PUBLISH', uri, headers: this.#createNextHeaders(), body },
+      (response) => {
+        // Asterisk has restarted, or the publication has expired.
+        if (response.status === 412 && this.#entityTag !== undefined && body !== '') {
+          this.#entityTag = undefined
+          this.#callId = randomUUID()
+          return this.#sendPublish(body, onResponse)
+        }
+        if (this.#acceptChallenge(response)) return this.#sendPublish(body, onResponse)
 
-      if (isSuccess(response)) this.#entityTag = headerOf(response, 'sip-etag')
-      onResponse(response)
-    })
+        if (isSuccess(response)) this.#entityTag = headerOf(response, 'sip-etag')
+        onResponse(response)
+      },
+    )
   }
 
-  #nextHeaders(): SipHeaders {
+  #createNextHeaders(): SipHeaders {
     const { uri, event, credentials } = this.options
     this.#sequence += 1
     const headers: [string, string][] = [
-      ['from', this.#from],
+      ['from', this.#fromHeader],
       ['to', `<${uri}>`],
       ['call-id', this.#callId],
       ['cseq', `${this.#sequence} PUBLISH`],
       ['event', event],
-      ['expires', String(expiresS)],
+      ['expires', String(expiresSeconds)],
       ['content-type', 'application/json'],
     ]
     if (this.#entityTag !== undefined) headers.push(['sip-if-match', this.#entityTag])
@@ -116,7 +119,12 @@ export class Publication {
     if (this.#challenge !== undefined && credentials !== undefined) {
       this.#challenge.nonceCount += 1
       const { header, nonceCount } = this.#challenge
-      const authorization = authorize(header, { method: 'PUBLISH', uri, credentials, nonceCount })
+      const authorization = createAuthorizationHeader(header, {
+        method: 'PUBLISH',
+        uri,
+        credentials,
+        nonceCount,
+      })
       if (authorization !== undefined) headers.push(['authorization', authorization])
     }
     return headers
@@ -127,7 +135,7 @@ export class Publication {
     const header = challengeOf(response)
     if (header === undefined || this.options.credentials === undefined) return false
 
-    const areCredentialsWrong = this.#challenge?.nonceCount === 1 && !isStale(header)
+    const areCredentialsWrong = this.#challenge?.nonceCount === 1 && !isNonceStale(header)
     this.#challenge = areCredentialsWrong ? undefined : { header, nonceCount: 0 }
     return !areCredentialsWrong
   }

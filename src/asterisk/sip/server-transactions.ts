@@ -6,7 +6,7 @@ import type { Address } from '../settings.ts'
 import { headerOf, type SipRequest } from './message.ts'
 
 /** Asterisk has two publications, with one request in flight for each, and sends some messages. */
-const transactionsMax = 16
+const maxTransactions = 16
 
 export interface Datagram {
   readonly text: string
@@ -18,25 +18,25 @@ export class ServerTransactions {
   readonly #completed = new Map<string, { readonly via: string; readonly response: Datagram }>()
 
   /** The response that this request has already got, if it is a retransmission. */
-  responseTo(request: SipRequest): Datagram | undefined {
-    const { callId, via } = identify(request)
+  cachedResponseTo(request: SipRequest): Datagram | undefined {
+    const { callId, via } = transactionIdOf(request)
     const transaction = this.#completed.get(callId)
     return transaction?.via === via ? transaction.response : undefined
   }
 
   complete(request: SipRequest, response: Datagram): void {
-    const { callId, via } = identify(request)
+    const { callId, via } = transactionIdOf(request)
     this.#completed.delete(callId)
     this.#completed.set(callId, { via, response })
 
-    for (const oldest of this.#completed.keys()) {
-      if (this.#completed.size <= transactionsMax) break
-      this.#completed.delete(oldest)
+    for (const oldestCallId of this.#completed.keys()) {
+      if (this.#completed.size <= maxTransactions) break
+      this.#completed.delete(oldestCallId)
     }
   }
 }
 
-const identify = (request: SipRequest): { callId: string; via: string } => ({
+const transactionIdOf = (request: SipRequest): { callId: string; via: string } => ({
   callId: headerOf(request, 'call-id') ?? '',
   via: headerOf(request, 'via') ?? '',
 })

@@ -1,7 +1,7 @@
 /** The UDP socket over which the node exchanges SIP requests and responses with Asterisk. */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import { LampfieldError } from '../../model/error.ts'
-import { addressText, type Address } from '../settings.ts'
+import { formatAddress, type Address } from '../settings.ts'
 import { ClientTransactions } from './client-transactions.ts'
 import {
   formatResponse,
@@ -18,7 +18,7 @@ import type { Udp, UdpSocket } from './udp.ts'
  * 0.5, 1, 2 and 4 s. So the response to an initial PUBLISH is repeated at this interval, until
  * Asterisk reads or its timer F fires.
  */
-const bootRepeat = { intervalMs: 50, timeoutMs: 32_000 }
+const bootRetransmission = { intervalMs: 50, timeoutMs: 32_000 }
 
 export type SipReply = Pick<SipResponse, 'status' | 'headers'>
 
@@ -41,8 +41,8 @@ export interface SipSocketOptions {
 export class SipSocket {
   /** The numbers of dropped datagrams: from other hosts, and unreadable ones. */
   readonly dropped = { foreign: 0, malformed: 0 }
-  readonly #clients: ClientTransactions
-  readonly #servers = new ServerTransactions()
+  readonly #clientTransactions: ClientTransactions
+  readonly #serverTransactions = new ServerTransactions()
   #socket: UdpSocket | undefined
   #peer: Address
   /** Defined while Asterisk boots. */
@@ -50,7 +50,7 @@ export class SipSocket {
 
   constructor(private readonly options: SipSocketOptions) {
     this.#peer = options.peer
-    this.#clients = new ClientTransactions(options.listen, options.clock, (text) =>
+    this.#clientTransactions = new ClientTransactions(options.listen, options.clock, (text) =>
       this.#send({ text, to: this.#peer }),
     )
   }
@@ -61,7 +61,7 @@ export class SipSocket {
   }
 
   get hasPendingRequests(): boolean {
-    return this.#clients.size > 0
+    return this.#clientTransactions.size > 0
   }
 
   async open(handler: SipHandler): Promise<void> {
@@ -75,7 +75,7 @@ export class SipSocket {
     } catch (cause) {
       throw new LampfieldError(
         'address-unusable',
-        `cannot receive SIP at ${addressText(listen)}: ${(cause as Error).message}. ` +
+        `cannot receive SIP at ${formatAddress(listen)}: ${(cause as Error).message}. ` +
           'Choose another address with sip_listen in [asterisk]',
         { cause },
       )
@@ -83,7 +83,7 @@ export class SipSocket {
   }
 
   close(): void {
-    this.#clients.terminateAll()
+    this.#clientTransactions.terminateAll()
     this.#boot?.cancelRepeat()
     this.#boot = undefined
     this.#socket?.close()
@@ -92,13 +92,13 @@ export class SipSocket {
 
   /** Sends a request, and retransmits it until a final response arrives or it is cancelled. */
   request(request: SipRequest, onResponse: (response: SipResponse) => void): Cancel {
-    return this.#clients.start(request, onResponse)
+    return this.#clientTransactions.start(request, onResponse)
   }
 
   /** Whether nothing listens at the address of Asterisk. */
-  isPeerClosed(): Promise<boolean> {
+  isPeerPortClosed(): Promise<boolean> {
     const { listen, udp } = this.options
-    return udp.isClosed(listen.host, this.#peer)
+    return udp.isPortClosed(listen.host, this.#peer)
   }
 
   /** Returns to the configured port of Asterisk. */
@@ -118,7 +118,7 @@ export class SipSocket {
       return
     }
 
-    const message = this.#unlessMalformed(() => parseSip(data))
+    const message = this.#catchMalformed(() => parseSip(data))
     if (message === undefined) return
 
     if ('method' in message && message.method === 'PUBLISH') {
@@ -128,37 +128,37 @@ export class SipSocket {
 
     if ('status' in message) {
       this.#endBoot()
-      this.#clients.onResponse(message)
+      this.#clientTransactions.onResponse(message)
     } else if (message.method !== 'ACK') {
       this.#onRequest(message, from, handler)
     }
   }
 
   #onRequest(request: SipRequest, from: Address, handler: SipHandler): void {
-    const earlier = this.#servers.responseTo(request)
-    if (earlier !== undefined) return this.#send(earlier)
+    const cachedResponse = this.#serverTransactions.cachedResponseTo(request)
+    if (cachedResponse !== undefined) return this.#send(cachedResponse)
 
     const isBooting = isInitialPublish(request)
     if (!isBooting) this.#endBoot()
 
-    const reply = this.#unlessMalformed(() => handler.onRequest(request))
+    const reply = this.#catchMalformed(() => handler.onRequest(request))
     const { status, headers } = reply ?? { status: 400, headers: [] }
     const text = formatResponse(request, status, headers, from.host, from.port)
     const response = { text, to: from }
-    this.#servers.complete(request, response)
+    this.#serverTransactions.complete(request, response)
     this.#send(response)
 
-    if (isBooting) this.#repeatDuringBoot(response)
+    if (isBooting) this.#retransmitDuringBoot(response)
   }
 
-  #repeatDuringBoot(response: Datagram): void {
+  #retransmitDuringBoot(response: Datagram): void {
     const { clock } = this.options
-    const deadline = clock.now() + bootRepeat.timeoutMs
+    const deadline = clock.now() + bootRetransmission.timeoutMs
     const responses = [...(this.#boot?.responses ?? []), response]
 
     this.#boot?.cancelRepeat()
-    const cancelRepeat = every(clock, bootRepeat.intervalMs, () => {
-      for (const each of responses) this.#send(each)
+    const cancelRepeat = every(clock, bootRetransmission.intervalMs, () => {
+      for (const bootResponse of responses) this.#send(bootResponse)
       if (clock.now() > deadline) this.#endBoot()
     })
     this.#boot = { responses, cancelRepeat }
@@ -172,10 +172,10 @@ export class SipSocket {
 
     cancelRepeat()
     for (const response of responses) this.#send(response)
-    this.#clients.retransmitAll()
+    this.#clientTransactions.retransmitAll()
   }
 
-  #unlessMalformed<Result>(read: () => Result): Result | undefined {
+  #catchMalformed<Result>(read: () => Result): Result | undefined {
     try {
       return read()
     } catch (error) {

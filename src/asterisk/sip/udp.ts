@@ -11,7 +11,7 @@ export interface Udp {
     onError: (error: Error) => void,
   ): Promise<UdpSocket>
   /** Whether no program receives what this host sends to the address. */
-  isClosed(host: string, to: Address): Promise<boolean>
+  isPortClosed(host: string, to: Address): Promise<boolean>
 }
 
 export interface UdpSocket {
@@ -28,7 +28,7 @@ export const systemUdp: Udp = {
     // Without this option Node.js looks up even an IP address, and sends later than it is told to.
     const socket = createSocket({
       type: `udp${family}`,
-      lookup: (name, _options, found) => found(null, name, family),
+      lookup: (name, _options, callback) => callback(null, name, family),
     })
     await new Promise<void>((resolve, reject) =>
       socket.once('error', reject).bind(port, host, resolve),
@@ -38,11 +38,11 @@ export const systemUdp: Udp = {
     return { send: (text, to) => socket.send(text, to.port, to.host), close: () => socket.close() }
   },
 
-  isClosed: (host, to) =>
+  isPortClosed: (host, to) =>
     new Promise((resolve) => {
       const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
       let timer: NodeJS.Timeout | undefined
-      const end = (isClosed: boolean): void => {
+      const finish = (isClosed: boolean): void => {
         clearTimeout(timer)
         // An ICMP error can still arrive, and does not change the result.
         socket.removeAllListeners('error').on('error', () => {})
@@ -52,10 +52,10 @@ export const systemUdp: Udp = {
       // Only a connected socket hears of a closed port. From loopback it cannot connect with a
       // floating address that another server has now.
       socket.once('error', ({ code = '' }: NodeJS.ErrnoException) =>
-        end(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)),
+        finish(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)),
       )
       socket.once('connect', () => {
-        timer = setTimeout(() => end(false), icmpTimeoutMs)
+        timer = setTimeout(() => finish(false), icmpTimeoutMs)
         // Asterisk ignores an empty line.
         socket.send('\r\n\r\n')
       })

@@ -1,7 +1,7 @@
 /** What the parts of the device reconciler share: which devices they exchange, and with whom. */
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import type { Identity } from '../link/identity.ts'
+import type { EntityIdentity } from '../link/identity.ts'
 import type { Link } from '../link/link.ts'
 import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { AsteriskSettings } from '../settings.ts'
@@ -14,7 +14,7 @@ export interface DeviceContext {
   readonly node: Node
   readonly cluster: ClusterChannel<'device_state'>
   readonly link: Link
-  readonly identity: Identity
+  readonly identity: EntityIdentity
   readonly filter: DeviceFilter
   readonly sentStates: SentStates
 }
@@ -27,12 +27,12 @@ export class DeviceFilter {
   ) {}
 
   /** Whether its states go from Asterisk to the cluster. */
-  isAccepted(device: string): boolean {
+  allowsInbound(device: string): boolean {
     return !this.#isLocal(device) && this.settings.devicesIn?.test(device) !== false
   }
 
   /** Whether its states go from the cluster to Asterisk. */
-  isSent(device: string): boolean {
+  allowsOutbound(device: string): boolean {
     const { mode, devicesOut } = this.settings
     return mode === 'bridge' && !this.#isLocal(device) && devicesOut?.test(device) !== false
   }
@@ -45,13 +45,13 @@ export class DeviceFilter {
   }
 }
 
-export function sendState(
+export function sendDeviceState(
   { link, identity }: DeviceContext,
   slot: DeviceSlot,
   state: DeviceState,
   onDelivered?: () => void,
 ): void {
-  const eid = identity.toAsterisk(slot.entity)
+  const eid = identity.translateForAsterisk(slot.entity)
   const message = { type: 'devicestate', device: slot.device, state, cachable: 1, eid } as const
   link.publisher.send(slotKey(slot), message, onDelivered)
 }

@@ -5,16 +5,16 @@
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import type { NightMode } from '../astdb/night-mode.ts'
-import { actionOf, seedTime, type Action } from '../reconciler/action.ts'
+import { decideAction, seedTime, type Action } from '../reconciler/action.ts'
 import { Ledger } from '../reconciler/ledger.ts'
-import { logReport, timeOfChange, verdictOf, type Report } from '../reconciler/report.ts'
+import { logReport, timeOfChange, classifyReport, type Report } from '../reconciler/report.ts'
 import type { Journal } from '../storage/journal.ts'
 import type { DeviceStates } from '../storage/saved-states.ts'
-import { noState, sendState, type DeviceContext } from './device-context.ts'
-import { Ownership } from './ownership.ts'
+import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
+import { DeviceOwnership } from './ownership.ts'
 
 /** Asterisk creates such a device for each call, and leaves it idle for ever afterwards. */
-const perCallDevice = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
+const perCallDevicePattern = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
 
 export interface LocalDevicesOptions extends DeviceContext {
   readonly journal: Journal
@@ -23,13 +23,13 @@ export interface LocalDevicesOptions extends DeviceContext {
 }
 
 export class LocalDevices {
-  readonly #ownership: Ownership
+  readonly #ownership: DeviceOwnership
   readonly #ledger: Ledger<DeviceState>
   /** The devices that Asterisk has reported since the node last sent them. */
   readonly #reportedSinceSent = new Set<string>()
 
   constructor(private readonly options: LocalDevicesOptions) {
-    const ownership = new Ownership(options)
+    const ownership = new DeviceOwnership(options)
     this.#ownership = ownership
     this.#ledger = new Ledger(options.journal, (device) => ownership.ownerOf(device) !== 'asterisk')
   }
@@ -42,7 +42,7 @@ export class LocalDevices {
 
   /** The states that came from Asterisk. */
   snapshot(): DeviceStates {
-    return [...this.#ownership.copied]
+    return [...this.#ownership.copiedStates]
   }
 
   /** Publishes the snapshot of a planned restart. Asterisk corrects it soon. */
@@ -51,7 +51,7 @@ export class LocalDevices {
     this.#ledger.restore(log)
 
     for (const [device, state] of snapshot) {
-      if (!filter.isAccepted(device) || filter.isSharedSwitch(device)) continue
+      if (!filter.allowsInbound(device) || filter.isSharedSwitch(device)) continue
       this.#ledger.update(device, { observed: state })
       this.#ownership.copyToCluster(device, state)
     }
@@ -62,20 +62,24 @@ export class LocalDevices {
   onReport(device: string, report: Report): void {
     const { cluster, filter, log } = this.options
     const owner = this.#ownership.ownerOf(device)
-    const state = stateOf(device, report)
-    if (!filter.isAccepted(device)) {
-      if (owner !== 'asterisk' && filter.isSent(device)) this.#observe(device, state)
+    const state = reportedStateOf(device, report)
+    if (!filter.allowsInbound(device)) {
+      if (owner !== 'asterisk' && filter.allowsOutbound(device)) {
+        this.#recordObservedState(device, state)
+      }
       return logReport(log, device, report.value, { kind: 'ignored', rule: 'filtered' })
     }
 
-    const before = this.#ledger.get(device)
-    const verdict = verdictOf(report, before)
+    const previousRecord = this.#ledger.get(device)
+    const verdict = classifyReport(report, previousRecord)
     logReport(log, device, report.value, verdict)
-    this.#observe(device, state)
+    this.#recordObservedState(device, state)
 
     if (owner === 'cluster') {
-      const isSet = verdict.kind === 'change' && state !== noState
-      if (isSet) cluster.publish(device, state, { time: timeOfChange(report, before) })
+      const shouldPublish = verdict.kind === 'change' && state !== noState
+      if (shouldPublish) {
+        cluster.publish(device, state, { time: timeOfChange(report, previousRecord) })
+      }
     } else if (
       verdict.kind === 'change' ||
       (verdict.kind === 'repetition' && owner === 'asterisk')
@@ -83,7 +87,9 @@ export class LocalDevices {
       this.#ownership.releaseClaim(device)
       this.#ownership.copyToCluster(device, state)
       // A state that the node has sent a moment ago can still overwrite this one.
-      if (report.isLive && before.unacknowledged.length > 0) this.#ensureState(device, state)
+      if (report.isLive && previousRecord.unacknowledged.length > 0) {
+        this.#ensureState(device, state)
+      }
     }
     this.reconcile(device)
   }
@@ -97,14 +103,14 @@ export class LocalDevices {
   }
 
   /** The devices that Asterisk has not reported do not exist any more. */
-  onCaughtUp(reported: ReadonlySet<string>): void {
+  onCaughtUp(reportedDevices: ReadonlySet<string>): void {
     this.#reportedSinceSent.clear()
     for (const device of this.#ledger.keys()) {
-      const observed = reported.has(device) ? this.#ledger.get(device).observed : undefined
+      const observed = reportedDevices.has(device) ? this.#ledger.get(device).observed : undefined
       this.#ledger.update(device, { observed, unacknowledged: [] })
     }
-    for (const device of this.#ownership.copied.keys()) {
-      if (!reported.has(device)) this.#ownership.copyToCluster(device, noState)
+    for (const device of this.#ownership.copiedStates.keys()) {
+      if (!reportedDevices.has(device)) this.#ownership.copyToCluster(device, noState)
     }
 
     this.#reconcileAll()
@@ -112,7 +118,7 @@ export class LocalDevices {
 
   /** The states of phones end with their Asterisk. Those that programs have set stay. */
   onAsteriskLost(): void {
-    for (const device of this.#ownership.copied.keys()) {
+    for (const device of this.#ownership.copiedStates.keys()) {
       this.#ownership.copyToCluster(device, noState)
     }
     for (const device of this.#ledger.keys()) {
@@ -121,7 +127,7 @@ export class LocalDevices {
     }
   }
 
-  #observe(device: string, state: DeviceState): void {
+  #recordObservedState(device: string, state: DeviceState): void {
     if (this.#ledger.get(device).unacknowledged.length > 0) this.#reportedSinceSent.add(device)
     this.#ledger.update(device, { observed: state === noState ? undefined : state })
   }
@@ -165,24 +171,24 @@ export class LocalDevices {
   #reconcileSwitch(device: string): void {
     const { cluster, filter, nightMode } = this.options
     const desired = cluster.hasTombstone(device) ? noState : cluster.get(device)
-    const action = this.#actionFor(device, desired)
+    const action = this.#decideActionFor(device, desired)
 
     if (action.kind === 'seed') cluster.publish(device, action.value, { time: seedTime })
     else if (action.kind === 'confirm' && desired !== noState) {
-      this.#ledger.update(device, { syncedTime: cluster.timeOf(device) })
+      this.#ledger.update(device, { syncedTime: cluster.newestTimeOf(device) })
     }
 
-    if (desired === undefined || !filter.isSent(device)) return
+    if (desired === undefined || !filter.allowsOutbound(device)) return
     nightMode.followLamp(device, desired)
     if (action.kind === 'send') this.#send(device, action.value)
   }
 
   #reconcileProgramState(device: string): void {
     const { cluster, filter } = this.options
-    if (!filter.isSent(device)) return
+    if (!filter.allowsOutbound(device)) return
 
-    const desired = cluster.own(device) ?? noState
-    const action = this.#actionFor(device, desired)
+    const desired = cluster.ownValue(device) ?? noState
+    const action = this.#decideActionFor(device, desired)
     if (desired !== noState) this.#ownership.addClaim(device)
     else if (action.kind === 'confirm') this.#ownership.releaseClaim(device)
 
@@ -190,31 +196,37 @@ export class LocalDevices {
   }
 
   #ensureState(device: string, state: DeviceState): void {
-    if (this.#actionFor(device, state).kind === 'send') this.#send(device, state)
+    if (this.#decideActionFor(device, state).kind === 'send') this.#send(device, state)
   }
 
-  #actionFor(device: string, desired: DeviceState | undefined): Action<DeviceState> {
+  #decideActionFor(device: string, desired: DeviceState | undefined): Action<DeviceState> {
     const { cluster, filter } = this.options
     const { observed = noState, unacknowledged } = this.#ledger.get(device)
     const canSeed =
-      observed !== noState && filter.isAccepted(device) && cluster.own(device) === undefined
-    return actionOf({ desired, observed, unacknowledged, canSeed, hasJoined: cluster.hasJoined })
+      observed !== noState && filter.allowsInbound(device) && cluster.ownValue(device) === undefined
+    return decideAction({
+      desired,
+      observed,
+      unacknowledged,
+      canSeed,
+      hasJoined: cluster.hasJoined,
+    })
   }
 
   /** Asterisk need not echo a state, so a marker behind it is the acknowledgement. */
   #send(device: string, state: DeviceState): void {
     const { node, link } = this.options
-    const expected = this.#ledger.expectEcho(device, state)
+    const expectedEchoes = this.#ledger.expectEcho(device, state)
     this.#reportedSinceSent.delete(device)
 
     const onMarker = (): void => {
-      if (!this.#ledger.acknowledge(device, expected)) return
+      if (!this.#ledger.acknowledge(device, expectedEchoes)) return
       // An Asterisk that ignores the device would be sent its state for ever.
       const wasReported = this.#reportedSinceSent.delete(device)
       if (wasReported) this.reconcile(device)
     }
     const slot = { entity: node.entity, device }
-    sendState(this.options, slot, state, () => link.afterQueuedReports(onMarker))
+    sendDeviceState(this.options, slot, state, () => link.afterQueuedReports(onMarker))
   }
 
   #knownSwitches(): string[] {
@@ -222,7 +234,7 @@ export class LocalDevices {
   }
 }
 
-function stateOf(device: string, { value }: Report): DeviceState {
-  const hasCallEnded = value === 'NOT_INUSE' && perCallDevice.test(device)
+function reportedStateOf(device: string, { value }: Report): DeviceState {
+  const hasCallEnded = value === 'NOT_INUSE' && perCallDevicePattern.test(device)
   return hasCallEnded ? noState : (value as DeviceState)
 }

@@ -7,33 +7,33 @@ import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import type { Link } from '../link/link.ts'
-import { foreignEntity } from '../link/state-message.ts'
-import { actionOf, seedTime } from '../reconciler/action.ts'
+import { unreportedEntityId } from '../link/state-message.ts'
+import { decideAction, seedTime } from '../reconciler/action.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { KeyRecord, Ledger } from '../reconciler/ledger.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import {
   logReport,
   timeOfChange,
-  verdictOf,
+  classifyReport,
   type Report,
-  type Verdict,
+  type ReportVerdict,
 } from '../reconciler/report.ts'
 import type { AsteriskSettings } from '../settings.ts'
-import { StorageGuesser } from './storage-guesser.ts'
+import { SharedStorageDetector } from './storage-guesser.ts'
 
 /** A report that arrives this soon after Asterisk has accepted a count can be the older one. */
-const crossingMs = 5000
+const crossingWindowMs = 5000
 
-const empty = '0/0'
+const emptyCounts = '0/0'
 
 /** The count in Asterisk's cache, and how it got there. */
-type Cached =
+type CachedCounts =
   | { readonly kind: 'reported'; readonly value: string }
   | { readonly kind: 'sent'; readonly value: string }
   | { readonly kind: 'delivered'; readonly value: string; readonly at: number }
 
-export interface MailboxesOptions {
+export interface MailboxReconcilerOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
   readonly link: Link
@@ -42,17 +42,17 @@ export interface MailboxesOptions {
   readonly log: Log
 }
 
-export class Mailboxes implements Reconciler {
+export class MailboxReconciler implements Reconciler {
   readonly #cluster: ClusterChannel<'mwi'>
   readonly #ledger: Ledger
-  readonly #guesser: StorageGuesser
+  readonly #storageDetector: SharedStorageDetector
   /** A mailbox is missing while its cached count is uncertain. */
-  readonly #cache = new Map<string, Cached>()
+  readonly #asteriskCache = new Map<string, CachedCounts>()
 
-  constructor(private readonly options: MailboxesOptions) {
+  constructor(private readonly options: MailboxReconcilerOptions) {
     this.#cluster = new ClusterChannel(options.node, 'mwi', options.log)
     this.#ledger = options.ledger
-    this.#guesser = new StorageGuesser(options.clock)
+    this.#storageDetector = new SharedStorageDetector(options.clock)
   }
 
   restore(): void {
@@ -73,18 +73,18 @@ export class Mailboxes implements Reconciler {
 
   stop(): void {
     this.#cluster.close()
-    this.#guesser.discardAll()
+    this.#storageDetector.discardAll()
   }
 
   // From Asterisk to the cluster
 
   onAsteriskRestart(): void {
-    this.#cache.clear()
+    this.#asteriskCache.clear()
   }
 
   onAsteriskReady(): void {
-    for (const [mailbox, { kind }] of this.#cache) {
-      if (kind !== 'reported') this.#cache.delete(mailbox)
+    for (const [mailbox, { kind }] of this.#asteriskCache) {
+      if (kind !== 'reported') this.#asteriskCache.delete(mailbox)
     }
     this.#reconcileAll()
   }
@@ -97,7 +97,7 @@ export class Mailboxes implements Reconciler {
 
   /** Messages outlive their server, so no mailbox is withdrawn. */
   onAsteriskLost(): void {
-    this.#guesser.discardAll()
+    this.#storageDetector.discardAll()
   }
 
   onReport(mailbox: string, report: Report): void {
@@ -107,74 +107,87 @@ export class Mailboxes implements Reconciler {
       return logReport(log, mailbox, report.value, { kind: 'ignored', rule: 'filtered' })
     }
 
-    this.#guesser.discard(mailbox)
-    const isUnchanged = report.isLive && report.value === this.#recordOf(mailbox).observed
-    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined) {
-      this.#guesser.delay(mailbox, report, (name, guessed) => this.#accept(name, guessed))
+    this.#storageDetector.discard(mailbox)
+    const isUnchanged = report.isLive && report.value === this.#effectiveRecordOf(mailbox).observed
+    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.ownValue(mailbox) !== undefined) {
+      this.#storageDetector.delay(mailbox, report, (name, delayedReport) =>
+        this.#applyReport(name, delayedReport),
+      )
     } else {
-      this.#accept(mailbox, { ...report, isFromSharedStorage: mailboxStorage !== 'separate' })
+      this.#applyReport(mailbox, { ...report, isFromSharedStorage: mailboxStorage !== 'separate' })
     }
   }
 
-  #accept(mailbox: string, report: Report): void {
+  #applyReport(mailbox: string, report: Report): void {
     const { value, isLive } = report
-    const before = this.#recordOf(mailbox)
-    const verdict = verdictOf(report, before)
+    const previousRecord = this.#effectiveRecordOf(mailbox)
+    const verdict = classifyReport(report, previousRecord)
     logReport(this.options.log, mailbox, value, verdict)
 
     // If the report has crossed a count from the node, the cache can have either.
     const mayHaveCrossed = isLive
       ? this.#wasJustSent(mailbox)
-      : verdict.kind === 'change' && before.syncedTime !== undefined
-    if (mayHaveCrossed) this.#cache.delete(mailbox)
-    else this.#cache.set(mailbox, { kind: 'reported', value })
+      : verdict.kind === 'change' && previousRecord.syncedTime !== undefined
+    if (mayHaveCrossed) this.#asteriskCache.delete(mailbox)
+    else this.#asteriskCache.set(mailbox, { kind: 'reported', value })
 
     if (verdict.kind !== 'echo') this.#ledger.update(mailbox, { observed: value })
-    this.#publish(mailbox, report, verdict, before)
+    this.#publishReport(mailbox, report, verdict, previousRecord)
     this.#reconcile(mailbox)
   }
 
-  #publish(mailbox: string, report: Report, verdict: Verdict, before: KeyRecord): void {
+  #publishReport(
+    mailbox: string,
+    report: Report,
+    verdict: ReportVerdict,
+    previousRecord: KeyRecord,
+  ): void {
     const { value, isLive } = report
     const counts = parseCounts(value)
 
     if (verdict.kind === 'change') {
       // A message that waits only on this server must light the lamp, whenever it was left.
-      const waitsHere = counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
-      if (isLive || waitsHere) {
-        const isNews = value !== before.observed || value !== this.#clusterValue(mailbox)
-        if (isNews) return this.#cluster.publish(mailbox, counts)
-      } else if (before.syncedTime !== undefined) {
-        return this.#cluster.publish(mailbox, counts, { time: timeOfChange(report, before) })
+      const hasLocalNewMessages =
+        counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
+      if (isLive || hasLocalNewMessages) {
+        const isNewValue =
+          value !== previousRecord.observed || value !== this.#clusterValue(mailbox)
+        if (isNewValue) return this.#cluster.publish(mailbox, counts)
+      } else if (previousRecord.syncedTime !== undefined) {
+        return this.#cluster.publish(mailbox, counts, {
+          time: timeOfChange(report, previousRecord),
+        })
       }
     }
 
     // The empty spool of a new server must not turn off the lamps of the others.
-    if (this.#cluster.own(mailbox) === undefined) {
+    if (this.#cluster.ownValue(mailbox) === undefined) {
       this.#cluster.publish(mailbox, counts, { time: seedTime })
     }
   }
 
   /** A new or withdrawn mailbox is empty. Releases without a ledger have left only the entry. */
-  #recordOf(mailbox: string): KeyRecord {
+  #effectiveRecordOf(mailbox: string): KeyRecord {
     const record = this.#ledger.get(mailbox)
     if (record.observed !== undefined) {
-      return this.#cluster.hasTombstone(mailbox) ? { observed: empty, unacknowledged: [] } : record
+      return this.#cluster.hasTombstone(mailbox)
+        ? { observed: emptyCounts, unacknowledged: [] }
+        : record
     }
 
     const { unacknowledged } = record
-    const own = this.#cluster.own(mailbox)
-    if (own === undefined) return { observed: empty, unacknowledged }
+    const ownCounts = this.#cluster.ownValue(mailbox)
+    if (ownCounts === undefined) return { observed: emptyCounts, unacknowledged }
     return {
-      observed: formatCounts(own),
+      observed: formatCounts(ownCounts),
       unacknowledged,
-      syncedTime: this.#cluster.timeOf(mailbox),
+      syncedTime: this.#cluster.newestTimeOf(mailbox),
     }
   }
 
   #wasJustSent(mailbox: string): boolean {
-    const cached = this.#cache.get(mailbox)
-    if (cached?.kind === 'delivered') return this.options.clock.now() - cached.at < crossingMs
+    const cached = this.#asteriskCache.get(mailbox)
+    if (cached?.kind === 'delivered') return this.options.clock.now() - cached.at < crossingWindowMs
     return cached?.kind === 'sent'
   }
 
@@ -192,9 +205,9 @@ export class Mailboxes implements Reconciler {
     this.#markSynced(mailbox)
     if (settings.mode !== 'bridge' || settings.mailboxesOut?.test(mailbox) === false) return
 
-    const cached = this.#cache.get(mailbox)
-    const action = actionOf({
-      desired: this.#clusterValue(mailbox) ?? (isReplaced ? empty : undefined),
+    const cached = this.#asteriskCache.get(mailbox)
+    const action = decideAction({
+      desired: this.#clusterValue(mailbox) ?? (isReplaced ? emptyCounts : undefined),
       observed: cached?.kind === 'sent' ? undefined : cached?.value,
       unacknowledged: cached?.kind === 'sent' ? [cached.value] : [],
       hasJoined: this.#cluster.hasJoined,
@@ -211,14 +224,14 @@ export class Mailboxes implements Reconciler {
       uniqueid: mailbox,
       old: oldMessages,
       new: newMessages,
-      eid: foreignEntity,
+      eid: unreportedEntityId,
     } as const
 
     const sent = { kind: 'sent', value } as const
-    this.#cache.set(mailbox, sent)
+    this.#asteriskCache.set(mailbox, sent)
     link.publisher.send(mailbox, message, () => {
-      if (this.#cache.get(mailbox) !== sent) return
-      this.#cache.set(mailbox, { kind: 'delivered', value, at: clock.now() })
+      if (this.#asteriskCache.get(mailbox) !== sent) return
+      this.#asteriskCache.set(mailbox, { kind: 'delivered', value, at: clock.now() })
     })
   }
 
@@ -232,12 +245,12 @@ export class Mailboxes implements Reconciler {
     const isShared = settings.mailboxStorage === 'shared'
     const observed = isShared ? (this.#clusterValue(mailbox) ?? previous) : previous
     if (observed === undefined) return
-    this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.timeOf(mailbox) })
+    this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.newestTimeOf(mailbox) })
 
     // Asterisk's queue can still have a report of the previous count.
     if (previous === undefined || previous === observed) return
-    const expected = this.#ledger.expectEcho(mailbox, previous)
-    link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expected))
+    const expectedEchoes = this.#ledger.expectEcho(mailbox, previous)
+    link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expectedEchoes))
   }
 
   #clusterValue(mailbox: string): string | undefined {

@@ -10,23 +10,23 @@ import { noState, type DeviceContext } from './device-context.ts'
  *
  * Of Asterisk and a program, the last one to change the state owns it.
  */
-export type Owner = 'asterisk' | 'program' | 'cluster'
+export type DeviceOwner = 'asterisk' | 'program' | 'cluster'
 
-export class Ownership {
-  readonly #copied = new Map<string, DeviceState>()
+export class DeviceOwnership {
+  readonly #copiedStates = new Map<string, DeviceState>()
 
   constructor(private readonly context: DeviceContext) {}
 
   /** The entries of this node that copy a state of Asterisk. */
-  get copied(): ReadonlyMap<string, DeviceState> {
-    return this.#copied
+  get copiedStates(): ReadonlyMap<string, DeviceState> {
+    return this.#copiedStates
   }
 
-  ownerOf(device: string): Owner {
+  ownerOf(device: string): DeviceOwner {
     const { cluster, filter, sentStates } = this.context
     if (filter.isSharedSwitch(device)) return 'cluster'
 
-    const isSetByProgram = !this.#copied.has(device) && cluster.own(device) !== undefined
+    const isSetByProgram = !this.#copiedStates.has(device) && cluster.ownValue(device) !== undefined
     return isSetByProgram || sentStates.has(this.#slotOf(device)) ? 'program' : 'asterisk'
   }
 
@@ -34,21 +34,21 @@ export class Ownership {
   copyToCluster(device: string, state: DeviceState): void {
     const { cluster } = this.context
     const value = state === noState ? undefined : state
-    if (this.#copied.get(device) === value && cluster.own(device) === value) return
+    if (this.#copiedStates.get(device) === value && cluster.ownValue(device) === value) return
 
-    if (value === undefined) this.#copied.delete(device)
-    else this.#copied.set(device, value)
+    if (value === undefined) this.#copiedStates.delete(device)
+    else this.#copiedStates.set(device, value)
     cluster.publish(device, value, { kept: false })
   }
 
   /** If the entry of this node differs from the copied state, a program has taken it over. */
   onOwnEntry(device: string): void {
     const { cluster, filter } = this.context
-    const copied = this.#copied.get(device)
-    if (copied === undefined || copied === cluster.own(device)) return
+    const copiedState = this.#copiedStates.get(device)
+    if (copiedState === undefined || copiedState === cluster.ownValue(device)) return
 
-    this.#copied.delete(device)
-    if (filter.isSent(device)) this.addClaim(device)
+    this.#copiedStates.delete(device)
+    if (filter.allowsOutbound(device)) this.addClaim(device)
   }
 
   /** A claim lets a program own a device without an entry, until Asterisk has dropped its state. */

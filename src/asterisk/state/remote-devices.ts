@@ -4,14 +4,14 @@
  */
 import type { DeviceState } from '../../model/device-state.ts'
 import { slotKey, type DeviceSlot } from '../storage/sent-states.ts'
-import { noState, sendState, type DeviceContext } from './device-context.ts'
+import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
 
 /**
  * From 20.21, 22.11 and 23.5 on, a hint takes UNKNOWN for idle and does not ask the device. So the
  * phone of another server is withdrawn as INVALID, which its driver would answer too. Any state
  * that this Asterisk has for the same name outranks it.
  */
-const phone = /^(PJSIP|SIP|IAX2)\//i
+const phonePattern = /^(PJSIP|SIP|IAX2)\//i
 
 export class RemoteDevices {
   constructor(private readonly context: DeviceContext) {}
@@ -21,21 +21,21 @@ export class RemoteDevices {
     if (!this.#canSend) return
 
     this.context.sentStates.add(slot)
-    sendState(this.context, slot, state)
+    sendDeviceState(this.context, slot, state)
   }
 
   withdraw(slot: DeviceSlot): void {
     if (!this.#canSend) return
 
     const { node, sentStates } = this.context
-    const isRemotePhone = phone.test(slot.device) && slot.entity !== node.entity
+    const isRemotePhone = phonePattern.test(slot.device) && slot.entity !== node.entity
     const state = isRemotePhone ? 'INVALID' : noState
-    sendState(this.context, slot, state, () => sentStates.delete(slot))
+    sendDeviceState(this.context, slot, state, () => sentStates.delete(slot))
   }
 
   /** Sends all desired states, and withdraws the others. */
   resync(): void {
-    for (const { slot, state } of this.#desired()) this.send(slot, state)
+    for (const { slot, state } of this.#desiredStates()) this.send(slot, state)
     this.withdrawStale()
   }
 
@@ -44,17 +44,17 @@ export class RemoteDevices {
     const { node, cluster, sentStates } = this.context
     if (!cluster.hasJoined) return
 
-    const desired = new Set(Array.from(this.#desired(), ({ slot }) => slotKey(slot)))
+    const desiredSlotKeys = new Set(Array.from(this.#desiredStates(), ({ slot }) => slotKey(slot)))
     for (const slot of sentStates.list()) {
-      if (slot.entity !== node.entity && !desired.has(slotKey(slot))) this.withdraw(slot)
+      if (slot.entity !== node.entity && !desiredSlotKeys.has(slotKey(slot))) this.withdraw(slot)
     }
   }
 
-  *#desired(): Generator<{ slot: DeviceSlot; state: DeviceState }> {
+  *#desiredStates(): Generator<{ slot: DeviceSlot; state: DeviceState }> {
     const { node, cluster, filter } = this.context
     for (const { entity, key: device, value: state, counted } of cluster.entries()) {
       if (!counted || entity === node.entity || filter.isSharedSwitch(device)) continue
-      if (filter.isSent(device)) yield { slot: { entity, device }, state }
+      if (filter.allowsOutbound(device)) yield { slot: { entity, device }, state }
     }
   }
 

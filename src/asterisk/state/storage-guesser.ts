@@ -7,34 +7,38 @@ import type { Clock } from '../../cluster/environment.ts'
 import type { Report } from '../reconciler/report.ts'
 
 /** `voicemail reload` reports all mailboxes within this time. */
-const reloadMs = 250
+const reloadWindowMs = 250
 
-export class StorageGuesser {
-  readonly #delayed = new Map<string, Report>()
+export class SharedStorageDetector {
+  readonly #delayedReports = new Map<string, Report>()
 
   constructor(readonly clock: Clock) {}
 
   /** Delays a report, and then passes it on with `isFromSharedStorage`. */
   delay(mailbox: string, report: Report, accept: (mailbox: string, report: Report) => void): void {
-    this.#delayed.set(mailbox, report)
-    if (this.#delayed.size > 1) return
+    this.#delayedReports.set(mailbox, report)
+    if (this.#delayedReports.size > 1) return
 
-    this.clock.after(reloadMs, () => {
-      const reports = [...this.#delayed]
-      this.#delayed.clear()
+    this.clock.after(reloadWindowMs, () => {
+      const reports = [...this.#delayedReports]
+      this.#delayedReports.clear()
 
       // One mailbox can have several names, such as `100@default` and `100@device`.
-      const distinct = new Set(reports.map(([name, { value }]) => `${name.split('@')[0]} ${value}`))
-      const isFromSharedStorage = distinct.size === 1
-      for (const [name, each] of reports) accept(name, { ...each, isFromSharedStorage })
+      const distinctReports = new Set(
+        reports.map(([name, { value }]) => `${name.split('@')[0]} ${value}`),
+      )
+      const isFromSharedStorage = distinctReports.size === 1
+      for (const [name, delayedReport] of reports) {
+        accept(name, { ...delayedReport, isFromSharedStorage })
+      }
     })
   }
 
   discard(mailbox: string): void {
-    this.#delayed.delete(mailbox)
+    this.#delayedReports.delete(mailbox)
   }
 
   discardAll(): void {
-    this.#delayed.clear()
+    this.#delayedReports.clear()
   }
 }

@@ -9,37 +9,37 @@ import { combineDeviceStates, type DeviceState } from '../../model/device-state.
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 
 /** The phones that are named after a number. `99` and the number is the web phone. */
-export const usualDevices = (number: string): string[] => [
+export const standardDevicesOf = (number: string): string[] => [
   `PJSIP/${number}`,
   `PJSIP/99${number}`,
   `SIP/${number}`,
   `IAX2/${number}`,
 ]
 
-export const userDevice = (number: string): string => `User:${number}`
+export const userDeviceOf = (number: string): string => `User:${number}`
 
-export const pauseDevice = (number: string): string => `Pause:${number}`
+export const pauseDeviceOf = (number: string): string => `Pause:${number}`
 
 /** Asterisk sets this device to INUSE while a member of a queue is paused. */
-const queuePause = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
+const queuePausePattern = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
 
 /** The phones with other names, by the number of their user. */
 type UserPhones = ReadonlyMap<string, readonly string[]>
 
 /** Keeps these devices up to date while the node runs. Call it before the node starts. */
-export function followUsers(node: Node, phones: UserPhones, log: Log): void {
-  const users = new UserDevices(new ClusterChannel(node, 'device_state', log), phones)
+export function publishUserDevices(node: Node, phones: UserPhones, log: Log): void {
+  const userDevices = new UserDevices(new ClusterChannel(node, 'device_state', log), phones)
   node.addEventListener('entry', ({ detail: { channel, key, entity } }) => {
     const isOwnDevice = channel === 'device_state' && entity === node.entity
-    if (isOwnDevice && node.status !== 'stopped') users.onOwnEntry(key)
+    if (isOwnDevice && node.status !== 'stopped') userDevices.onOwnEntry(key)
   })
 }
 
 class UserDevices {
   /** The users of each phone. */
-  readonly #users = new Map<string, string[]>()
+  readonly #usersByPhone = new Map<string, string[]>()
   /** The pause devices of each agent, one for each queue. */
-  readonly #pauses = new Map<string, Set<string>>()
+  readonly #pauseDevicesByAgent = new Map<string, Set<string>>()
 
   constructor(
     readonly cluster: ClusterChannel<'device_state'>,
@@ -47,41 +47,51 @@ class UserDevices {
   ) {
     for (const [user, devices] of phones) {
       for (const device of devices) {
-        this.#users.set(device, [...(this.#users.get(device) ?? []), user])
+        this.#usersByPhone.set(device, [...(this.#usersByPhone.get(device) ?? []), user])
       }
     }
   }
 
   onOwnEntry(device: string): void {
-    for (const user of this.#users.get(device) ?? []) this.#updateUser(user)
+    for (const user of this.#usersByPhone.get(device) ?? []) this.#updateUser(user)
 
-    const [, agent] = queuePause.exec(device) ?? []
-    if (agent !== undefined) this.#pauses.set(agent, new Set(this.#pauses.get(agent)).add(device))
+    const [, agent] = queuePausePattern.exec(device) ?? []
+    if (agent !== undefined) {
+      this.#pauseDevicesByAgent.set(
+        agent,
+        new Set(this.#pauseDevicesByAgent.get(agent)).add(device),
+      )
+    }
     // Asterisk can report the phone of an agent after her pause.
     this.#updatePause(agent ?? device.slice(device.indexOf('/') + 1))
   }
 
   #updateUser(user: string): void {
-    const states = this.#statesOf(this.phones.get(user) ?? [])
-    this.#publish(userDevice(user), states.length === 0 ? undefined : combineDeviceStates(states))
+    const states = this.#ownStatesOf(this.phones.get(user) ?? [])
+    this.#publishIfChanged(
+      userDeviceOf(user),
+      states.length === 0 ? undefined : combineDeviceStates(states),
+    )
   }
 
   #updatePause(agent: string): void {
-    const pauses = this.#pauses.get(agent)
-    if (pauses === undefined) return
+    const pauseDevices = this.#pauseDevicesByAgent.get(agent)
+    if (pauseDevices === undefined) return
 
     // A pause on a server that only has her in a queue concerns this queue alone.
-    const hasUsualPhone = this.#statesOf(usualDevices(agent)).some((state) => state !== 'INVALID')
-    const isHomeServer = hasUsualPhone || this.phones.has(agent)
-    const isPaused = isHomeServer && this.#statesOf(pauses).includes('INUSE')
-    this.#publish(pauseDevice(agent), isPaused ? 'INUSE' : undefined)
+    const hasStandardPhone = this.#ownStatesOf(standardDevicesOf(agent)).some(
+      (state) => state !== 'INVALID',
+    )
+    const isHomeServer = hasStandardPhone || this.phones.has(agent)
+    const isPaused = isHomeServer && this.#ownStatesOf(pauseDevices).includes('INUSE')
+    this.#publishIfChanged(pauseDeviceOf(agent), isPaused ? 'INUSE' : undefined)
   }
 
-  #statesOf(devices: Iterable<string>): DeviceState[] {
-    return [...devices].flatMap((device) => this.cluster.own(device) ?? [])
+  #ownStatesOf(devices: Iterable<string>): DeviceState[] {
+    return [...devices].flatMap((device) => this.cluster.ownValue(device) ?? [])
   }
 
-  #publish(device: string, state: DeviceState | undefined): void {
-    if (state !== this.cluster.own(device)) this.cluster.publish(device, state)
+  #publishIfChanged(device: string, state: DeviceState | undefined): void {
+    if (state !== this.cluster.ownValue(device)) this.cluster.publish(device, state)
   }
 }

@@ -6,7 +6,7 @@
 import type { Files } from './files.ts'
 
 /** The file is compacted when it has this many lines more than twice the number of keys. */
-const spareLines = 10_000
+const compactionSlackLines = 10_000
 
 export interface JournalOptions {
   /** Without a path, the map is only in memory. */
@@ -20,7 +20,7 @@ export interface JournalOptions {
 
 export class Journal {
   readonly #values = new Map<string, string>()
-  readonly #unwritten: string[] = []
+  readonly #pendingLines: string[] = []
   /** After a crash or a failed write the file is `torn`, and the next write replaces it. */
   #lineCount: number | 'torn' = 0
   #flushing: Promise<void> | undefined
@@ -60,7 +60,7 @@ export class Journal {
   set(key: string, value = ''): void {
     if (this.#values.get(key) === value) return
     this.#values.set(key, value)
-    this.#enqueue(lineOf([key, value]))
+    this.#enqueue(formatSetLine([key, value]))
   }
 
   delete(key: string): void {
@@ -68,7 +68,7 @@ export class Journal {
   }
 
   /** Writes the file if the last attempt failed. */
-  retry(): void {
+  retryFailedWrite(): void {
     if (this.#lineCount === 'torn') this.#enqueue('')
   }
 
@@ -81,13 +81,13 @@ export class Journal {
     const { path } = this.options
     if (path === undefined) return
 
-    this.#unwritten.push(line)
+    this.#pendingLines.push(line)
     this.#flushing ??= this.#flush(path)
   }
 
   async #flush(path: string): Promise<void> {
     try {
-      while (this.#unwritten.length > 0) await this.#write(path, this.#unwritten.splice(0))
+      while (this.#pendingLines.length > 0) await this.#write(path, this.#pendingLines.splice(0))
       this.options.onWritten()
     } catch (error) {
       this.#lineCount = 'torn'
@@ -99,16 +99,16 @@ export class Journal {
 
   #write(path: string, lines: readonly string[]): Promise<void> {
     const { files } = this.options
-    const linesMax = 2 * this.size + spareLines
-    if (this.#lineCount !== 'torn' && this.#lineCount + lines.length < linesMax) {
+    const maxLines = 2 * this.size + compactionSlackLines
+    if (this.#lineCount !== 'torn' && this.#lineCount + lines.length < maxLines) {
       this.#lineCount += lines.length
       return files.append(path, lines.join(''))
     }
 
     this.#lineCount = this.size
-    return files.replace(path, this.entries().map(lineOf).join(''))
+    return files.replace(path, this.entries().map(formatSetLine).join(''))
   }
 }
 
-const lineOf = ([key, value]: readonly [string, string]): string =>
+const formatSetLine = ([key, value]: readonly [string, string]): string =>
   value === '' ? `+${key}\n` : `+${key}\t${value}\n`

@@ -9,7 +9,7 @@ export interface RestartFileOptions {
   /** Without a path, nothing is saved. */
   readonly path: string | undefined
   /** Begins the line that is logged for a failure. */
-  readonly failure: (action: 'save' | 'restore') => string
+  readonly describeFailure: (action: 'save' | 'restore') => string
   readonly log: Log
   readonly files?: Files
 }
@@ -18,12 +18,14 @@ export class RestartFile<Content> {
   constructor(private readonly options: RestartFileOptions) {}
 
   async save(content: Content): Promise<void> {
-    await this.#attempt('save', (files, path) => files.replace(path, JSON.stringify(content)))
+    await this.#runLoggingErrors('save', (files, path) =>
+      files.replace(path, JSON.stringify(content)),
+    )
   }
 
   /** Resolves with undefined if there is no file, or `parse` cannot use its content. */
   read<Result>(parse: (content: Content) => Result): Promise<Result | undefined> {
-    return this.#attempt('restore', async (files, path) => {
+    return this.#runLoggingErrors('restore', async (files, path) => {
       const text = await files.read(path)
       return text === undefined ? undefined : parse(JSON.parse(text) as Content)
     })
@@ -31,7 +33,7 @@ export class RestartFile<Content> {
 
   /** Reads the file once. A later run must not take it for its own. */
   consume<Result>(parse: (content: Content) => Result): Promise<Result | undefined> {
-    return this.#attempt('restore', async (files, path) => {
+    return this.#runLoggingErrors('restore', async (files, path) => {
       const text = await files.read(path)
       if (text === undefined) return undefined
       await files.remove(path)
@@ -40,21 +42,21 @@ export class RestartFile<Content> {
   }
 
   async remove(): Promise<void> {
-    await this.#attempt('save', (files, path) => files.remove(path))
+    await this.#runLoggingErrors('save', (files, path) => files.remove(path))
   }
 
-  async #attempt<Result>(
+  async #runLoggingErrors<Result>(
     action: 'save' | 'restore',
-    work: (files: Files, path: string) => Promise<Result>,
+    operation: (files: Files, path: string) => Promise<Result>,
   ): Promise<Result | undefined> {
-    const { path, failure, log, files = systemFiles } = this.options
+    const { path, describeFailure, log, files = systemFiles } = this.options
     if (path === undefined) return undefined
 
     try {
-      return await work(files, path)
+      return await operation(files, path)
     } catch (error) {
       const { message, stack } = error as Error
-      const line = `${failure(action)}: ${message}`
+      const line = `${describeFailure(action)}: ${message}`
       if (isSystemError(error) || error instanceof SyntaxError) log.warn(line)
       else log.error(line, { stack })
       return undefined

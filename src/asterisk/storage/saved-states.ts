@@ -8,7 +8,7 @@ import type { Files } from './files.ts'
 import { RestartFile } from './restart-file.ts'
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
-const savedMaxMs = 60_000
+const maxAgeMs = 60_000
 
 export type DeviceStates = readonly (readonly [device: string, state: DeviceState])[]
 
@@ -21,9 +21,9 @@ export class SavedStates {
     private readonly clock: Clock,
     log: Log,
   ) {
-    const failure = (action: string): string =>
+    const describeFailure = (action: string): string =>
       `asterisk: cannot ${action} the device states of a planned restart`
-    this.#file = new RestartFile({ path, files, log, failure })
+    this.#file = new RestartFile({ path, files, log, describeFailure })
   }
 
   save(devices: DeviceStates): Promise<void> {
@@ -32,9 +32,9 @@ export class SavedStates {
 
   /** Returns the states unless they are stale, and removes the file. */
   async consume(): Promise<DeviceStates> {
-    const fresh = await this.#file.consume(({ time, devices }) =>
-      this.clock.wallMs() - time > savedMaxMs ? [] : [...new Map(devices)],
+    const freshStates = await this.#file.consume(({ time, devices }) =>
+      this.clock.wallMs() - time > maxAgeMs ? [] : [...new Map(devices)],
     )
-    return fresh ?? []
+    return freshStates ?? []
   }
 }

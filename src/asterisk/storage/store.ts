@@ -1,44 +1,44 @@
 /** The files in which a bridge persists what it knows of its Asterisk. */
 import type { Clock, Log } from '../../cluster/environment.ts'
-import type { Problems } from '../problems.ts'
+import type { ProblemTracker } from '../problems.ts'
 import { isSystemError, type Files } from './files.ts'
 import { Journal } from './journal.ts'
 import { SavedStates } from './saved-states.ts'
 import { SentStates } from './sent-states.ts'
 
-export interface StoreOptions {
+export interface BridgeStoreOptions {
   /** All file names begin with this path. Without it, nothing is saved. */
   readonly path: string | undefined
   readonly files: Files
-  readonly problems: Problems
+  readonly problems: ProblemTracker
   readonly clock: Clock
   readonly log: Log
 }
 
-export class Store {
+export class BridgeStore {
   readonly sentStates: SentStates
   readonly savedStates: SavedStates
   /** The ledger of the devices that a program or the cluster owns. */
-  readonly devices: Journal
+  readonly deviceJournal: Journal
   /** The ledger of the mailboxes. */
-  readonly mailboxes: Journal
+  readonly mailboxJournal: Journal
   /** The ledger of the AstDB keys. */
-  readonly astdb: Journal
+  readonly astDbJournal: Journal
   /** Maps the node's default entity ID to the one that it adopted from Asterisk. */
-  readonly entities: Journal
+  readonly adoptedEntityIds: Journal
   readonly #journals: Journal[] = []
   /** The suffixes of the journals whose last read or write failed. */
-  readonly #failing = new Set<string>()
+  readonly #failingSuffixes = new Set<string>()
 
-  constructor(private readonly options: StoreOptions) {
+  constructor(private readonly options: BridgeStoreOptions) {
     const { files, clock, log } = options
 
     this.sentStates = new SentStates(this.#addJournal(''))
     this.savedStates = new SavedStates(this.#pathOf('.own'), files, clock, log)
-    this.devices = this.#addJournal('.steered')
-    this.mailboxes = this.#addJournal('.counted')
-    this.astdb = this.#addJournal('.switched')
-    this.entities = this.#addJournal('.entities')
+    this.deviceJournal = this.#addJournal('.steered')
+    this.mailboxJournal = this.#addJournal('.counted')
+    this.astDbJournal = this.#addJournal('.switched')
+    this.adoptedEntityIds = this.#addJournal('.entities')
   }
 
   async load(): Promise<void> {
@@ -46,7 +46,7 @@ export class Store {
   }
 
   retryFailedWrites(): void {
-    for (const journal of this.#journals) journal.retry()
+    for (const journal of this.#journals) journal.retryFailedWrite()
   }
 
   /** Resolves when everything is written. */
@@ -74,11 +74,11 @@ export class Store {
   #onError(suffix: string, error: Error): void {
     const { problems, log } = this.options
     const { message, stack } = error
-    if (!isSystemError(error) && !this.#failing.has(suffix)) {
+    if (!isSystemError(error) && !this.#failingSuffixes.has(suffix)) {
       log.error(`asterisk: internal error in a journal: ${message}`, { stack })
     }
 
-    this.#failing.add(suffix)
+    this.#failingSuffixes.add(suffix)
     if (problems.has('journal')) return
 
     problems.raise('journal', {
@@ -87,7 +87,7 @@ export class Store {
   }
 
   #onWritten(suffix: string): void {
-    this.#failing.delete(suffix)
-    if (this.#failing.size === 0) this.options.problems.clear('journal')
+    this.#failingSuffixes.delete(suffix)
+    if (this.#failingSuffixes.size === 0) this.options.problems.clear('journal')
   }
 }

@@ -1,23 +1,23 @@
 /** The commands that show how a key of any channel gets its state: `explain` and `watch`. */
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import type { ChangeEvent, EntryEvent, History } from '../../control/schemas.ts'
-import { builtInChannel, builtInNames } from '../../model/built-in-channels.ts'
+import { findBuiltInChannel, builtInChannelNames } from '../../model/built-in-channels.ts'
 import {
-  dateText,
+  formatDateTime,
   expiryColumn,
-  paint,
-  table,
-  timeText,
-  valueText,
+  colourize,
+  formatTable,
+  formatTime,
+  formatValue,
   type Output,
 } from '../terminal.ts'
 import { command, query, type Command } from '../command.ts'
-import { durationMs } from './duration.ts'
+import { parseDurationMs } from './duration.ts'
 
-const channelChoices = `${builtInNames.slice(0, -1).join(', ')} or ${builtInNames.at(-1)}`
+const channelChoices = `${builtInChannelNames.slice(0, -1).join(', ')} or ${builtInChannelNames.at(-1)}`
 
-export const changeCommands: readonly Command[] = [
+export const explainAndWatchCommands: readonly Command[] = [
   query({
     usage: 'explain <device>',
     summary: 'Show why a device has its state',
@@ -32,36 +32,40 @@ export const changeCommands: readonly Command[] = [
       'explain 100@default',
       'explain desk/104',
     ],
-    async request({ client, args: [name], options: { channel: chosen, since } }) {
-      const channel = chosen ?? (await channelOf(name, client))
+    async request({ client, args: [name], options: { channel: chosenChannel, since } }) {
+      const channel = chosenChannel ?? (await guessChannel(name, client))
       // Only the node knows the spellings of a device, so it corrects them.
-      const key = builtInChannel(channel)?.parseKey(name, () => true) ?? name
+      const key = findBuiltInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined
         ? explanation
         : {
             ...explanation,
-            history: await client.history(channel, key, new Date(Date.now() - durationMs(since))),
+            history: await client.history(
+              channel,
+              key,
+              new Date(Date.now() - parseDurationMs(since)),
+            ),
           }
     },
     show(explanation, output) {
       const { channel, key, value, rule, entries, expiresAt } = explanation
-      const history = 'history' in explanation ? historyText(explanation.history, output) : []
-      const until = expiresAt === undefined ? '' : ` until ${dateText(expiresAt)}`
+      const history = 'history' in explanation ? formatHistory(explanation.history, output) : []
+      const expiryNote = expiresAt === undefined ? '' : ` until ${formatDateTime(expiresAt)}`
       const isUnset = value === null || value === undefined
-      const now = isUnset
+      const stateLine = isUnset
         ? `${key} has no ${channel === 'device_state' ? 'state' : 'value'}. ${rule}`
-        : `${key} is ${paint(output, valueText(channel, value) || 'empty')}${until}. ${rule}`
-      const reports = table(output, entries, {
+        : `${key} is ${colourize(output, formatValue(channel, value) || 'empty')}${expiryNote}. ${rule}`
+      const reports = formatTable(output, entries, {
         SERVER: ({ name }) => name,
         ENTITY: ({ entity }) => entity,
-        REPORTS: (entry) => valueText(channel, entry.value),
-        SINCE: ({ time }) => (time === 0 ? '-' : dateText(time)),
+        REPORTS: (entry) => formatValue(channel, entry.value),
+        SINCE: ({ time }) => (time === 0 ? '-' : formatDateTime(time)),
         MEMBER: ({ status }) => status,
         COUNTS: ({ counted }) => (counted ? 'yes' : 'no'),
         ...expiryColumn(entries),
       })
-      return [...history, now, ...(entries.length === 0 ? [] : [reports])].join('\n')
+      return [...history, stateLine, ...(entries.length === 0 ? [] : [reports])].join('\n')
     },
   }),
   command({
@@ -79,18 +83,18 @@ export const changeCommands: readonly Command[] = [
       options: { channel, json },
       terminal: { stdout, stderr },
     }) {
-      const onConnection = (isConnected: boolean): void =>
+      const onConnectionChange = (isConnected: boolean): void =>
         void stderr.write(
           isConnected
             ? 'connected again\n'
             : 'the node does not answer: waiting until it is back\n',
         )
-      for await (const event of client.follow(
+      for await (const event of client.followEvents(
         { pattern, channel, types: ['change'] },
-        onConnection,
+        onConnectionChange,
       )) {
         if (event.type === 'change') {
-          stdout.write(`${json ? JSON.stringify(event) : eventText(event, stdout)}\n`)
+          stdout.write(`${json ? JSON.stringify(event) : formatEvent(event, stdout)}\n`)
         }
         if (event.type === 'reset') stderr.write('changes may be missing here\n')
       }
@@ -102,7 +106,7 @@ export const changeCommands: readonly Command[] = [
  * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such
  * as `100@default` has neither, and a shared value such as `desk/104` looks like a device.
  */
-async function channelOf(name: string, client: ControlClient): Promise<string> {
+async function guessChannel(name: string, client: ApiClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
   if (!isMailbox && (await client.value(name).catch(ifUnsubscribed(undefined))) === undefined) {
     return 'device_state'
@@ -112,17 +116,20 @@ async function channelOf(name: string, client: ControlClient): Promise<string> {
 }
 
 /** What the servers reported for a key, and how the cluster state followed. */
-function historyText({ since, events }: History, output: Output): string[] {
+function formatHistory({ since, events }: History, output: Output): string[] {
   return [
-    `complete since ${timeText(since)}`,
-    ...events.map((event) => eventText(event, output)),
+    `complete since ${formatTime(since)}`,
+    ...events.map((event) => formatEvent(event, output)),
     '',
   ]
 }
 
-function eventText(event: ChangeEvent | EntryEvent, output: Output): string {
-  const time = timeText(event.timestamp)
-  const text = (value: unknown): string => paint(output, valueText(event.channel, value))
-  if (event.type === 'entry') return `${time}  ${event.entityName} reports ${text(event.value)}`
-  return `${time}  ${event.key}: ${text(event.before)} -> ${text(event.after)} by ${event.byName}`
+function formatEvent(event: ChangeEvent | EntryEvent, output: Output): string {
+  const time = formatTime(event.timestamp)
+  const formatColouredValue = (value: unknown): string =>
+    colourize(output, formatValue(event.channel, value))
+  if (event.type === 'entry') {
+    return `${time}  ${event.entityName} reports ${formatColouredValue(event.value)}`
+  }
+  return `${time}  ${event.key}: ${formatColouredValue(event.before)} -> ${formatColouredValue(event.after)} by ${event.byName}`
 }

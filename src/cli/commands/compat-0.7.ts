@@ -7,18 +7,18 @@ import {
   type Symptom,
 } from '../../model/condition.ts'
 
-export function conditionsOf07(node: NodeInfo, members: readonly Member[]): Condition[] {
-  return Array.from(symptomsOf(node, members), (symptom) => {
+export function deriveConditionsFor07(node: NodeInfo, members: readonly Member[]): Condition[] {
+  return Array.from(deriveSymptoms(node, members), (symptom) => {
     const { severity, remedy } = conditionKinds[symptom.kind]
     return { subject: '', severity, entity: node.entity, server: node.name, remedy, ...symptom }
   })
 }
 
-function* symptomsOf(node: NodeInfo, members: readonly Member[]): Generator<Symptom> {
+function* deriveSymptoms(node: NodeInfo, members: readonly Member[]): Generator<Symptom> {
   if (node.joined === false) yield { kind: 'joining', message: conditionKinds.joining.meaning }
 
-  const dead = members.filter(({ status }) => status === 'dead').map(({ name }) => name)
-  for (const server of [...dead, ...(node.missing ?? [])]) {
+  const deadServers = members.filter(({ status }) => status === 'dead').map(({ name }) => name)
+  for (const server of [...deadServers, ...(node.missing ?? [])]) {
     const message = `${server} has crashed or is behind a network partition.`
     yield { kind: 'server-dead', server, entity: '', message }
   }

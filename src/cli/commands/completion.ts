@@ -1,5 +1,5 @@
 /** Completes commands, flags and names in a shell. */
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import { deviceStates } from '../../model/device-state.ts'
 import { commonFlags } from '../command.ts'
 
@@ -7,56 +7,59 @@ import { commonFlags } from '../command.ts'
  * A command as completion sees it: `devstate change <device> <state>`, with flags such as
  * `--since <duration>`.
  */
-export interface Completable {
+export interface CompletableCommand {
   readonly usage: string
   readonly options?: Readonly<Record<string, string>>
 }
 
 /** The completions of the last word of a command line. */
 export async function complete(
-  commands: readonly Completable[],
+  commands: readonly CompletableCommand[],
   words: readonly string[],
-  client: ControlClient,
+  client: ApiClient,
 ): Promise<string[]> {
-  const partial = words.at(-1) ?? ''
-  const found: string[] = []
+  const partialWord = words.at(-1) ?? ''
+  const candidates: string[] = []
   for (const { usage, options = {} } of commands) {
     const flags = Object.keys({ ...commonFlags, ...options })
-    const isValue = (at: number): boolean =>
-      flags.some((flag) => flag.startsWith(`${words[at - 1]} <`))
-    const before = words.slice(0, -1).filter((word, at) => !word.startsWith('-') && !isValue(at))
-    const expected = usage.split(' ')
-    const isMeant = before.every(
-      (word, at) => expected[at] === word.toLowerCase() || /^[<[]/.test(expected[at] ?? ''),
+    const isFlagValue = (index: number): boolean =>
+      flags.some((flag) => flag.startsWith(`${words[index - 1]} <`))
+    const precedingWords = words
+      .slice(0, -1)
+      .filter((word, index) => !word.startsWith('-') && !isFlagValue(index))
+    const usageWords = usage.split(' ')
+    const isMatch = precedingWords.every(
+      (word, index) =>
+        usageWords[index] === word.toLowerCase() || /^[<[]/.test(usageWords[index] ?? ''),
     )
-    if (!isMeant || isValue(words.length - 1)) continue
-    found.push(
-      ...(partial.startsWith('-')
+    if (!isMatch || isFlagValue(words.length - 1)) continue
+    candidates.push(
+      ...(partialWord.startsWith('-')
         ? flags.map((flag) => flag.split(' ')[0] ?? '')
-        : await valuesOf(expected[before.length], client)),
+        : await listCandidates(usageWords[precedingWords.length], client)),
     )
   }
-  return [...new Set(found)]
-    .filter((word) => word.toLowerCase().startsWith(partial.toLowerCase()))
+  return [...new Set(candidates)]
+    .filter((word) => word.toLowerCase().startsWith(partialWord.toLowerCase()))
     .sort()
 }
 
-async function valuesOf(
-  expected: string | undefined,
-  client: ControlClient,
+async function listCandidates(
+  usageWord: string | undefined,
+  client: ApiClient,
 ): Promise<readonly string[]> {
-  if (expected === '<state>') return deviceStates
-  if (expected === '<mailbox>') return (await client.mailboxes()).map(({ name }) => name)
-  if (expected === '<device>' || expected === '[pattern]') {
+  if (usageWord === '<state>') return deviceStates
+  if (usageWord === '<mailbox>') return (await client.mailboxes()).map(({ name }) => name)
+  if (usageWord === '<device>' || usageWord === '[pattern]') {
     return (await client.deviceStates()).map(({ name }) => name)
   }
-  return expected === undefined || /^[<[]/.test(expected) ? [] : [expected]
+  return usageWord === undefined || /^[<[]/.test(usageWord) ? [] : [usageWord]
 }
 
 /**
  * Names come from other servers: what a shell would execute or divide is not put on a command line.
  */
-export const isHarmless = (word: string): boolean => /^[\w.,:/@%+=^-]+$/.test(word)
+export const isShellSafe = (word: string): boolean => /^[\w.,:/@%+=^-]+$/.test(word)
 
 /**
  * What a shell must read to complete the commands of `lampfield`; each script asks the program. The

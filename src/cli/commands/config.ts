@@ -1,12 +1,12 @@
 /** The commands for the configuration file: `lampfield config`. */
 import { existsSync } from 'node:fs'
 import {
-  configurationFile,
-  findingLines,
+  resolveConfigFile,
+  formatProblemLines,
   readConfiguration,
-  sampleConf,
+  formatSampleConf,
 } from '../configuration/configuration.ts'
-import { paint } from '../terminal.ts'
+import { colourize } from '../terminal.ts'
 import { command, type Command } from '../command.ts'
 
 export const configCommands: readonly Command[] = [
@@ -16,7 +16,7 @@ export const configCommands: readonly Command[] = [
     summary: 'Print a sample configuration file',
     help: 'Prints a configuration file with all settings, their meaning and their defaults.',
     examples: ['config sample > lampfield.conf'],
-    run: async ({ terminal }) => void terminal.stdout.write(sampleConf()),
+    run: async ({ terminal }) => void terminal.stdout.write(formatSampleConf()),
   }),
   command({
     usage: 'config check [file]',
@@ -26,28 +26,30 @@ export const configCommands: readonly Command[] = [
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
     async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
-      const { startFaults } = await import('./on-demand.ts')
+      const { findStartErrors } = await import('./on-demand.ts')
       const configuration = readConfiguration({ config: file }, env)
       const { warnings } = configuration
-      const faults = [...configuration.faults, ...(await startFaults(configuration))]
-      const checked = configurationFile({ config: file }, env)
-      const correct = existsSync(checked)
-        ? `${checked} is correct\n`
-        : `there is no ${checked}: a node uses the defaults\n`
-      const findings = [
-        ...faults.map((fault) => ({ severity: 'fault', ...fault })),
+      const errors = [...configuration.errors, ...(await findStartErrors(configuration))]
+      const checkedFile = resolveConfigFile({ config: file }, env)
+      const successMessage = existsSync(checkedFile)
+        ? `${checkedFile} is correct\n`
+        : `there is no ${checkedFile}: a node uses the defaults\n`
+      const problems = [
+        ...errors.map((error) => ({ severity: 'fault', ...error })),
         ...warnings.map((warning) => ({ severity: 'warning', ...warning })),
       ]
       const lines = [
-        ...findingLines(faults, 'error', (message) => paint(stdout, message, 'red')),
-        ...findingLines(warnings, 'warning', (message) => paint(stdout, message, 'yellow')),
+        ...formatProblemLines(errors, 'error', (message) => colourize(stdout, message, 'red')),
+        ...formatProblemLines(warnings, 'warning', (message) =>
+          colourize(stdout, message, 'yellow'),
+        ),
       ].map((line) => `${line}\n`)
       stdout.write(
         json === undefined
-          ? lines.join('') || correct
-          : `${JSON.stringify(findings, undefined, 2)}\n`,
+          ? lines.join('') || successMessage
+          : `${JSON.stringify(problems, undefined, 2)}\n`,
       )
-      return faults.length === 0
+      return errors.length === 0
     },
   }),
 ]

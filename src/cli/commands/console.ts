@@ -1,51 +1,51 @@
 /** The commands of `-rx`, in the words and the layout of Asterisk's console. */
 import { createInterface } from 'node:readline/promises'
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import type { Hint } from '../../control/schemas.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
-import { invalid, LampfieldError } from '../../model/error.ts'
-import { isCustom } from '../../model/name.ts'
-import { complete, type Completable } from './completion.ts'
-import { asteriskListing } from '../import/asterisk-listing.ts'
+import { invalidArgument, LampfieldError } from '../../model/error.ts'
+import { isCustomDevice } from '../../model/name.ts'
+import { complete, type CompletableCommand } from './completion.ts'
+import { formatAsteriskListing } from '../import/asterisk-listing.ts'
 import type { Terminal } from '../terminal.ts'
 
 /** A command in the words of Asterisk's console. */
-interface ConsoleCommand extends Completable {
+interface ConsoleCommand extends CompletableCommand {
   readonly help: string
   /** Returns the output. */
-  readonly run: (client: ControlClient, args: readonly string[]) => Promise<readonly string[]>
+  readonly run: (client: ApiClient, args: readonly string[]) => Promise<readonly string[]>
 }
 
-const rule = '='.repeat(61)
-const thinRule = `=== ${'-'.repeat(57)}`
+const thickSeparator = '='.repeat(61)
+const thinSeparator = `=== ${'-'.repeat(57)}`
 
 /** The layout of `res_ais`, which scripts of administrators may read. */
-const banner = (title: string, sections: readonly (readonly string[])[]): string[] => [
+const formatBanner = (title: string, sections: readonly (readonly string[])[]): string[] => [
   '',
-  rule,
-  `=== ${title} `.padEnd(rule.length, '='),
-  rule,
+  thickSeparator,
+  `=== ${title} `.padEnd(thickSeparator.length, '='),
+  thickSeparator,
   '===',
   ...sections.flatMap((lines) => [
-    thinRule,
+    thinSeparator,
     ...lines.map((line) => `=== ${line}`),
-    thinRule,
+    thinSeparator,
     '===',
   ]),
-  rule,
+  thickSeparator,
   '',
 ]
 
 /** The columns of Asterisk 22. */
-function hintLine({ extension, devices, state, watchers }: Hint): string {
-  const field = (text: string, width: number): string => text.slice(0, width).padEnd(width)
+function formatHintLine({ extension, devices, state, watchers }: Hint): string {
+  const fitToWidth = (text: string, width: number): string => text.slice(0, width).padEnd(width)
   const names = devices.map(({ name }) => name).join('&')
-  const states = `State:${field(state, 15)} Presence:${field('not_set', 15)} Watchers ${String(watchers).padStart(2)}`
-  return `${field(extension, 30)}: ${field(names, 60)}  ${states}`
+  const states = `State:${fitToWidth(state, 15)} Presence:${fitToWidth('not_set', 15)} Watchers ${String(watchers).padStart(2)}`
+  return `${fitToWidth(extension, 30)}: ${fitToWidth(names, 60)}  ${states}`
 }
 
 const showMembers: ConsoleCommand['run'] = async (client) =>
-  banner(
+  formatBanner(
     'Cluster Members',
     (await client.members()).map(({ name, entity, addresses: [address = ''], status }) => [
       `Node Name: ${name}`,
@@ -56,7 +56,7 @@ const showMembers: ConsoleCommand['run'] = async (client) =>
   )
 
 const showChannels: ConsoleCommand['run'] = async (client) =>
-  banner(
+  formatBanner(
     'Event Channels',
     (await client.channels()).map(({ channel, publish, subscribe }) => [
       `Event Channel Name: ${channel}`,
@@ -65,7 +65,7 @@ const showChannels: ConsoleCommand['run'] = async (client) =>
     ]),
   )
 
-const commands: readonly ConsoleCommand[] = [
+const consoleCommands: readonly ConsoleCommand[] = [
   {
     usage: 'core show hints',
     help: 'Show dialplan hints',
@@ -75,7 +75,7 @@ const commands: readonly ConsoleCommand[] = [
       return [
         '',
         '    -= Registered Asterisk Dial Plan Hints =-',
-        ...hints.map(hintLine),
+        ...hints.map(formatHintLine),
         '----------------',
         `- ${hints.length} hints registered`,
       ]
@@ -89,7 +89,7 @@ const commands: readonly ConsoleCommand[] = [
         hint.extension.toLowerCase().startsWith(extension.toLowerCase()),
       )
       return [
-        ...found.map(hintLine),
+        ...found.map(formatHintLine),
         `${found.length} hint${found.length === 1 ? '' : 's'} matching extension ${extension}`,
       ]
     },
@@ -116,22 +116,25 @@ const commands: readonly ConsoleCommand[] = [
         client.settings(),
         client.logLevel(),
       ])
-      const line = (name: string, value: string): string => `${`  ${name}:`.padEnd(30)} ${value}`
+      const formatSetting = (name: string, value: string): string =>
+        `${`  ${name}:`.padEnd(30)} ${value}`
       return [
         '',
         'PBX Core settings',
         '-----------------',
-        line('Version', `Lampfield ${node.version}`),
-        line('Log level', level),
-        line('Startup time', node.startedAt),
-        line('System name', node.name),
-        line('Entity ID', node.entity),
-        line('Data directory', node.dataDirectory),
-        ...node.addresses.map((address) => line('Address', address)),
+        formatSetting('Version', `Lampfield ${node.version}`),
+        formatSetting('Log level', level),
+        formatSetting('Startup time', node.startedAt),
+        formatSetting('System name', node.name),
+        formatSetting('Entity ID', node.entity),
+        formatSetting('Data directory', node.dataDirectory),
+        ...node.addresses.map((address) => formatSetting('Address', address)),
         '',
         '* Configuration',
         '  -------------',
-        ...settings.map(({ name, value, source }) => line(name, `${String(value)}  (${source})`)),
+        ...settings.map(({ name, value, source }) =>
+          formatSetting(name, `${String(value)}  (${source})`),
+        ),
         '',
       ]
     },
@@ -146,7 +149,9 @@ const commands: readonly ConsoleCommand[] = [
     help: 'Log each change of a device (1), or not (0)',
     async run(client, [level = '']) {
       const isOn = /^[1-9]\d*$/.test(level)
-      if (!isOn && !/^(0|off)$/i.test(level)) throw invalid('the level is a number or "off"')
+      if (!isOn && !/^(0|off)$/i.test(level)) {
+        throw invalidArgument('the level is a number or "off"')
+      }
       await client.setLogLevel(isOn ? 'debug' : 'info')
       return [`Core debug is now ${isOn ? '1' : 'OFF'}.`]
     },
@@ -155,7 +160,7 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'devstate list',
     help: 'List the custom device states of the cluster',
     async run(client) {
-      const devices = (await client.deviceStates()).filter(({ name }) => isCustom(name))
+      const devices = (await client.deviceStates()).filter(({ name }) => isCustomDevice(name))
       const dashes = '-'.repeat(69)
       return [
         '',
@@ -174,8 +179,10 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'devstate change <device> <state>',
     help: 'Change a custom device state',
     async run(client, [device = '', state = '']) {
-      if (!isCustom(device)) {
-        throw invalid("The devstate command can only be used to set 'Custom:' device state!")
+      if (!isCustomDevice(device)) {
+        throw invalidArgument(
+          "The devstate command can only be used to set 'Custom:' device state!",
+        )
       }
       await client.setDeviceState(device, parseDeviceState(state))
       return [`Changing ${device.slice('Custom:'.length)} to ${state.toUpperCase()}`]
@@ -185,14 +192,14 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'database show [family] [keytree]',
     help: 'Show the values that all servers share',
     run: async (client, args) =>
-      asteriskListing(await client.values(args.length === 0 ? undefined : args.join('/'))),
+      formatAsteriskListing(await client.values(args.length === 0 ? undefined : args.join('/'))),
   },
   {
     usage: 'database get <family> <key>',
     help: 'Get a shared value',
     async run(client, args) {
       const found = await client.value(args.join('/'))
-      if (found === undefined) throw invalid('Database entry not found.')
+      if (found === undefined) throw invalidArgument('Database entry not found.')
       return [`Value: ${found.value}`]
     },
   },
@@ -209,7 +216,7 @@ const commands: readonly ConsoleCommand[] = [
     help: 'Remove a shared value',
     async run(client, args) {
       if (!(await client.deleteValue(args.join('/')))) {
-        throw invalid('Database entry does not exist.')
+        throw invalidArgument('Database entry does not exist.')
       }
       return ['Database entry removed.']
     },
@@ -219,14 +226,14 @@ const commands: readonly ConsoleCommand[] = [
     help: 'Remove a family of shared values',
     async run(client, args) {
       const { total } = await client.deleteValues(args.join('/'))
-      if (total === 0) throw invalid('Database entries do not exist.')
+      if (total === 0) throw invalidArgument('Database entries do not exist.')
       return [`${total} database entries removed.`]
     },
   },
   {
     usage: 'core show help',
     help: 'List the commands',
-    run: async () => commands.map(({ usage, help }) => `${usage.padEnd(35)} -- ${help}`),
+    run: async () => consoleCommands.map(({ usage, help }) => `${usage.padEnd(35)} -- ${help}`),
   },
 ]
 
@@ -234,44 +241,46 @@ const commands: readonly ConsoleCommand[] = [
  * Splits a line as Asterisk's console does: quotation marks keep spaces together anywhere in a
  * word, and a backslash makes the next character literal.
  */
-function wordsOf(line: string): string[] {
+function splitWords(line: string): string[] {
   const words = line.match(/(?:\\.|"(?:\\.|[^"\\])*"?|[^\s"\\])+/g) ?? []
   return words.map((word) => word.replaceAll(/\\(.)|"/g, '$1'))
 }
 
 /** Understands lines in Asterisk's words, and the commands of `lampfield` that ask a node. */
-export class Console {
+export class AsteriskStyleConsole {
   constructor(
     readonly terminal: Terminal,
-    readonly client: ControlClient,
+    readonly client: ApiClient,
     /**
      * The commands of `lampfield`, and a function that runs one and resolves with its exit code.
      */
-    readonly own: readonly Completable[],
-    readonly runOwn: (words: readonly string[]) => Promise<number>,
+    readonly cliCommands: readonly CompletableCommand[],
+    readonly runCliCommand: (words: readonly string[]) => Promise<number>,
   ) {}
 
   /** Runs one line, and resolves with an exit code. */
   async execute(line: string): Promise<number> {
     const { stdout } = this.terminal
-    const words = wordsOf(line)
-    const typed = words.join(' ').toLowerCase()
-    if (typed === '') return 0
-    const name = ({ usage }: Completable): string => usage.replace(/ ?[<[].*/, '')
-    const isMeant = (command: Completable): boolean => `${typed} `.startsWith(`${name(command)} `)
+    const words = splitWords(line)
+    const normalizedLine = words.join(' ').toLowerCase()
+    if (normalizedLine === '') return 0
+    const commandNameOf = ({ usage }: CompletableCommand): string => usage.replace(/ ?[<[].*/, '')
+    const matchesLine = (command: CompletableCommand): boolean =>
+      `${normalizedLine} `.startsWith(`${commandNameOf(command)} `)
     const command =
-      commands.findLast(isMeant) ?? (/^(help|\?)$/.test(typed) ? commands.at(-1) : undefined)
+      consoleCommands.findLast(matchesLine) ??
+      (/^(help|\?)$/.test(normalizedLine) ? consoleCommands.at(-1) : undefined)
     if (command === undefined) {
-      if (this.own.some(isMeant)) return this.runOwn(words)
+      if (this.cliCommands.some(matchesLine)) return this.runCliCommand(words)
       stdout.write(`No such command '${line.trim()}' (type 'core show help' for a list)\n`)
       return 1
     }
-    const args = words.slice(name(command).split(' ').length)
+    const args = words.slice(commandNameOf(command).split(' ').length)
     try {
-      const required = command.usage.split('<').length - 1
-      const optional = command.usage.split('[').length - 1
-      if (args.length < required || args.length > required + optional) {
-        throw invalid(`Usage: ${command.usage}`)
+      const requiredCount = command.usage.split('<').length - 1
+      const optionalCount = command.usage.split('[').length - 1
+      if (args.length < requiredCount || args.length > requiredCount + optionalCount) {
+        throw invalidArgument(`Usage: ${command.usage}`)
       }
       stdout.write(`${(await command.run(this.client, args)).join('\n')}\n`)
       return 0
@@ -291,36 +300,38 @@ export class Console {
     const isTerminal = stdin.isTTY === true && stdout.isTTY === true
     const completer = async (line: string): Promise<[string[], string]> => {
       const words = line.split(/\s+/)
-      const found = await complete([...commands, ...this.own], words, this.client).catch(
-        (error: unknown) => {
-          // The command itself reports why the node refuses it.
-          if (error instanceof LampfieldError) return []
-          throw error
-        },
-      )
-      return [found.length === 1 ? [`${found[0]} `] : found, words.at(-1) ?? '']
+      const completions = await complete(
+        [...consoleCommands, ...this.cliCommands],
+        words,
+        this.client,
+      ).catch((error: unknown) => {
+        // The command itself reports why the node refuses it.
+        if (error instanceof LampfieldError) return []
+        throw error
+      })
+      return [completions.length === 1 ? [`${completions[0]} `] : completions, words.at(-1) ?? '']
     }
-    const lines = createInterface({
+    const lineReader = createInterface({
       input: stdin,
       ...(isTerminal ? { output: stdout } : {}),
       completer,
       prompt: `${name}*CLI> `,
     })
     // Ctrl-C also ends a command that waits, such as "watch".
-    lines.on('SIGINT', () => process.exit())
+    lineReader.on('SIGINT', () => process.exit())
     if (isTerminal) {
       stdout.write(
         `Connected to Lampfield ${version} currently running on ${name} (pid = ${pid})\n`,
       )
     }
-    let code = 0
-    if (isTerminal) lines.prompt()
-    for await (const line of lines) {
+    let exitCode = 0
+    if (isTerminal) lineReader.prompt()
+    for await (const line of lineReader) {
       if (/^\s*(exit|quit)\s*$/i.test(line)) break
-      code = await this.execute(line)
-      if (isTerminal) lines.prompt()
+      exitCode = await this.execute(line)
+      if (isTerminal) lineReader.prompt()
     }
-    lines.close()
-    return code
+    lineReader.close()
+    return exitCode
   }
 }

@@ -1,10 +1,10 @@
 /** The commands for device states and hints. */
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
-import { paint, table, timeText, warn } from '../terminal.ts'
+import { colourize, formatTable, formatTime, printWarning } from '../terminal.ts'
 import { command, query, type Command } from '../command.ts'
-import { forOption, ttlOf } from './duration.ts'
+import { ttlFlag, parseTtlOption } from './duration.ts'
 
 export const deviceCommands: readonly Command[] = [
   query({
@@ -16,23 +16,33 @@ export const deviceCommands: readonly Command[] = [
     },
     examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
     request: ({ client, args: [pattern], options: { server } }) =>
-      server === undefined ? client.deviceStates(pattern) : reportedBy(server, pattern, client),
+      server === undefined
+        ? client.deviceStates(pattern)
+        : fetchReportedDevices(server, pattern, client),
     show(devices: readonly ReportedDevice[], output) {
       const [first] = devices
       if (first === undefined) return 'no such device is reported'
-      const since: Readonly<Record<string, (device: ReportedDevice) => string>> =
-        first.time === undefined ? {} : { SINCE: ({ time = 0 }: ReportedDevice) => timeText(time) }
-      const end = { dead: 'is dead', left: 'has left' }[first.status ?? '']
+      const sinceColumn: Readonly<Record<string, (device: ReportedDevice) => string>> =
+        first.time === undefined
+          ? {}
+          : { SINCE: ({ time = 0 }: ReportedDevice) => formatTime(time) }
+      const statusPhrase = { dead: 'is dead', left: 'has left' }[first.status ?? '']
       const note =
-        end === undefined
+        statusPhrase === undefined
           ? []
-          : [paint(output, `this server ${end}, and these were its last states`, 'red')]
+          : [
+              colourize(
+                output,
+                `this server ${statusPhrase}, and these were its last states`,
+                'red',
+              ),
+            ]
       return [
         ...note,
-        table(output, devices, {
+        formatTable(output, devices, {
           DEVICE: ({ name }) => name,
           STATE: ({ state }) => state,
-          ...since,
+          ...sinceColumn,
         }),
       ].join('\n')
     },
@@ -43,37 +53,40 @@ export const deviceCommands: readonly Command[] = [
     help: 'Prints the cluster state of a device. It is INVALID if no live server reports the device.',
     examples: ['get Custom:mystate'],
     request: ({ client, args: [device] }) => client.deviceState(device),
-    show: ({ state }, output) => paint(output, state),
+    show: ({ state }, output) => colourize(output, state),
   }),
   query({
     usage: 'where <device>',
     summary: 'List the servers where a phone is reachable',
     help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan asks the same over HTTP.',
     examples: ['where PJSIP/alice'],
-    request: ({ client, args: [device] }) => client.where(device),
-    show: (places, output) =>
-      places.length === 0
+    request: ({ client, args: [device] }) => client.locateDevice(device),
+    show: (locations, output) =>
+      locations.length === 0
         ? 'no live server can reach this device'
-        : table(output, places, {
+        : formatTable(output, locations, {
             SERVER: ({ name }) => name,
             ENTITY: ({ entity }) => entity,
             STATE: ({ state }) => state,
-            SINCE: ({ since }) => timeText(since),
+            SINCE: ({ since: sinceColumn }) => formatTime(sinceColumn),
           }),
-    isSuccess: (places) => places.length > 0,
+    isSuccess: (locations) => locations.length > 0,
   }),
   command({
     usage: 'set <device> <state>',
     summary: 'Set the state of a device',
     help: 'Sets the state that this server reports for a device. A Custom: state is saved on disk.',
-    options: forOption,
+    options: ttlFlag,
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
     async run({ client, args: [device, state], options, terminal }) {
-      await client.setDeviceState(device, parseDeviceState(state), ttlOf(options))
+      await client.setDeviceState(device, parseDeviceState(state), parseTtlOption(options))
 
       const hasProvider = /[:/]/.test(device)
       if (!hasProvider) {
-        warn(terminal, `no hint of Asterisk can show ${device}: did you mean Custom:${device}?`)
+        printWarning(
+          terminal,
+          `no hint of Asterisk can show ${device}: did you mean Custom:${device}?`,
+        )
       }
     },
   }),
@@ -100,7 +113,7 @@ export const deviceCommands: readonly Command[] = [
     show: (hints, output) =>
       hints.length === 0
         ? 'there are no hints: "lampfield config sample" shows how to write them'
-        : table(output, hints, {
+        : formatTable(output, hints, {
             EXTENSION: ({ extension }) => extension,
             DEVICES: ({ devices }) => devices.map(({ name }) => name).join('&'),
             STATE: ({ state }) => state,
@@ -117,10 +130,10 @@ interface ReportedDevice {
   readonly status?: string
 }
 
-async function reportedBy(
+async function fetchReportedDevices(
   server: string,
   pattern: string | undefined,
-  client: ControlClient,
+  client: ApiClient,
 ): Promise<ReportedDevice[]> {
   return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({
     name: key,

@@ -1,13 +1,13 @@
 /** The commands that show whether the cluster, this node and its bridge work as they should. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import { ifNotFound } from '../../control/client/fallbacks.ts'
 import type { Check, NodeInfo } from '../../control/schemas.ts'
-import { conditionKinds, sentencesOf, type Condition } from '../../model/condition.ts'
-import { wholeNumber } from '../configuration/settings.ts'
-import { problemLine, severityOf } from '../severity.ts'
-import { paint, table, type Output } from '../terminal.ts'
-import { query, type Call, type Command } from '../command.ts'
+import { conditionKinds, formatConditions, type Condition } from '../../model/condition.ts'
+import { parseWholeNumber } from '../configuration/settings.ts'
+import { formatProblemLine, severityOf } from '../severity.ts'
+import { colourize, formatTable, type Output } from '../terminal.ts'
+import { query, type CommandContext, type Command } from '../command.ts'
 
 export const healthCommands: readonly Command[] = [
   query({
@@ -29,16 +29,16 @@ export const healthCommands: readonly Command[] = [
     help: 'Measures how long a change takes to reach each connected server. It changes a Custom:lampfield-bench- device of this node, and removes it afterwards.',
     options: { '--changes <number>': 'how many changes (default: 20)' },
     request: ({ client, options: { changes = '20' } }) =>
-      client.roundTrips(wholeNumber(changes, 1, 1000)),
+      client.roundTrips(parseWholeNumber(changes, 1, 1000)),
     show: ({ changes, members }, output) =>
       members.length === 0
         ? 'no other server is connected'
-        : table(output, members, {
+        : formatTable(output, members, {
             SERVER: ({ name }) => name,
             ENTITY: ({ entity }) => entity,
-            'QUESTION MEDIAN': ({ questionMs }) => quantile(questionMs, 0.5),
-            'CHANGE MEDIAN': ({ changeMs }) => quantile(changeMs, 0.5),
-            'CHANGE P95': ({ changeMs }) => quantile(changeMs, 0.95),
+            'QUESTION MEDIAN': ({ questionMs }) => formatQuantile(questionMs, 0.5),
+            'CHANGE MEDIAN': ({ changeMs }) => formatQuantile(changeMs, 0.5),
+            'CHANGE P95': ({ changeMs }) => formatQuantile(changeMs, 0.95),
             CONFIRMED: ({ changeMs }) => `${changeMs.length} of ${changes}`,
           }),
     isSuccess: ({ changes, members }) =>
@@ -50,7 +50,7 @@ export const healthCommands: readonly Command[] = [
     help: 'Lists the settings of the running node, and where each one comes from.',
     request: ({ client }) => client.settings(),
     show: (settings, output) =>
-      table(output, settings, {
+      formatTable(output, settings, {
         SETTING: ({ name }) => name,
         VALUE: ({ value }) => String(value),
         FROM: ({ source }) => source,
@@ -61,8 +61,8 @@ export const healthCommands: readonly Command[] = [
     summary: 'Show the link to Asterisk',
     help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
     async request({ client, options, terminal }) {
-      const { asteriskStatus } = await import('./on-demand.ts')
-      return asteriskStatus(client, options, terminal.env)
+      const { readAsteriskStatus } = await import('./on-demand.ts')
+      return readAsteriskStatus(client, options, terminal.env)
     },
     show: ({ problems, ...status }, output) =>
       [
@@ -70,25 +70,25 @@ export const healthCommands: readonly Command[] = [
           ([name, value]) =>
             `${name.replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)}: ${value ?? 'unknown'}`,
         ),
-        ...problems.map((problem) => paint(output, `problem: ${problem}`, 'red')),
+        ...problems.map((problem) => colourize(output, `problem: ${problem}`, 'red')),
       ].join('\n'),
     isSuccess: ({ problems }) => problems.length === 0,
   }),
 ]
 
 /** Undefined for a node without a bridge to Asterisk. */
-export function bridgeStatus(client: ControlClient): Promise<BridgeStatus | undefined> {
+export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | undefined> {
   return client.asterisk<BridgeStatus>().catch(ifNotFound(undefined))
 }
 
 /** The daemon may not read the files of Asterisk, so the command finds these conditions itself. */
-export async function setupConditions(
+export async function findSetupConditions(
   { entity, name }: NodeInfo,
   bridge: BridgeStatus | undefined,
-  { options, terminal }: Call,
+  { options, terminal }: CommandContext,
 ): Promise<Condition[]> {
-  const { setupAdvice } = await import('./on-demand.ts')
-  const symptoms = await setupAdvice(bridge, options, terminal.env)
+  const { findSetupAdvice } = await import('./on-demand.ts')
+  const symptoms = await findSetupAdvice(bridge, options, terminal.env)
   return symptoms.map(({ kind, message, remedy = conditionKinds[kind].remedy }) => ({
     kind,
     subject: '',
@@ -107,33 +107,38 @@ interface CheckResult extends Check {
   toJSON(): Check
 }
 
-async function runCheck(call: Call<{ readonly others?: string }>): Promise<CheckResult> {
-  const { client, options } = call
+async function runCheck(
+  context: CommandContext<{ readonly others?: string }>,
+): Promise<CheckResult> {
+  const { client, options } = context
   const report = await client.check()
   // A check waits for a starting node, so the conditions are read after it.
-  const [node, bridge] = await Promise.all([client.node(), bridgeStatus(client)])
+  const [node, bridge] = await Promise.all([client.node(), fetchBridgeStatus(client)])
 
-  const wanted = wholeNumber(options.others ?? '0', 0, 1000)
-  const agreeing = await countAgreeing(report, client)
-  const missing = agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
+  const requiredCount = parseWholeNumber(options.others ?? '0', 0, 1000)
+  const agreeingCount = await countAgreeing(report, client)
+  const quorumProblems =
+    agreeingCount < requiredCount
+      ? [`${requiredCount} other servers should agree, ${agreeingCount} did`]
+      : []
   // The report of a node up to release 0.7 lacks the problems of its Asterisk.
-  const faults = [...node.problems, ...missing]
-  const setup = await setupConditions(node, bridge, call)
+  const problems = [...node.problems, ...quorumProblems]
+  const setup = await findSetupConditions(node, bridge, context)
 
   const check = {
     ...report,
-    notes: [...report.notes, ...sentencesOf(setup)],
-    agreed: report.agreed && faults.length === 0,
-    alarms: [...new Set([...report.alarms, ...faults])],
+    notes: [...report.notes, ...formatConditions(setup)],
+    agreed: report.agreed && problems.length === 0,
+    alarms: [...new Set([...report.alarms, ...problems])],
   }
   return { ...check, conditions: [...(node.conditions ?? []), ...setup], toJSON: () => check }
 }
 
 /** A live server behind a relay cannot be compared, but counts because its states arrive. */
-async function countAgreeing({ members }: Check, client: ControlClient): Promise<number> {
-  const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
+async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
+  const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees')
   const unreachable = members.filter(({ verdict }) => verdict === 'unreachable')
-  if (unreachable.length === 0) return agreeing.length
+  if (unreachable.length === 0) return agreeingCount.length
 
   const relayed = (await client.members()).filter(
     ({ entity, name, status, connected }) =>
@@ -141,30 +146,32 @@ async function countAgreeing({ members }: Check, client: ControlClient): Promise
       !connected &&
       unreachable.some((checked) => checked.entity === entity && checked.name === name),
   )
-  return agreeing.length + relayed.length
+  return agreeingCount.length + relayed.length
 }
 
 function checkText(result: CheckResult, output: Output): string {
   const { agreed, members, alarms, notes, conditions } = result
   return [
     ...members.flatMap(({ name, entity, verdict, findings }) => [
-      `${name} (${entity}) ${paint(output, verdict)}`,
+      `${name} (${entity}) ${colourize(output, verdict)}`,
       ...findings.map((finding) => `  ${finding}`),
     ]),
     // A check passes only if its one alarm is that this server may be the only one.
-    ...alarms.map((alarm) => (agreed ? `note: ${alarm}` : problemLine(output, alarm, conditions))),
+    ...alarms.map((alarm) =>
+      agreed ? `note: ${alarm}` : formatProblemLine(output, alarm, conditions),
+    ),
     // Maintenance is among the notes, because it does not fail a check.
     ...notes.map((note) =>
       severityOf(note, conditions) === 'maintenance'
-        ? problemLine(output, note, conditions)
+        ? formatProblemLine(output, note, conditions)
         : `note: ${note}`,
     ),
-    conclusionOf(result),
+    formatConclusion(result),
   ].join('\n')
 }
 
 /** The last line of a check. */
-function conclusionOf({ agreed, members, conditions }: CheckResult): string {
+function formatConclusion({ agreed, members, conditions }: CheckResult): string {
   if (members.length === 0) {
     const kinds = conditions.map(({ kind }) => kind)
     if (kinds.includes('alone')) return 'no other server can be reached'
@@ -178,7 +185,9 @@ function conclusionOf({ agreed, members, conditions }: CheckResult): string {
   return `all agree, but ${subject} not compared directly`
 }
 
-function quantile(times: readonly number[], part: number): string {
-  const time = times.toSorted((a, b) => a - b)[Math.ceil(part * times.length) - 1]
-  return time === undefined ? '-' : `${time.toFixed(1)} ms`
+function formatQuantile(durationsMs: readonly number[], fraction: number): string {
+  const durationMs = durationsMs.toSorted((a, b) => a - b)[
+    Math.ceil(fraction * durationsMs.length) - 1
+  ]
+  return durationMs === undefined ? '-' : `${durationMs.toFixed(1)} ms`
 }

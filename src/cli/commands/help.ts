@@ -2,7 +2,7 @@
 import type { Command } from '../command.ts'
 
 /** The first word of each command, by task. */
-const groups: Readonly<Record<string, readonly string[]>> = {
+const commandsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Monitor and troubleshoot:': [
     'status',
     'check',
@@ -18,7 +18,7 @@ const groups: Readonly<Record<string, readonly string[]>> = {
   'Add and remove servers:': ['invite', 'join', 'keygen', 'forget'],
 }
 
-export const otherHeading = 'Other commands:'
+export const otherCommandsHeading = 'Other commands:'
 
 /** The summaries of the commands that only have subcommands. */
 export const parentSummaries: Readonly<Record<string, string>> = {
@@ -28,17 +28,18 @@ export const parentSummaries: Readonly<Record<string, string>> = {
   config: 'Check the configuration, or print a sample',
 }
 
-export const firstExamples = ['status', 'explain PJSIP/100', 'set Custom:night INUSE']
+export const mainHelpExamples = ['status', 'explain PJSIP/100', 'set Custom:night INUSE']
 
 export const headingOf = (name: string): string =>
-  Object.entries(groups).find(([, names]) => names.includes(name))?.[0] ?? otherHeading
+  Object.entries(commandsByHeading).find(([, names]) => names.includes(name))?.[0] ??
+  otherCommandsHeading
 
-export function inHelpOrder(commands: readonly Command[]): Command[] {
-  const grouped = Object.values(groups)
+export function sortForHelp(commands: readonly Command[]): Command[] {
+  const grouped = Object.values(commandsByHeading)
     .flat()
     .flatMap((name) => commands.filter(({ usage }) => usage.split(' ')[0] === name))
   return [...grouped, ...commands.filter((command) => !grouped.includes(command))]
 }
 
-export const examplesText = (examples: readonly string[]): string =>
+export const formatExamples = (examples: readonly string[]): string =>
   ['', 'Examples:', ...examples.map((example) => `  lampfield ${example}`)].join('\n')

@@ -2,10 +2,14 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { CommandError } from '../command-error.ts'
-import { newClusterKey } from '../configuration/cluster-key.ts'
-import { faultsError, readConfiguration, systemConfFile } from '../configuration/configuration.ts'
-import { bridgeSettings } from '../configuration/settings.ts'
-import { systemdUnit } from '../daemon/systemd.ts'
+import { generateClusterKeyFile } from '../configuration/cluster-key.ts'
+import {
+  configurationError,
+  readConfiguration,
+  systemConfFile,
+} from '../configuration/configuration.ts'
+import { bridgeSettingsOf } from '../configuration/settings.ts'
+import { formatSystemdUnit } from '../daemon/systemd.ts'
 import { command, type Command } from '../command.ts'
 
 export const configFlag = {
@@ -25,9 +29,9 @@ export const installationCommands: readonly Command[] = [
       '--yes': 'do not ask',
     },
     examples: ['invite', 'invite --address pbx1.example.com'],
-    async run(call) {
+    async run(context) {
       const { invite } = await import('./on-demand.ts')
-      return invite(call)
+      return invite(context)
     },
   }),
   command({
@@ -37,9 +41,9 @@ export const installationCommands: readonly Command[] = [
     help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
     options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
     examples: ['join', 'join < invitation.txt'],
-    async run(call) {
+    async run(context) {
       const { join } = await import('./on-demand.ts')
-      return join(call)
+      return join(context)
     },
   }),
   command({
@@ -57,7 +61,7 @@ export const installationCommands: readonly Command[] = [
       }
       try {
         mkdirSync(dirname(resolve(file)), { recursive: true })
-        writeFileSync(file, newClusterKey(), { flag: 'wx', mode: 0o600 })
+        writeFileSync(file, generateClusterKeyFile(), { flag: 'wx', mode: 0o600 })
       } catch (cause) {
         throw new CommandError(
           `${file} cannot be written (${(cause as Error).message}): choose another place`,
@@ -78,9 +82,9 @@ export const installationCommands: readonly Command[] = [
       '--yes': 'do not ask',
       '--undo': 'restore the previous state',
     },
-    async run(call) {
+    async run(context) {
       const { setUpAsterisk } = await import('./on-demand.ts')
-      return setUpAsterisk(call)
+      return setUpAsterisk(context)
     },
   }),
   command({
@@ -92,10 +96,10 @@ export const installationCommands: readonly Command[] = [
     examples: ['asterisk config > /etc/asterisk/pjsip_lampfield.conf'],
     async run({ options, terminal }) {
       const configuration = readConfiguration(options, terminal.env)
-      if (configuration.faults.length > 0) throw faultsError(configuration)
+      if (configuration.errors.length > 0) throw configurationError(configuration)
 
-      const { pjsipConf } = await import('./on-demand.ts')
-      terminal.stdout.write(pjsipConf(bridgeSettings(configuration.settings)))
+      const { formatPjsipConf } = await import('./on-demand.ts')
+      terminal.stdout.write(formatPjsipConf(bridgeSettingsOf(configuration.settings)))
     },
   }),
   command({
@@ -107,7 +111,7 @@ export const installationCommands: readonly Command[] = [
     examples: ['systemd > /etc/systemd/system/lampfield.service'],
     run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
       void terminal.stdout.write(
-        systemdUnit(user, config === undefined ? undefined : resolve(config)),
+        formatSystemdUnit(user, config === undefined ? undefined : resolve(config)),
       ),
   }),
 ]

@@ -1,7 +1,7 @@
 /** The commands for message counts (MWI). */
-import { messagesMax, parseMailbox } from '../../model/mailbox.ts'
-import { wholeNumber } from '../configuration/settings.ts'
-import { table } from '../terminal.ts'
+import { maxMessageCount, parseMailbox } from '../../model/mailbox.ts'
+import { parseWholeNumber } from '../configuration/settings.ts'
+import { formatTable } from '../terminal.ts'
 import { alias, command, query, type Command } from '../command.ts'
 
 const listMailboxes = query({
@@ -12,10 +12,10 @@ const listMailboxes = query({
   show: (mailboxes, output) =>
     mailboxes.length === 0
       ? 'no server reports a mailbox'
-      : table(output, mailboxes, {
+      : formatTable(output, mailboxes, {
           MAILBOX: ({ name }) => name,
-          NEW: (box) => box.new_messages,
-          OLD: (box) => box.old_messages,
+          NEW: (mailbox) => mailbox.new_messages,
+          OLD: (mailbox) => mailbox.old_messages,
         }),
 })
 
@@ -29,11 +29,11 @@ export const mailboxCommands: readonly Command[] = [
     examples: ['mwi get 100@default'],
     request: async ({ client, args: [mailbox] }) =>
       (await client.mailbox(parseMailbox(mailbox))) ?? null,
-    show: (found) =>
-      found === null
+    show: (counts) =>
+      counts === null
         ? 'no live server reports this mailbox'
-        : `${found.new_messages} new, ${found.old_messages} old`,
-    isSuccess: (found) => found !== null,
+        : `${counts.new_messages} new, ${counts.old_messages} old`,
+    isSuccess: (counts) => counts !== null,
   }),
   command({
     usage: 'mwi set <mailbox> <new> [old]',
@@ -42,8 +42,8 @@ export const mailboxCommands: readonly Command[] = [
     examples: ['mwi set 100@default 2 1', 'mwi set 100@default 0'],
     run: ({ client, args: [mailbox, newMessages, oldMessages = '0'] }) =>
       client.setMailbox(parseMailbox(mailbox), {
-        newMessages: wholeNumber(newMessages, 0, messagesMax),
-        oldMessages: wholeNumber(oldMessages, 0, messagesMax),
+        newMessages: parseWholeNumber(newMessages, 0, maxMessageCount),
+        oldMessages: parseWholeNumber(oldMessages, 0, maxMessageCount),
       }),
   }),
   command({

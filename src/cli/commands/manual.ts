@@ -3,14 +3,14 @@ import type { Command } from '../command.ts'
 import { systemConfFile } from '../configuration/configuration.ts'
 
 /** The manual page, in the language of man(7). */
-export function manualPage(commands: readonly Omit<Command, 'run'>[], version: string): string {
-  const described = commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
-    `.SS ${text(`lampfield ${usage}`)}`,
-    text(help),
-    ...Object.entries(options).flatMap(([flag, meaning]) => [
+export function formatManPage(commands: readonly Omit<Command, 'run'>[], version: string): string {
+  const commandSections = commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
+    `.SS ${escapeRoff(`lampfield ${usage}`)}`,
+    escapeRoff(help),
+    ...Object.entries(options).flatMap(([flag, flagHelp]) => [
       '.TP',
-      `.B ${text(flag)}`,
-      text(meaning),
+      `.B ${escapeRoff(flag)}`,
+      escapeRoff(flagHelp),
     ]),
     ...(examples.length === 0
       ? []
@@ -18,7 +18,7 @@ export function manualPage(commands: readonly Omit<Command, 'run'>[], version: s
           '.P',
           'Examples:',
           '.EX',
-          ...examples.map((example) => text(`  lampfield ${example}`)),
+          ...examples.map((example) => escapeRoff(`  lampfield ${example}`)),
           '.EE',
         ]),
   ])
@@ -34,7 +34,7 @@ The other commands ask the node that runs with the same data directory, which
 .B \\-\\-data\\-dir
 chooses.
 .SH COMMANDS
-${described.join('\n')}
+${commandSections.join('\n')}
 .SH FILES
 .TP
 .I ${systemConfFile}
@@ -48,7 +48,7 @@ The data directory of the service.
 }
 
 /** A line of text, in which nothing is a request of the formatter. */
-const text = (line: string): string =>
+const escapeRoff = (line: string): string =>
   line
     .replaceAll('\\', '\\e')
     .replaceAll('-', '\\-')

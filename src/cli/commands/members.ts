@@ -1,7 +1,7 @@
 /** The commands for the servers of the cluster and their channels. */
 import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import type { Member } from '../../control/schemas.ts'
-import { durationText, paint, table, type Output } from '../terminal.ts'
+import { formatDuration, colourize, formatTable, type Output } from '../terminal.ts'
 import { command, query, type Command } from '../command.ts'
 
 export const memberCommands: readonly Command[] = [
@@ -12,12 +12,12 @@ export const memberCommands: readonly Command[] = [
     request: ({ client }) => client.members(),
     async show(members, output, client) {
       const { keyed, cluster } = await client.node()
-      const listing = table(output, members, {
+      const listing = formatTable(output, members, {
         ENTITY: ({ entity }) => entity,
         NAME: ({ name }) => name,
         STATUS: ({ status }) => status,
-        FOR: ({ statusForMs }) => durationText(statusForMs),
-        HEARD: ({ heardAgoMs }) => durationText(heardAgoMs),
+        FOR: ({ statusForMs }) => formatDuration(statusForMs),
+        HEARD: ({ heardAgoMs }) => formatDuration(heardAgoMs),
         LINK: ({ status, connected }) => (status === 'self' ? '-' : connected ? 'direct' : 'none'),
         TRIP: ({ roundTripMs }) => (roundTripMs === null ? '-' : `${roundTripMs.toFixed(1)} ms`),
         ENTRIES: ({ entries }) => entries,
@@ -25,7 +25,7 @@ export const memberCommands: readonly Command[] = [
         VERSION: ({ version }) => version ?? '-',
         DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
         PATIENCE: ({ status, silenceMaxMs }) =>
-          status === 'self' || silenceMaxMs === undefined ? '-' : durationText(silenceMaxMs),
+          status === 'self' || silenceMaxMs === undefined ? '-' : formatDuration(silenceMaxMs),
         ...(members.some(({ standby }) => standby) && {
           STANDBY: ({ standby }: (typeof members)[number]) => (standby === true ? 'yes' : 'no'),
         }),
@@ -33,17 +33,17 @@ export const memberCommands: readonly Command[] = [
       const reasons = members.flatMap(({ name, status, reason }) =>
         reason === undefined ? [] : [`${name} is ${status}: ${reason}`],
       )
-      const alarms = new Set(members.flatMap((member) => alarmLines(member, output)))
-      const open = keyed
+      const alarms = new Set(members.flatMap((member) => formatAlarmLines(member, output)))
+      const openClusterWarning = keyed
         ? []
         : [
-            paint(
+            colourize(
               output,
               `cluster "${cluster}" is open: everyone on the network can join and write`,
               'yellow',
             ),
           ]
-      return [listing, ...reasons, ...alarms, ...open].join('\n')
+      return [listing, ...reasons, ...alarms, ...openClusterWarning].join('\n')
     },
   }),
   query({
@@ -52,7 +52,7 @@ export const memberCommands: readonly Command[] = [
     help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
     request: ({ client }) => client.channels(),
     show: (channels, output) =>
-      table(output, channels, {
+      formatTable(output, channels, {
         CHANNEL: ({ channel }) => channel,
         PUBLISH: ({ publish }) => (publish ? 'yes' : 'no'),
         SUBSCRIBE: ({ subscribe }) => (subscribe ? 'yes' : 'no'),
@@ -69,16 +69,16 @@ export const memberCommands: readonly Command[] = [
     examples: ['forget pbx3'],
     async run({ client, args: [server], terminal }) {
       // A node need not subscribe to mailboxes.
-      const mailboxes = async (): Promise<string[]> =>
+      const fetchMailboxNames = async (): Promise<string[]> =>
         (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
-      const before = await mailboxes()
+      const mailboxesBefore = await fetchMailboxNames()
       if (!(await client.forget(server))) {
         terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)
         return false
       }
 
-      const after = new Set(await mailboxes())
-      const deleted = before.filter((name) => !after.has(name))
+      const mailboxesAfter = new Set(await fetchMailboxNames())
+      const deleted = mailboxesBefore.filter((name) => !mailboxesAfter.has(name))
       if (deleted.length > 0) {
         terminal.stdout.write(`deleted its mailboxes on all servers: ${deleted.join(', ')}\n`)
       }
@@ -88,12 +88,12 @@ export const memberCommands: readonly Command[] = [
 ]
 
 /** A server that has heard no other one may be the only one, which is no fault. */
-function alarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
+function formatAlarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
   // Releases up to 0.5 give no details.
   const notes = alarmDetails
     .filter(({ kind }) => kind === 'unheard')
     .map(({ sentence }) => sentence)
   return alarms.map((alarm) =>
-    notes.includes(alarm) ? `note: ${alarm}` : paint(output, `alarm: ${alarm}`, 'red'),
+    notes.includes(alarm) ? `note: ${alarm}` : colourize(output, `alarm: ${alarm}`, 'red'),
   )
 }

@@ -5,7 +5,7 @@
 import { LampfieldError } from '../../model/error.ts'
 import { systemConfFile } from '../configuration/configuration.ts'
 import { Draft } from '../files/draft.ts'
-import { losesNotifications } from '../daemon/systemd.ts'
+import { systemdLosesNotifications } from '../daemon/systemd.ts'
 
 const sampleFile = '/usr/share/lampfield/lampfield.conf'
 const dropInFile = '/etc/systemd/system/lampfield.service.d/old-systemd.conf'
@@ -16,7 +16,7 @@ export function writePackageFiles(isFirstInstallation: boolean): void {
   if (isFirstInstallation && draft.read(systemConfFile) === undefined) {
     draft.write(systemConfFile, draft.read(sampleFile), `copy ${sampleFile}`)
   }
-  if (losesNotifications()) {
+  if (systemdLosesNotifications()) {
     draft.write(
       dropInFile,
       '[Service]\nType=simple\nWatchdogSec=0\n',

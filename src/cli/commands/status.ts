@@ -1,15 +1,15 @@
 /** `lampfield status`: the cluster on one screen, as one node sees it. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { Member } from '../../control/schemas.ts'
-import { sentencesOf, type Condition, type Severity } from '../../model/condition.ts'
-import { problemLine, severityOf } from '../severity.ts'
-import { counted, durationText, paint, type Output } from '../terminal.ts'
-import { query, type Call, type Command } from '../command.ts'
-import { conditionsOf07 } from './compat-0.7.ts'
-import { bridgeStatus, setupConditions } from './health.ts'
+import { formatConditions, type Condition, type Severity } from '../../model/condition.ts'
+import { formatProblemLine, severityOf } from '../severity.ts'
+import { formatCount, formatDuration, colourize, type Output } from '../terminal.ts'
+import { query, type CommandContext, type Command } from '../command.ts'
+import { deriveConditionsFor07 } from './compat-0.7.ts'
+import { fetchBridgeStatus, findSetupConditions } from './health.ts'
 
 /** The output of `--json`. */
-interface Status {
+interface StatusReport {
   readonly healthy: boolean
   readonly name: string
   readonly version: string
@@ -37,37 +37,37 @@ export const statusCommand: Command = query({
   summary: 'Show this node, its cluster and all alarms',
   help: 'Shows this node, the servers of its cluster, the link to Asterisk, and each alarm with its remedy. Exits with 1 if anything needs attention. It queries only one node: "lampfield check" compares the states of all.',
   request: readStatus,
-  show: statusText,
+  show: formatStatus,
   isSuccess: ({ healthy }) => healthy,
 })
 
-async function readStatus(call: Call): Promise<Status> {
-  const { client } = call
+async function readStatus(context: CommandContext): Promise<StatusReport> {
+  const { client } = context
   const node = await client.node()
   const [members, channels, bridge] = await Promise.all([
     client.members(),
     client.channels(),
-    bridgeStatus(client),
+    fetchBridgeStatus(client),
   ])
 
   const self = members.find(({ status }) => status === 'self')
   const keyCountOf = (name: string): number =>
     channels.find(({ channel }) => channel === name)?.keys ?? 0
-  const namesOf = (wanted: Member['status']): string[] =>
-    members.filter(({ status }) => status === wanted).map(({ name }) => name)
+  const namesWithStatus = (wantedStatus: Member['status']): string[] =>
+    members.filter(({ status }) => status === wantedStatus).map(({ name }) => name)
   const servers = {
-    alive: [node.name, ...namesOf('alive')],
-    suspect: namesOf('suspect'),
-    dead: [...namesOf('dead'), ...(node.missing ?? [])],
-    left: namesOf('left'),
+    alive: [node.name, ...namesWithStatus('alive')],
+    suspect: namesWithStatus('suspect'),
+    dead: [...namesWithStatus('dead'), ...(node.missing ?? [])],
+    left: namesWithStatus('left'),
   }
 
   const conditions = [
-    ...(node.conditions ?? conditionsOf07(node, members)),
-    ...(await setupConditions(node, bridge, call)),
+    ...(node.conditions ?? deriveConditionsFor07(node, members)),
+    ...(await findSetupConditions(node, bridge, context)),
   ]
-  const notes = sentencesOf(conditions.filter(({ severity }) => severity === 'note'))
-  const alarms = sentencesOf(conditions.filter(({ severity }) => severity !== 'note'))
+  const notes = formatConditions(conditions.filter(({ severity }) => severity === 'note'))
+  const alarms = formatConditions(conditions.filter(({ severity }) => severity !== 'note'))
 
   return {
     healthy: alarms.length === 0,
@@ -89,14 +89,14 @@ async function readStatus(call: Call): Promise<Status> {
   }
 }
 
-function statusText(status: Status, output: Output): string {
+function formatStatus(status: StatusReport, output: Output): string {
   const joined = status.joined === true ? 'joined' : 'not joined yet'
   const fields = {
-    Node: `${status.name}, Lampfield ${status.version}, up for ${durationText(status.uptimeMs)}`,
+    Node: `${status.name}, Lampfield ${status.version}, up for ${formatDuration(status.uptimeMs)}`,
     Cluster: status.joined === null ? status.cluster : `${status.cluster}, ${joined}`,
     'Cluster key': status.keyed ? 'set' : 'none ("lampfield invite" generates one)',
-    Servers: serversText(status),
-    Asterisk: asteriskText(status),
+    Servers: formatServers(status),
+    Asterisk: formatAsteriskLink(status),
     Devices: status.devices.toLocaleString('en'),
     Mailboxes: status.mailboxes.toLocaleString('en'),
     Values: status.values.toLocaleString('en'),
@@ -107,29 +107,35 @@ function statusText(status: Status, output: Output): string {
     ...Object.entries(fields).map(([label, text]) => `${`${label}:`.padEnd(13)}${text}`),
     '',
     ...status.notes.map((note) => `note: ${note}`),
-    ...status.alarms.map((alarm) => problemLine(output, alarm, status.conditions)),
-    status.healthy ? paint(output, 'no alarms', 'green') : summaryText(status),
+    ...status.alarms.map((alarm) => formatProblemLine(output, alarm, status.conditions)),
+    status.healthy ? colourize(output, 'no alarms', 'green') : formatSummary(status),
   ].join('\n')
 }
 
-function summaryText({ alarms, conditions }: Status): string {
-  const countOf = (severity: Severity): number =>
+function formatSummary({ alarms, conditions }: StatusReport): string {
+  const countWithSeverity = (severity: Severity): number =>
     alarms.filter((message) => severityOf(message, conditions) === severity).length
 
-  const parts = [countOf('alarm') === 0 ? 'no alarms' : counted(countOf('alarm'), 'alarm')]
-  if (countOf('pending') > 0) parts.push(`${countOf('pending')} pending`)
-  if (countOf('maintenance') > 0) parts.push(counted(countOf('maintenance'), 'maintenance task'))
+  const parts = [
+    countWithSeverity('alarm') === 0
+      ? 'no alarms'
+      : formatCount(countWithSeverity('alarm'), 'alarm'),
+  ]
+  if (countWithSeverity('pending') > 0) parts.push(`${countWithSeverity('pending')} pending`)
+  if (countWithSeverity('maintenance') > 0) {
+    parts.push(formatCount(countWithSeverity('maintenance'), 'maintenance task'))
+  }
   return parts.join(', ')
 }
 
-function serversText({ servers: { alive, ...missing } }: Status): string {
-  const named = Object.entries(missing)
+function formatServers({ servers: { alive, ...notAlive } }: StatusReport): string {
+  const notAliveSummaries = Object.entries(notAlive)
     .filter(([, names]) => names.length > 0)
     .map(([status, names]) => `${names.length} ${status} (${names.join(', ')})`)
-  return [`${alive.length} alive`, ...named].join(', ')
+  return [`${alive.length} alive`, ...notAliveSummaries].join(', ')
 }
 
-function asteriskText({ asterisk: bridge }: Status): string {
+function formatAsteriskLink({ asterisk: bridge }: StatusReport): string {
   if (bridge === null) return 'not set up ("lampfield asterisk setup" connects it)'
   if (bridge.standby) return 'standby: it runs on the other server of the pair'
   return `${bridge.asterisk}, ${bridge.connected ? 'connected' : 'not connected'} (link: ${bridge.link})`

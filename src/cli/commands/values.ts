@@ -1,12 +1,19 @@
 /** The commands for shared values: `lampfield db`. */
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import type { Progress } from '../../control/schemas.ts'
-import { invalid } from '../../model/error.ts'
-import { shellWord } from '../../model/name.ts'
-import type { Columns } from '../import/phone-book.ts'
-import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
-import { alias, command, query, type Call, type Command } from '../command.ts'
-import { forOption, ttlOf } from './duration.ts'
+import { invalidArgument } from '../../model/error.ts'
+import { shellQuote } from '../../model/name.ts'
+import type { PhoneBookColumns } from '../import/phone-book.ts'
+import {
+  formatCount,
+  expiryColumn,
+  formatTable,
+  printWarning,
+  type Output,
+  type Terminal,
+} from '../terminal.ts'
+import { alias, command, query, type CommandContext, type Command } from '../command.ts'
+import { ttlFlag, parseTtlOption } from './duration.ts'
 
 const listValues = query({
   usage: 'db show [family]',
@@ -17,7 +24,7 @@ const listValues = query({
   show: (values, output) =>
     values.length === 0
       ? 'there is no such value'
-      : table(output, values, {
+      : formatTable(output, values, {
           KEY: ({ key }) => key,
           VALUE: ({ value }) => value,
           ...expiryColumn(values),
@@ -43,10 +50,10 @@ export const valueCommands: readonly Command[] = [
     usage: 'db put <family> <key> <value>',
     summary: 'Set a shared value',
     help: 'Sets a shared value on all servers. It stays until it is changed, even if this server stops or crashes.',
-    options: forOption,
+    options: ttlFlag,
     examples: ['db put desk 104 5001'],
     run: ({ client, args: [family, key, value], options }) =>
-      client.putValue(`${family}/${key}`, value, ttlOf(options)),
+      client.putValue(`${family}/${key}`, value, parseTtlOption(options)),
   }),
   command({
     usage: 'db del <family> <key>',
@@ -94,7 +101,7 @@ export const valueCommands: readonly Command[] = [
   }),
 ]
 
-type ImportOptions = Readonly<{
+type ImportCommandOptions = Readonly<{
   replace?: true
   encoding?: string
   numberColumns?: string
@@ -107,18 +114,18 @@ async function exportValues({
   client,
   args: [family],
   terminal,
-}: Call<unknown, [family?: string]>): Promise<void> {
-  const { csvOf, familyHint } = await import('./on-demand.ts')
+}: CommandContext<unknown, [family?: string]>): Promise<void> {
+  const { formatCsv, formatFamilyCaseHint } = await import('./on-demand.ts')
   const values = await client.values(family)
-  terminal.stdout.write(csvOf(values))
+  terminal.stdout.write(formatCsv(values))
   if (family === undefined || values.length > 0) return
 
   const keys = (await client.values()).map(({ key }) => key)
   const isFileName = /\.\w+$/.test(family)
   const hint = isFileName
-    ? `: to write a file, run "lampfield db export > ${shellWord(family)}"`
-    : familyHint(family, keys)
-  warn(terminal, `there is no family ${family}${hint}`)
+    ? `: to write a file, run "lampfield db export > ${shellQuote(family)}"`
+    : formatFamilyCaseHint(family, keys)
+  printWarning(terminal, `there is no family ${family}${hint}`)
 }
 
 async function importValues({
@@ -126,11 +133,13 @@ async function importValues({
   args: [path, family],
   options,
   terminal,
-}: Call<ImportOptions, [path: string, family?: string]>): Promise<void> {
+}: CommandContext<ImportCommandOptions, [path: string, family?: string]>): Promise<void> {
   const { stdout, stderr } = terminal
-  const replaces = options.replace === true
-  if (replaces && family === undefined) {
-    throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
+  const replacesFamily = options.replace === true
+  if (replacesFamily && family === undefined) {
+    throw invalidArgument(
+      '--replace needs a family, as in "lampfield db import --replace FILE cidname"',
+    )
   }
 
   const { readImportFile } = await import('./on-demand.ts')
@@ -138,10 +147,10 @@ async function importValues({
     path,
     {
       family,
-      replaces,
+      replacesFamily,
       encoding: options.encoding,
-      columns: chosenColumns(family, options),
-      phoneBookCommand: phoneBookCommand(path, family, options),
+      columns: parseColumnOptions(family, options),
+      phoneBookCommand: formatPhoneBookCommand(path, family, options),
     },
     terminal,
   )
@@ -151,65 +160,72 @@ async function importValues({
     forwardings,
     deleted = 0,
     unchanged = 0,
-  } = replaces && family !== undefined
-    ? await client.replaceValues(family, values, progressOn(stderr))
-    : await client.importValues(values, progressOn(stderr))
+  } = replacesFamily && family !== undefined
+    ? await client.replaceValues(family, values, createProgressPrinter(stderr))
+    : await client.importValues(values, createProgressPrinter(stderr))
 
-  stdout.write(`imported ${counted(total - deleted, 'value')}\n`)
-  if (replaces) {
-    stdout.write(`deleted ${counted(deleted, 'value')}\n`)
-    stdout.write(`kept ${counted(unchanged, 'unchanged value')}\n`)
+  stdout.write(`imported ${formatCount(total - deleted, 'value')}\n`)
+  if (replacesFamily) {
+    stdout.write(`deleted ${formatCount(deleted, 'value')}\n`)
+    stdout.write(`kept ${formatCount(unchanged, 'unchanged value')}\n`)
   }
-  for (const [lacking, rows] of Object.entries(skipped)) {
-    if (rows > 0) stdout.write(`skipped ${counted(rows, 'row')} without a ${lacking}\n`)
+  for (const [missingField, rowCount] of Object.entries(skipped)) {
+    if (rowCount > 0) {
+      stdout.write(`skipped ${formatCount(rowCount, 'row')} without a ${missingField}\n`)
+    }
   }
-  if (expired > 0) stdout.write(`skipped ${counted(expired, 'expired value')}\n`)
+  if (expired > 0) stdout.write(`skipped ${formatCount(expired, 'expired value')}\n`)
   if (forwardings > 0) {
     const reason = 'the family CF can be set only in Asterisk'
-    stdout.write(`skipped ${counted(forwardings, 'call forwarding')}: ${reason}\n`)
+    stdout.write(`skipped ${formatCount(forwardings, 'call forwarding')}: ${reason}\n`)
   }
 }
 
-function chosenColumns(family: string | undefined, options: ImportOptions): Columns | undefined {
+function parseColumnOptions(
+  family: string | undefined,
+  options: ImportCommandOptions,
+): PhoneBookColumns | undefined {
   const { numberColumns: numbers, nameColumns: names } = options
   if (numbers === undefined && names === undefined) return undefined
   if (numbers && names && family) return { numbers, names }
 
-  throw invalid('a phone book needs --number-columns, --name-columns and a family, such as cidname')
+  throw invalidArgument(
+    'a phone book needs --number-columns, --name-columns and a family, such as cidname',
+  )
 }
 
 /** Repeats the other options, so that the suggested command writes to the same node. */
-function phoneBookCommand(
+function formatPhoneBookCommand(
   path: string,
   family: string | undefined,
-  options: ImportOptions,
+  options: ImportCommandOptions,
 ): string {
   const columns = { numberColumns: 'COLUMNS', nameColumns: 'COLUMNS' }
   const flags = Object.entries({ ...options, ...columns }).flatMap(([name, value]) => {
     const flag = `--${name.replaceAll(/[A-Z]/g, '-$&').toLowerCase()}`
     return typeof value === 'string' ? [flag, value] : [flag]
   })
-  return `lampfield db import ${[path, family ?? 'cidname', ...flags].map(shellWord).join(' ')}`
+  return `lampfield db import ${[path, family ?? 'cidname', ...flags].map(shellQuote).join(' ')}`
 }
 
 /** Resolves with whether the family had a value. */
 async function deleteFamily(
-  client: ControlClient,
+  client: ApiClient,
   family: string,
   { stdout, stderr }: Terminal,
 ): Promise<boolean> {
-  const { total } = await client.deleteValues(family, progressOn(stderr))
+  const { total } = await client.deleteValues(family, createProgressPrinter(stderr))
   if (total === 0) stderr.write(`there is no family ${family}\n`)
-  else stdout.write(`deleted ${counted(total, 'value')}\n`)
+  else stdout.write(`deleted ${formatCount(total, 'value')}\n`)
   return total > 0
 }
 
 /** Small work is silent. */
-function progressOn(output: Output): (progress: Progress) => void {
-  let shown = 0
+function createProgressPrinter(output: Output): (progress: Progress) => void {
+  let lastPrintedCount = 0
   return ({ done, total }) => {
-    if (done - shown < valuesPerProgressLine) return
-    shown = done
-    output.write(`${done.toLocaleString('en')} of ${counted(total, 'value')}\n`)
+    if (done - lastPrintedCount < valuesPerProgressLine) return
+    lastPrintedCount = done
+    output.write(`${done.toLocaleString('en')} of ${formatCount(total, 'value')}\n`)
   }
 }

@@ -1,18 +1,18 @@
 /** Makes and reads the file of the cluster key. */
 import { randomBytes } from 'node:crypto'
-import { readSecretFile, unquoted } from '../../control/text-file.ts'
-import { invalid } from '../../model/error.ts'
+import { readSecretFile, stripQuotes } from '../../control/text-file.ts'
+import { invalidArgument } from '../../model/error.ts'
 
 /** The format of libp2p's private networks, which other programs read too. */
-const head = '/key/swarm/psk/1.0.0/\n/base16/\n'
-const keysMax = 8
+const keyFileHeader = '/key/swarm/psk/1.0.0/\n/base16/\n'
+const maxKeys = 8
 
 /** The text of a file with these cluster keys. */
-export const clusterKeyText = (keys: readonly Uint8Array[]): string =>
-  head + keys.map((key) => `${Buffer.from(key).toString('hex')}\n`).join('')
+export const formatClusterKeyFile = (keys: readonly Uint8Array[]): string =>
+  keyFileHeader + keys.map((key) => `${Buffer.from(key).toString('hex')}\n`).join('')
 
 /** The text of a file with a new cluster key. */
-export const newClusterKey = (): string => clusterKeyText([randomBytes(32)])
+export const generateClusterKeyFile = (): string => formatClusterKeyFile([randomBytes(32)])
 
 /**
  * The cluster keys of a file, of 32 bytes each. A node connects with the first one, and accepts
@@ -21,20 +21,20 @@ export const newClusterKey = (): string => clusterKeyText([randomBytes(32)])
 export function readClusterKeys(file: string): readonly Uint8Array[] {
   const { text } = readSecretFile(file, 'the cluster key')
   const words = text.split('\n').flatMap((line, index) =>
-    unquoted(line.replace(/(^|\s)[#;].*/, ''))
+    stripQuotes(line.replace(/(^|\s)[#;].*/, ''))
       .split(/\s+/)
       .map((word) => [word, index] as const),
   )
   const keys = words.flatMap(([word, index]) => {
-    if (word === '' || head.includes(`${word.toLowerCase()}\n`)) return []
+    if (word === '' || keyFileHeader.includes(`${word.toLowerCase()}\n`)) return []
     if (/^[0-9a-f]{64}$/i.test(word)) return [new Uint8Array(Buffer.from(word, 'hex'))]
-    throw invalid(
+    throw invalidArgument(
       `${file}:${index + 1} is not a cluster key, which has 64 hexadecimal digits: copy the file again from a server that has the right one`,
     )
   })
-  if (keys.length > 0 && keys.length <= keysMax) return keys
-  const reason = keys.length === 0 ? 'has no cluster key' : `has more than ${keysMax} cluster keys`
-  throw invalid(
+  if (keys.length > 0 && keys.length <= maxKeys) return keys
+  const reason = keys.length === 0 ? 'has no cluster key' : `has more than ${maxKeys} cluster keys`
+  throw invalidArgument(
     `${file} ${reason}: copy it from another server of the cluster, or generate the first one with "lampfield invite"`,
   )
 }

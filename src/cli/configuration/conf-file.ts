@@ -1,8 +1,8 @@
 /** Splits a configuration file in the style of Asterisk into sections and entries. */
-import { unquoted } from '../../control/text-file.ts'
+import { stripQuotes } from '../../control/text-file.ts'
 
 /** Something in the configuration that the user should correct. */
-export interface Finding {
+export interface ConfigProblem {
   /** Where it is: `/etc/lampfield/lampfield.conf:12`, `--peer` or `LAMPFIELD_PEER`. */
   readonly source: string
   /** What is wrong, and what would be right. */
@@ -16,7 +16,7 @@ export interface ConfEntry {
   /** Without comment and quotation marks. */
   readonly value: string
   /** The value as it is written, without a comment after a semicolon. */
-  readonly written: string
+  readonly rawValue: string
   /** Its number, from 1. */
   readonly line: number
   /** `FILE:LINE`, for messages. */
@@ -24,8 +24,8 @@ export interface ConfEntry {
 }
 
 /** A block comment, an escaped semicolon, or a comment to the end of the line. */
-const comments = /;--(?!-)[^]*?(?:--;|$)|\\;|;.*/g
-const directive = /^#\s*(include|tryinclude|exec)\b/
+const commentPattern = /;--(?!-)[^]*?(?:--;|$)|\\;|;.*/g
+const directivePattern = /^#\s*(include|tryinclude|exec)\b/
 
 /**
  * Reads a file in the format of Asterisk's configuration files, and adds lines that it does not
@@ -33,49 +33,49 @@ const directive = /^#\s*(include|tryinclude|exec)\b/
  * mean them. No maintained package reads this format (`=>`, repeated keys, block comments) and
  * reports line numbers.
  */
-export function readConf(file: string, text: string, faults: Finding[]): ConfEntry[] {
+export function parseConf(file: string, text: string, errors: ConfigProblem[]): ConfEntry[] {
   const entries: ConfEntry[] = []
   let section: string | undefined
   // The line feeds of a block comment stay, so that later lines keep their numbers.
-  const plain = text.replaceAll(comments, (comment) =>
+  const withoutComments = text.replaceAll(commentPattern, (comment) =>
     comment === '\\;' ? ';' : comment.replaceAll(/[^\n]/g, ''),
   )
-  for (const [index, untrimmed] of plain.split('\n').entries()) {
+  for (const [index, untrimmed] of withoutComments.split('\n').entries()) {
     const line = untrimmed.trim()
     const source = `${file}:${index + 1}`
-    const [, name] = /^\[([^\]]+)\]\s*(?:#.*)?$/.exec(line) ?? []
-    const [, key, written = ''] = /^([^=[#][^=]*?)\s*=>?\s*(.*)$/.exec(line) ?? []
-    if (name !== undefined) section = name.trim().toLowerCase()
+    const [, sectionName] = /^\[([^\]]+)\]\s*(?:#.*)?$/.exec(line) ?? []
+    const [, key, rawValue = ''] = /^([^=[#][^=]*?)\s*=>?\s*(.*)$/.exec(line) ?? []
+    if (sectionName !== undefined) section = sectionName.trim().toLowerCase()
     else if (key !== undefined && section !== undefined) {
       entries.push({
         section,
         key: key.toLowerCase().replaceAll('-', '_'),
-        value: valueOf(written),
-        written,
+        value: parseValue(rawValue),
+        rawValue,
         line: index + 1,
         source,
       })
-    } else if (line !== '' && (!line.startsWith('#') || directive.test(line))) {
-      faults.push({ source, sentence: faultOf(line) })
+    } else if (line !== '' && (!line.startsWith('#') || directivePattern.test(line))) {
+      errors.push({ source, sentence: syntaxErrorMessage(line) })
     }
   }
   return entries
 }
 
 /** The value without quotation marks and comment. An extension such as `#72` can begin a value. */
-function valueOf(written: string): string {
-  const [, quoted] = /^(("|')[^"']*\2)\s*(?:#.*)?$/.exec(written) ?? []
-  return unquoted(quoted ?? written.replace(/^#(?=\s|$).*|\s#.*/, ''))
+function parseValue(rawValue: string): string {
+  const [, quoted] = /^(("|')[^"']*\2)\s*(?:#.*)?$/.exec(rawValue) ?? []
+  return stripQuotes(quoted ?? rawValue.replace(/^#(?=\s|$).*|\s#.*/, ''))
 }
 
-function faultOf(line: string): string {
-  const shown = `"${line.slice(0, 60)}"`
-  if (directive.test(line)) {
+function syntaxErrorMessage(line: string): string {
+  const excerpt = `"${line.slice(0, 60)}"`
+  if (directivePattern.test(line)) {
     return 'Lampfield does not read #include and #exec: write everything into this file'
   }
   if (line.startsWith('[')) {
-    return `${shown} is not a section: write [name] alone on its line, without a template`
+    return `${excerpt} is not a section: write [name] alone on its line, without a template`
   }
-  if (line.includes('=')) return `${shown} belongs to no section: write [general] above it`
-  return `${shown} is not a setting: write "name = value", or ";" in front of a comment`
+  if (line.includes('=')) return `${excerpt} belongs to no section: write [general] above it`
+  return `${excerpt} is not a setting: write "name = value", or ";" in front of a comment`
 }

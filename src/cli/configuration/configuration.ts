@@ -2,10 +2,17 @@
 import { existsSync } from 'node:fs'
 import { isIP, isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { readTextFile, unquoted, type TextFile } from '../../control/text-file.ts'
+import { readTextFile, stripQuotes, type TextFile } from '../../control/text-file.ts'
 import { LampfieldError } from '../../model/error.ts'
-import { readConf, type ConfEntry, type Finding } from './conf-file.ts'
-import { reloadable, removed, table, type Given, type Setting, type Settings } from './settings.ts'
+import { parseConf, type ConfEntry, type ConfigProblem } from './conf-file.ts'
+import {
+  reloadableSettings,
+  removedSettings,
+  settingDefinitions,
+  type RawValue,
+  type Setting,
+  type Settings,
+} from './settings.ts'
 
 /** Read when it exists and no other file is named. */
 export const systemConfFile = '/etc/lampfield/lampfield.conf'
@@ -22,9 +29,9 @@ export interface SettingView {
 export interface Configuration {
   /** Incomplete when there are faults. */
   readonly settings: Settings
-  readonly views: readonly SettingView[]
-  readonly faults: readonly Finding[]
-  readonly warnings: readonly Finding[]
+  readonly settingViews: readonly SettingView[]
+  readonly errors: readonly ConfigProblem[]
+  readonly warnings: readonly ConfigProblem[]
 }
 
 /** What was typed on the command line: settings of `[general]`, and `config`, the file. */
@@ -34,33 +41,35 @@ export type Flags = Readonly<Record<string, string | boolean | readonly string[]
  * A setting with its names: `keyFile` is `key_file` in the file, `--key-file` and
  * `LAMPFIELD_KEY_FILE`.
  */
-interface Row extends Setting<unknown> {
+interface NamedSetting extends Setting<unknown> {
   readonly section: string
   readonly name: string
   readonly key: string
   readonly id: string
   readonly flag: string
-  readonly variable: string
+  readonly envVariable: string
   readonly isReloadable: boolean
 }
 
-export const rows: readonly Row[] = Object.entries(table).flatMap(([section, settings]) =>
-  Object.entries<Setting<unknown>>(settings).map(([name, setting]) => {
-    const key = name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
-    const id = section === 'general' ? key : `${section}.${key}`
-    const flag = `--${key.replaceAll('_', '-')}`
-    return {
-      ...setting,
-      section,
-      name,
-      key,
-      id,
-      flag,
-      isReloadable:
-        (reloadable as Record<string, readonly string[]>)[section]?.includes(name) ?? false,
-      variable: `LAMPFIELD_${id.replace('.', '_').toUpperCase()}`,
-    }
-  }),
+export const allSettings: readonly NamedSetting[] = Object.entries(settingDefinitions).flatMap(
+  ([section, settings]) =>
+    Object.entries<Setting<unknown>>(settings).map(([name, setting]) => {
+      const key = name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
+      const id = section === 'general' ? key : `${section}.${key}`
+      const flag = `--${key.replaceAll('_', '-')}`
+      return {
+        ...setting,
+        section,
+        name,
+        key,
+        id,
+        flag,
+        isReloadable:
+          (reloadableSettings as Record<string, readonly string[]>)[section]?.includes(name) ??
+          false,
+        envVariable: `LAMPFIELD_${id.replace('.', '_').toUpperCase()}`,
+      }
+    }),
 )
 
 /**
@@ -68,35 +77,38 @@ export const rows: readonly Row[] = Object.entries(table).flatMap(([section, set
  * its default.
  */
 export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configuration {
-  const faults: Finding[] = []
-  const warnings: Finding[] = []
-  const entries = readEntries(configurationFile(flags, env), faults, warnings)
+  const errors: ConfigProblem[] = []
+  const warnings: ConfigProblem[] = []
+  const entries = readEntries(resolveConfigFile(flags, env), errors, warnings)
   const values: Record<string, Record<string, unknown>> = {}
-  const views = rows.map((row): SettingView => {
-    const { section, name, id } = row
-    const given = givenFor(row, flags, env, entries)
-    const value = row.read(given, faults)
+  const settingViews = allSettings.map((definition): SettingView => {
+    const { section, name, id } = definition
+    const rawValues = findRawValues(definition, flags, env, entries)
+    const value = definition.read(rawValues, errors)
     values[section] = { ...values[section], [name]: value }
-    const text = typeof value === 'string' ? value : given.map((item) => item.text).join(', ')
+    const text = typeof value === 'string' ? value : rawValues.map((item) => item.text).join(', ')
     return {
       name: id,
       value: name === 'password' && value !== undefined ? 'hidden' : text,
-      source: given[0]?.source ?? '',
+      source: rawValues[0]?.source ?? '',
     }
   })
   // Each row reads a value of the right type.
   const settings = values as unknown as Settings
-  if (faults.length === 0) checkTogether(settings, views, faults)
-  const unknown = Object.keys(env).filter(
+  if (errors.length === 0) validateCombinations(settings, settingViews, errors)
+  const unknownVariables = Object.keys(env).filter(
     (name) =>
       name.startsWith('LAMPFIELD_') &&
       name !== 'LAMPFIELD_CONFIG' &&
-      !rows.some(({ variable }) => variable === name),
+      !allSettings.some(({ envVariable }) => envVariable === name),
   )
   warnings.push(
-    ...unknown.map((source) => ({ source, sentence: 'this is not a setting, and has no effect' })),
+    ...unknownVariables.map((source) => ({
+      source,
+      sentence: 'this is not a setting, and has no effect',
+    })),
   )
-  return { settings, views, faults, warnings }
+  return { settings, settingViews, errors, warnings }
 }
 
 /**
@@ -105,9 +117,9 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
  */
 export function settingsAfterReload(current: Settings, next: Settings): Settings {
   const values: Record<string, Record<string, unknown>> = {}
-  for (const row of rows) {
-    const value = valueOf(row.isReloadable ? next : current, row)
-    values[row.section] = { ...values[row.section], [row.name]: value }
+  for (const definition of allSettings) {
+    const value = settingValueOf(definition.isReloadable ? next : current, definition)
+    values[definition.section] = { ...values[definition.section], [definition.name]: value }
   }
   return values as unknown as Settings
 }
@@ -116,11 +128,14 @@ export function settingsAfterReload(current: Settings, next: Settings): Settings
  * Returns the settings that differ. It compares parsed values, because the text of a setting does
  * not show a new password or the new content of a key file.
  */
-export function changedRows(before: Settings, after: Settings): Row[] {
-  return rows.filter((row) => !isDeepStrictEqual(valueOf(before, row), valueOf(after, row)))
+export function findChangedSettings(before: Settings, after: Settings): NamedSetting[] {
+  return allSettings.filter(
+    (definition) =>
+      !isDeepStrictEqual(settingValueOf(before, definition), settingValueOf(after, definition)),
+  )
 }
 
-function valueOf(settings: Settings, { section, name }: Row): unknown {
+function settingValueOf(settings: Settings, { section, name }: NamedSetting): unknown {
   return (settings as Record<string, Record<string, unknown>>)[section]?.[name]
 }
 
@@ -129,99 +144,113 @@ function valueOf(settings: Settings, { section, name }: Row): unknown {
  * of the configuration if this setting is invalid.
  */
 export function readDataDirectory(flags: Flags, env: NodeJS.ProcessEnv): string {
-  const entries = readEntries(configurationFile(flags, env), [], [])
-  const row = rows.find(({ id }) => id === 'data_dir')!
-  const directory = table.general.dataDir.read(givenFor(row, flags, env, entries), [])
+  const entries = readEntries(resolveConfigFile(flags, env), [], [])
+  const definition = allSettings.find(({ id }) => id === 'data_dir')!
+  const directory = settingDefinitions.general.dataDir.read(
+    findRawValues(definition, flags, env, entries),
+    [],
+  )
   if (directory) return directory
 
-  throw faultsError(readConfiguration(flags, env))
+  throw configurationError(readConfiguration(flags, env))
 }
 
 /** This many findings fit on a terminal. */
-const findingsMax = 20
+const maxProblemsShown = 20
 
 /** A line for each of the first findings, and one that counts the others. */
-export function findingLines(
-  findings: readonly Finding[],
+export function formatProblemLines(
+  problems: readonly ConfigProblem[],
   noun: 'error' | 'warning',
   paint = (text: string): string => text,
 ): string[] {
-  const lines = findings
-    .slice(0, findingsMax)
+  const lines = problems
+    .slice(0, maxProblemsShown)
     .map(({ source, sentence }) => `${source}: ${paint(sentence)}`)
-  const more = findings.length - lines.length
-  return more === 0 ? lines : [...lines, `and ${more} more ${noun}${more === 1 ? '' : 's'}`]
+  const hiddenCount = problems.length - lines.length
+  return hiddenCount === 0
+    ? lines
+    : [...lines, `and ${hiddenCount} more ${noun}${hiddenCount === 1 ? '' : 's'}`]
 }
 
 /** An error that lists the faults. */
-export const faultsError = ({ faults }: Pick<Configuration, 'faults'>): LampfieldError =>
-  new LampfieldError('file-invalid', findingLines(faults, 'error').join('\n'))
+export const configurationError = ({ errors }: Pick<Configuration, 'errors'>): LampfieldError =>
+  new LampfieldError('file-invalid', formatProblemLines(errors, 'error').join('\n'))
 
-function givenFor(
-  { section, name, key, flag, variable, usual }: Row,
+function findRawValues(
+  { section, name, key, flag, envVariable, defaultText }: NamedSetting,
   flags: Flags,
   env: NodeJS.ProcessEnv,
   entries: readonly ConfEntry[],
-): readonly Given[] {
+): readonly RawValue[] {
   if (section === 'general' && flags[name] !== undefined) {
     return [flags[name]].flat().map((value) => ({ text: String(value), source: flag }))
   }
   // Files with variables, as containers read them, keep quotation marks.
-  if (env[variable]) return [{ text: unquoted(env[variable]), source: variable }]
-  const written = entries.filter((entry) => entry.section === section && entry.key === key)
-  return written.length > 0
-    ? written.map(({ value, source }) => ({ text: value, source }))
-    : [{ text: usual, source: 'default' }]
+  if (env[envVariable]) return [{ text: stripQuotes(env[envVariable]), source: envVariable }]
+  const matchingEntries = entries.filter((entry) => entry.section === section && entry.key === key)
+  return matchingEntries.length > 0
+    ? matchingEntries.map(({ value, source }) => ({ text: value, source }))
+    : [{ text: defaultText, source: 'default' }]
 }
 
 /** The configuration file that these flags and this environment choose. */
-export const configurationFile = ({ config }: Flags, env: NodeJS.ProcessEnv): string =>
+export const resolveConfigFile = ({ config }: Flags, env: NodeJS.ProcessEnv): string =>
   typeof config === 'string' ? config : env['LAMPFIELD_CONFIG'] || systemConfFile
 
 /**
  * The lines of the configuration file. Lines of an old `ais.conf` or `res_corosync.conf` become
  * settings of `[general]`.
  */
-function readEntries(file: string, faults: Finding[], warnings: Finding[]): ConfEntry[] {
+function readEntries(
+  file: string,
+  errors: ConfigProblem[],
+  warnings: ConfigProblem[],
+): ConfEntry[] {
   if (file === systemConfFile && !existsSync(file)) return []
-  const { text, legacyLines } = readFile(file, faults)
+  const { text, legacyLines } = readConfText(file, errors)
   const entries: ConfEntry[] = []
-  for (const entry of readConf(file, text, faults)) {
-    const { section, key, value, written, line, source } = entry
+  for (const entry of parseConf(file, text, errors)) {
+    const { section, key, value, rawValue, line, source } = entry
     if (legacyLines.has(line)) {
       warnings.push({
         source,
         sentence: `this line is not UTF-8. It was read as "${value}": save the file in UTF-8`,
       })
     }
-    if (section === 'general' && key === 'cluster' && value !== written) {
+    if (section === 'general' && key === 'cluster' && value !== rawValue) {
       warnings.push({
         source,
-        sentence: `the cluster is ${value}. Lampfield 0.2 took the whole text ${written} for the name: write only the name`,
+        sentence: `the cluster is ${value}. Lampfield 0.2 took the whole text ${rawValue} for the name: write only the name`,
       })
     }
-    if (value === '' && written !== '') {
+    if (value === '' && rawValue !== '') {
       warnings.push({ source, sentence: `${key} has no value here, so this line has no effect` })
       continue
     }
-    const known = rows.filter((row) => row.section === section).map((row) => row.key)
+    const knownKeys = allSettings
+      .filter((definition) => definition.section === section)
+      .map((definition) => definition.key)
     if (isEventKey(key)) {
       entries.push({ ...entry, section: 'general' })
-    } else if (section === 'hints' && key === 'exten') readDialplan(entry, entries, faults)
-    else if (known.includes(key)) entries.push(entry)
+    } else if (section === 'hints' && key === 'exten') addDialplanHint(entry, entries, errors)
+    else if (knownKeys.includes(key)) entries.push(entry)
     else if (section === 'general' && key === 'peers' && !isListOfPeerIds(value)) {
       warnings.push({
         source,
         sentence: `peers is not a setting, so this line has no effect: write peer = ${value}`,
       })
-    } else if (removed[`${section}.${key}`] !== undefined) {
-      warnings.push({ source, sentence: removed[`${section}.${key}`]! })
+    } else if (removedSettings[`${section}.${key}`] !== undefined) {
+      warnings.push({ source, sentence: removedSettings[`${section}.${key}`]! })
     } else if (key !== 'type' || value.toLowerCase() !== 'event_channel') {
-      const [wrong, right] =
-        known.length > 0
-          ? [key, known]
-          : [`[${section}]`, Object.keys(table).map((name) => `[${name}]`)]
-      faults.push({ source, sentence: `${wrong} is unknown: use one of ${right.join(', ')}` })
+      const [unknownName, validNames] =
+        knownKeys.length > 0
+          ? [key, knownKeys]
+          : [`[${section}]`, Object.keys(settingDefinitions).map((name) => `[${name}]`)]
+      errors.push({
+        source,
+        sentence: `${unknownName} is unknown: use one of ${validNames.join(', ')}`,
+      })
     }
   }
   // A file with only one of the two directions wants only this one.
@@ -244,15 +273,17 @@ const isEventKey = (key: string): boolean => key === 'publish_event' || key === 
 
 /** What `peers` took in version 0.1. */
 const isListOfPeerIds = (value: string): boolean =>
-  value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(unquoted(word)))
+  value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(stripQuotes(word)))
 
 /** A line that was copied from a dialplan, such as `exten => 1234,hint,PJSIP/alice`. */
-function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[]): void {
+function addDialplanHint(entry: ConfEntry, entries: ConfEntry[], errors: ConfigProblem[]): void {
   const [, extension = '', devices = ''] = /^([^,]+),\s*hint\s*,(.+)$/i.exec(entry.value) ?? []
-  const isPlain = devices !== '' && !extension.startsWith('_') && !devices.includes('${')
-  if (isPlain) entries.push({ ...entry, key: 'hint', value: `${extension},${devices}` })
-  else {
-    faults.push({
+  const isSingleExtensionHint =
+    devices !== '' && !extension.startsWith('_') && !devices.includes('${')
+  if (isSingleExtensionHint) {
+    entries.push({ ...entry, key: 'hint', value: `${extension},${devices}` })
+  } else {
+    errors.push({
       source: entry.source,
       sentence:
         'only hints of single extensions are supported here, such as exten => 1234,hint,PJSIP/alice',
@@ -260,88 +291,89 @@ function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[])
   }
 }
 
-function readFile(file: string, faults: Finding[]): TextFile {
+function readConfText(file: string, errors: ConfigProblem[]): TextFile {
   try {
     return readTextFile(file, 'the configuration file')
   } catch (error) {
-    faults.push({ source: file, sentence: (error as Error).message })
+    errors.push({ source: file, sentence: (error as Error).message })
     return { text: '', legacyLines: new Set() }
   }
 }
 
 /** What a single value cannot show. */
-function checkTogether(
+function validateCombinations(
   { general, hints, asterisk }: Settings,
-  views: readonly SettingView[],
-  faults: Finding[],
+  settingViews: readonly SettingView[],
+  errors: ConfigProblem[],
 ): void {
-  const check = (isWrong: boolean, id: string, sentence: string): void => {
-    if (isWrong) {
-      faults.push({ source: views.find(({ name }) => name === id)?.source ?? '', sentence })
+  const addErrorIf = (isInvalid: boolean, id: string, sentence: string): void => {
+    if (isInvalid) {
+      errors.push({ source: settingViews.find(({ name }) => name === id)?.source ?? '', sentence })
     }
   }
   const isPublic = general.http !== undefined && !/^(127\.|::1$)/.test(general.http.host)
-  check(
+  addErrorIf(
     isPublic && (general.httpTokenFile ?? general.httpReadTokenFile) === undefined,
     'http',
     'other machines can reach this address: set http_token_file, or use 127.0.0.1',
   )
   const extensions = new Set<string>()
   for (const [extension] of hints.hint) {
-    check(
+    addErrorIf(
       extensions.has(extension),
       'hints.hint',
       `${extension} has two hints: write all its devices into one`,
     )
     extensions.add(extension)
   }
-  const { username, password, passwordFile, sipListen, asterisk: there } = asterisk
-  check(
+  const { username, password, passwordFile, sipListen, asterisk: asteriskAddress } = asterisk
+  addErrorIf(
     passwordFile === undefined && (username === undefined) !== (password === undefined),
     'asterisk.username',
     'username and password belong together: set both or none',
   )
-  check(
+  addErrorIf(
     /^(0\.0\.0\.0|::)$/.test(sipListen.host),
     'asterisk.sip_listen',
     'Asterisk must know one address of this node, such as 127.0.0.1',
   )
-  check(
-    isIPv6(sipListen.host) !== isIPv6(there.host),
+  addErrorIf(
+    isIPv6(sipListen.host) !== isIPv6(asteriskAddress.host),
     'asterisk.sip_listen',
     'sip_listen and asterisk must both be IPv4 or both be IPv6',
   )
-  const isNamed = isIP(there.host) === 0 || isIP(sipListen.host) === 0
-  check(
-    isNamed && username === undefined && passwordFile === undefined,
+  const usesHostName = isIP(asteriskAddress.host) === 0 || isIP(sipListen.host) === 0
+  addErrorIf(
+    usesHostName && username === undefined && passwordFile === undefined,
     'asterisk.asterisk',
     'Asterisk is on another host, where others can reach it: set username and password',
   )
-  check(
-    isIP(there.host) === 0 && sipListen.host.startsWith('127.'),
+  addErrorIf(
+    isIP(asteriskAddress.host) === 0 && sipListen.host.startsWith('127.'),
     'asterisk.asterisk',
     'Asterisk is on another host, and cannot reach loopback: set sip_listen to the name of this one, such as lampfield:5070',
   )
-  const isSame = sipListen.host === there.host && sipListen.port === there.port
-  check(
-    isSame,
+  const isSameAddress =
+    sipListen.host === asteriskAddress.host && sipListen.port === asteriskAddress.port
+  addErrorIf(
+    isSameAddress,
     'asterisk.sip_listen',
     'sip_listen and asterisk must differ: the first one is this node, the second one is Asterisk',
   )
 }
 
 /** The commented sample of a configuration file. */
-export function sampleConf(): string {
-  const comment = (text: string): string => text.replaceAll(/(.{1,98})(?: |$)/g, '; $1\n')
+export function formatSampleConf(): string {
+  const wrapAsComment = (text: string): string => text.replaceAll(/(.{1,98})(?: |$)/g, '; $1\n')
   // New servers are closed. The default is that of configurations from before this setting.
-  const lineOf = (key: string, usual: string): string =>
-    key === 'admit' ? 'admit = known' : `;${key} = ${usual}`
-  const head =
+  const formatSettingLine = (key: string, defaultText: string): string =>
+    key === 'admit' ? 'admit = known' : `;${key} = ${defaultText}`
+  const header =
     `The configuration of a Lampfield node. It is read from ${systemConfFile}, or from the file that --config names. What is commented out ` +
     'is the default. A setting of [general] is also a flag and an environment variable: key_file, --key-file, LAMPFIELD_KEY_FILE.'
-  const sections = Object.keys(table).map((section) => {
-    const settings = rows.filter((row) => row.section === section)
-    return `[${section}]\n${settings.map(({ key, help, usual }) => `\n${comment(help)}${lineOf(key, usual)}\n`).join('')}`
+  const sections = Object.keys(settingDefinitions).map((section) => {
+    const settings = allSettings.filter((definition) => definition.section === section)
+    return `[${section}]\n${settings.map(({ key, help, defaultText }) => `\n${wrapAsComment(help)}${formatSettingLine(key, defaultText)}\n`).join('')}`
   })
-  return `${comment(head)}\n${sections.join('\n')}`
+  return `${wrapAsComment(header)}\n${sections.join('\n')}`
 }

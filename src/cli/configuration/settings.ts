@@ -6,284 +6,314 @@ import { accessSync, constants, existsSync } from 'node:fs'
 import { homedir, hostname } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { Address, AsteriskSettings } from '../../asterisk/settings.ts'
-import { parseAddress, parseListen, parsePeer } from '../../cluster/network/address.ts'
+import {
+  parseAddress,
+  parseListenAddress,
+  parsePeerAddress,
+} from '../../cluster/network/address.ts'
 import { logLevels } from '../../cluster/environment.ts'
-import { readSecretFile, unquoted } from '../../control/text-file.ts'
+import { readSecretFile, stripQuotes } from '../../control/text-file.ts'
 import type { HttpOptions } from '../../control/token.ts'
-import { eventNames } from '../../model/built-in-channels.ts'
-import { deviceName } from '../../model/device-name.ts'
+import { eventChannelNames } from '../../model/built-in-channels.ts'
+import { normalizeDeviceName } from '../../model/device-name.ts'
 import { parseEntityId } from '../../model/entity-id.ts'
-import { invalid, LampfieldError } from '../../model/error.ts'
+import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { parseHint, type Hint } from '../../model/hint.ts'
-import { nameFault } from '../../model/name.ts'
+import { nameErrorMessage } from '../../model/name.ts'
 import { userFeatures } from '../../model/user-features.ts'
 import { readClusterKeys } from './cluster-key.ts'
-import type { Finding } from './conf-file.ts'
+import type { ConfigProblem } from './conf-file.ts'
 
 /** One setting: how it is described and read. */
 export interface Setting<Value> {
   /** Stands for the value in help texts. */
   readonly placeholder: string
   /** The default, as one would write it. */
-  readonly usual: string
+  readonly defaultText: string
   /** The description of the setting. The help of its flag is the first sentence. */
   readonly help: string
   readonly isList: boolean
-  readonly read: (given: readonly Given[], faults: Finding[]) => Value
+  readonly read: (rawValues: readonly RawValue[], errors: ConfigProblem[]) => Value
 }
 
 /** What was written for a setting, and where: `FILE:LINE`, a flag or an environment variable. */
-export interface Given {
+export interface RawValue {
   readonly text: string
   readonly source: string
 }
 
 /** Reads one value, or throws `invalid-argument`. Relative paths begin at the directory. */
-type Reader<Value> = (text: string, directory: string) => Value
+type ValueParser<Value> = (text: string, directory: string) => Value
 
 /**
  * The only list of settings: flags, environment variables, the file, the sample and
  * `lampfield settings` follow from it.
  */
-export const table = {
+export const settingDefinitions = {
   general: {
-    cluster: one(
+    cluster: singleSetting(
       'NAME',
       'lampfield',
-      shortName,
+      parseShortName,
       'Nodes with the same cluster name and cluster key share their states.',
     ),
-    entityId: one(
+    entityId: singleSetting(
       'ID',
       'auto',
-      unless('auto', parseEntityId),
+      undefinedIf('auto', parseEntityId),
       'The entity ID of this server, such as 01:23:45:67:89:ab. auto takes the address of the first network interface, as Asterisk does. With a custom data_dir it generates one and stores it there.',
     ),
-    name: one(
+    name: singleSetting(
       'NAME',
       'auto',
-      (text) => (text === 'auto' ? hostname() : shortName(text)),
+      (text) => (text === 'auto' ? hostname() : parseShortName(text)),
       'The name of this server in listings. auto takes the host name.',
     ),
-    dataDir: one(
+    dataDir: singleSetting(
       'DIRECTORY',
       'auto',
-      (text, directory) => (text === 'auto' ? defaultDataDirectory() : path(text, directory)),
+      (text, directory) =>
+        text === 'auto' ? defaultDataDirectory() : resolvePath(text, directory),
       'Where the node saves its entity ID and persistent states. Each node needs its own. auto is /var/lib/lampfield for root and where it exists, else ~/.local/state/lampfield.',
     ),
-    listen: words(
+    listen: listSetting(
       'HOST:PORT',
       'auto',
-      parseListen,
+      parseListenAddress,
       'Where to listen for other nodes. auto takes port 4001 of every network interface, or a free port if another program has it. With the address of one interface, discovery uses only that one.',
     ),
-    peer: words(
+    peer: listSetting(
       'HOST:PORT',
       'none',
-      parsePeer,
+      parsePeerAddress,
       'Addresses of other nodes. They are needed only where multicast does not reach. The port is 4001 if none is written.',
     ),
-    mdns: one('yes|no', 'yes', yesOrNo, 'Whether to find other nodes by multicast DNS.'),
-    keyFile: one(
+    mdns: singleSetting(
+      'yes|no',
+      'yes',
+      parseBoolean,
+      'Whether to find other nodes by multicast DNS.',
+    ),
+    keyFile: singleSetting(
       'FILE',
       'none',
-      unless('none', (text, directory) => readClusterKeys(path(text, directory))),
+      undefinedIf('none', (text, directory) => readClusterKeys(resolvePath(text, directory))),
       'The file with the cluster key, which "lampfield invite" and "lampfield join" write. Without a key, every host that admit allows can join and write. To replace a key without downtime, write the old and the new one into the file, and restart the nodes one by one. Then change their order, and restart again. Then remove the old one.',
     ),
-    admit: one(
+    admit: singleSetting(
       'everyone|known',
       'everyone',
-      word('everyone', 'known'),
+      oneOf('everyone', 'known'),
       'Who can connect while there is no cluster key. known allows loopback, private addresses, servers that mDNS discovers on the local link, those in peer, and the addresses of members. New installations have known.',
     ),
-    http: one(
+    http: singleSetting(
       'HOST:PORT',
       'none',
-      unless('none', address),
+      undefinedIf('none', parseIpAddress),
       'Where to serve the web UI, the HTTP API and metrics, such as 127.0.0.1:8090. Any address but loopback needs http_token_file.',
     ),
-    httpTokenFile: one(
+    httpTokenFile: singleSetting(
       'FILE',
       'none',
-      unless('none', path),
+      undefinedIf('none', resolvePath),
       'A file with the token that HTTP clients must send. Browsers ask for it as a password. Only its owner and its group may have access to the file.',
     ),
-    httpReadTokenFile: one(
+    httpReadTokenFile: singleSetting(
       'FILE',
       'none',
-      unless('none', path),
+      undefinedIf('none', resolvePath),
       'A file with a second token that can only read, for Prometheus or a wall display. Without http_token_file, HTTP is read-only.',
     ),
-    pageUrl: one(
+    pageUrl: singleSetting(
       'URL',
       'none',
-      unless('none', webAddress),
+      undefinedIf('none', parseHttpUrl),
       'The public URL of the web UI, if a proxy serves it: https://pbx1.example.com/lamps/. The web UIs of the other servers link to it.',
     ),
-    publishEvent: words(
+    publishEvent: listSetting(
       'EVENT',
-      eventNames.join(', '),
-      word(...eventNames),
+      eventChannelNames.join(', '),
+      oneOf(...eventChannelNames),
       'What this node publishes. The lines of an old ais.conf or res_corosync.conf work as they are.',
     ),
-    subscribeEvent: words(
+    subscribeEvent: listSetting(
       'EVENT',
-      eventNames.join(', '),
-      word(...eventNames),
+      eventChannelNames.join(', '),
+      oneOf(...eventChannelNames),
       'What this node subscribes to. If the file sets only one of the two, the other one is empty.',
     ),
-    heartbeatMs: one(
+    heartbeatMs: singleSetting(
       'MS',
       '1000',
-      (text) => wholeNumber(text, 100, 60_000),
+      (text) => parseWholeNumber(text, 100, 60_000),
       'Milliseconds between two heartbeats. The states of a server that is silent for three of them are dropped.',
     ),
-    entriesMax: one(
+    entriesMax: singleSetting(
       'NUMBER',
       '250000',
-      (text) => wholeNumber(text, 1, 10_000_000),
+      (text) => parseWholeNumber(text, 1, 10_000_000),
       'How many states the cluster can have, at some 900 bytes each. Above 90 % of it, servers over their share cannot add keys, and an alarm is raised.',
     ),
-    logLevel: one(logLevels.join('|'), 'info', word(...logLevels), 'How much to log.'),
-    logFormat: one(
+    logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'How much to log.'),
+    logFormat: singleSetting(
       'auto|pretty|json',
       'auto',
-      word('auto', 'pretty', 'json'),
+      oneOf('auto', 'pretty', 'json'),
       'How to log. auto is json in the journal of systemd, and pretty elsewhere.',
     ),
   },
   hints: {
-    hint: lines(
+    hint: repeatedSetting(
       'EXTENSION, DEVICES',
       'none',
-      namedHint,
+      parseHintSetting,
       'An extension and the devices whose state it shows, as in the dialplan. Example: hint = 1234@default, PJSIP/alice&Custom:door',
     ),
   },
   reducers: {
-    latest: words(
+    latest: listSetting(
       'PATTERN',
       'none',
-      (text) => deviceName(pattern(text)),
+      (text) => normalizeDeviceName(parsePattern(text)),
       'Devices for which the last write wins, whichever server made it. It is meant for switches that are set on one server and cleared on another. All servers need the same lines. Example: latest = Custom:night*',
     ),
   },
   hooks: {
-    onChange: one(
+    onChange: singleSetting(
       'PROGRAM',
       'none',
-      unless('none', program),
+      undefinedIf('none', parseProgramPath),
       'A program to run when the cluster state of a device changes. Its arguments are the channel, the device, the state before and the state after. No shell is involved.',
     ),
-    onAlarm: one(
+    onAlarm: singleSetting(
       'PROGRAM',
       'none',
-      unless('none', program),
+      undefinedIf('none', parseProgramPath),
       'A program to run when a server dies or returns, and when an alarm begins or ends. Its arguments are the kind, begun or over, the name of the server, and a message.',
     ),
-    channel: words(
+    channel: listSetting(
       'EVENT',
       'device_state',
-      word(...eventNames),
+      oneOf(...eventChannelNames),
       'The events that run on_change: device_state, mwi or both.',
     ),
-    pattern: words(
+    pattern: listSetting(
       'PATTERN',
       '*',
-      pattern,
+      parsePattern,
       'The devices that run on_change. Example: pattern = Custom:night*, PJSIP/*',
     ),
-    concurrency: one(
+    concurrency: singleSetting(
       'NUMBER',
       '4',
-      (text) => wholeNumber(text, 1, 64),
+      (text) => parseWholeNumber(text, 1, 64),
       'How many processes of on_change can run at the same time.',
     ),
-    timeLimitS: one(
+    timeLimitS: singleSetting(
       'S',
       '10',
-      (text) => wholeNumber(text, 1, 3600),
+      (text) => parseWholeNumber(text, 1, 3600),
       'Seconds after which a hook process is killed, with its process group.',
     ),
   },
   asterisk: {
-    mode: one(
+    mode: singleSetting(
       'off|bridge|observe',
       'off',
-      word('off', 'bridge', 'observe'),
+      oneOf('off', 'bridge', 'observe'),
       'bridge exchanges states with the Asterisk on this machine. observe only receives its states. "lampfield asterisk setup" sets it.',
     ),
-    sipListen: one(
+    sipListen: singleSetting(
       'HOST:PORT',
       '127.0.0.1:5070',
-      sipAddress,
+      parseSipAddress,
       'Where this node listens for Asterisk, by UDP. For an Asterisk in another container, the name of this container.',
     ),
-    asterisk: one(
+    asterisk: singleSetting(
       'HOST:PORT',
       '127.0.0.1:5060',
-      sipAddress,
+      parseSipAddress,
       'Where Asterisk listens: the address of one of its UDP transports for pjsip. A name is looked up again every 2 seconds, and needs username and password.',
     ),
-    name: one('NAME', 'lampfield', shortName, 'The name of the sections in pjsip.conf.'),
-    username: one(
+    name: singleSetting(
+      'NAME',
+      'lampfield',
+      parseShortName,
+      'The name of the sections in pjsip.conf.',
+    ),
+    username: singleSetting(
       'NAME',
       'none',
-      unless('none', shortName),
+      undefinedIf('none', parseShortName),
       'The user name with which this node authenticates, if Asterisk requires it.',
     ),
-    password: one(
+    password: singleSetting(
       'PASSWORD',
       'none',
-      unless('none', shortName),
+      undefinedIf('none', parseShortName),
       'The password that belongs to username.',
     ),
-    passwordFile: one(
+    passwordFile: singleSetting(
       'FILE',
       'none',
-      unless('none', (text, directory) => ({
-        password: readSecretFile(path(text, directory), 'the password file').text.trim(),
+      undefinedIf('none', (text, directory) => ({
+        password: readSecretFile(resolvePath(text, directory), 'the password file').text.trim(),
       })),
       'A file with the password, which other users must not be able to read. Without username, the user name is that of the sections. The setup generates one for call forwarding.',
     ),
-    follow: words(
+    follow: listSetting(
       'SWITCH',
       'none',
-      word(...userFeatures.map(({ name }) => name)),
+      oneOf(...userFeatures.map(({ name }) => name)),
       'What is synchronized between all servers with this setting, for users that they all have: dnd (do not disturb), forwarding, or both. Run "lampfield asterisk setup" after a change. forwarding needs a cluster key.',
     ),
-    devicesIn: one(
+    devicesIn: singleSetting(
       'REGEX',
       '.*',
-      regex,
+      parseRegex,
       'Only devices that match are received from Asterisk. Case does not matter.',
     ),
-    devicesOut: one('REGEX', '.*', regex, 'Only devices that match are published to Asterisk.'),
-    devicesLocal: one(
+    devicesOut: singleSetting(
+      'REGEX',
+      '.*',
+      parseRegex,
+      'Only devices that match are published to Asterisk.',
+    ),
+    devicesLocal: singleSetting(
       'REGEX',
       'none',
-      unless('none', regex),
+      undefinedIf('none', parseRegex),
       'Devices that are local to each server, such as parking slots. They are neither received from Asterisk nor published to it, unless they are in latest.',
     ),
-    user: lines(
+    user: repeatedSetting(
       'NUMBER, DEVICES',
       'none',
-      user,
+      parseUserSetting,
       'Phones of a user of FreePBX that are not named after the extension number. Other servers see them as the device User:NUMBER. "lampfield asterisk setup" sets it. Example: user = 200, DAHDI/1&PJSIP/5001',
     ),
-    mailboxesIn: one('REGEX', '.*', regex, 'Only mailboxes that match are received from Asterisk.'),
-    mailboxesOut: one('REGEX', '.*', regex, 'Only mailboxes that match are published to Asterisk.'),
-    mailboxStorage: one(
+    mailboxesIn: singleSetting(
+      'REGEX',
+      '.*',
+      parseRegex,
+      'Only mailboxes that match are received from Asterisk.',
+    ),
+    mailboxesOut: singleSetting(
+      'REGEX',
+      '.*',
+      parseRegex,
+      'Only mailboxes that match are published to Asterisk.',
+    ),
+    mailboxStorage: singleSetting(
       'auto|separate|shared',
       'auto',
-      word('auto', 'separate', 'shared'),
+      oneOf('auto', 'separate', 'shared'),
       'Whether each server stores its own voicemail, or all read one storage (NFS, ODBC, IMAP). If Asterisk repeats an unchanged message count, separate ignores it and shared publishes it. auto publishes it unless it comes with many others, which is wrong for pollmailboxes=yes from Asterisk 17 on.',
     ),
   },
 }
 
 /** The settings that a reload applies. All others need a restart. */
-export const reloadable: {
+export const reloadableSettings: {
   readonly [Section in keyof Settings]?: readonly (keyof Settings[Section])[]
 } = {
   general: ['peer', 'http', 'httpTokenFile', 'httpReadTokenFile', 'pageUrl', 'logLevel'],
@@ -295,7 +325,7 @@ export const reloadable: {
  * Settings of earlier releases, such as `general.name`, with what replaces them. They have no
  * effect.
  */
-export const removed: Readonly<Record<string, string>> = {
+export const removedSettings: Readonly<Record<string, string>> = {
   'general.coalesce_ms': 'coalesce_ms has had no effect since version 0.2: remove the line',
   'general.forget_after_s': 'forget_after_s has had no effect since version 0.2: remove the line',
   'general.peers':
@@ -308,15 +338,17 @@ export const removed: Readonly<Record<string, string>> = {
 
 /** The values of all settings, by section of the file. */
 export type Settings = {
-  readonly [Section in keyof Table]: {
-    readonly [Name in keyof Table[Section]]: ValueOf<Table[Section][Name]>
+  readonly [Section in keyof SettingDefinitions]: {
+    readonly [Name in keyof SettingDefinitions[Section]]: SettingValueOf<
+      SettingDefinitions[Section][Name]
+    >
   }
 }
-type Table = typeof table
-type ValueOf<Row> = Row extends Setting<infer Value> ? Value : never
+type SettingDefinitions = typeof settingDefinitions
+type SettingValueOf<TSetting> = TSetting extends Setting<infer Value> ? Value : never
 
 /** The settings of the bridge to Asterisk, whether or not it is on. */
-export function bridgeSettings({
+export function bridgeSettingsOf({
   asterisk: { mode, username, password, passwordFile, ...others },
 }: Settings): AsteriskSettings {
   const secret = passwordFile?.password ?? password
@@ -326,155 +358,169 @@ export function bridgeSettings({
 }
 
 /** Undefined if HTTP over TCP is off. */
-export function httpOptions({ general }: Settings): HttpOptions | undefined {
+export function httpOptionsOf({ general }: Settings): HttpOptions | undefined {
   const { http, httpTokenFile: tokenFile, httpReadTokenFile: readTokenFile } = general
   return http === undefined ? undefined : { ...http, tokenFile, readTokenFile }
 }
 
-function one<Value>(
+function singleSetting<Value>(
   placeholder: string,
-  usual: string,
-  read: Reader<Value>,
+  defaultText: string,
+  parse: ValueParser<Value>,
   help: string,
 ): Setting<Value> {
   return {
     placeholder,
-    usual,
+    defaultText,
     help,
     isList: false,
-    read(given, faults) {
-      for (const { source } of given.slice(1)) {
-        faults.push({ source, sentence: 'this is set a second time: keep one line' })
+    read(rawValues, errors) {
+      for (const { source } of rawValues.slice(1)) {
+        errors.push({ source, sentence: 'this is set a second time: keep one line' })
       }
       // Incomplete settings are never used.
-      return readEach(given.slice(0, 1), read, faults)[0] as Value
+      return parseEach(rawValues.slice(0, 1), parse, errors)[0] as Value
     },
   }
 }
 
 /** Each line is an item. */
-function lines<Item>(
+function repeatedSetting<Item>(
   placeholder: string,
-  usual: string,
-  read: Reader<Item>,
+  defaultText: string,
+  parse: ValueParser<Item>,
   help: string,
 ): Setting<readonly Item[]> {
-  const isItem = ({ text }: Given): boolean =>
-    text !== 'none' && (text !== 'auto' || usual !== 'auto')
+  const isItem = ({ text }: RawValue): boolean =>
+    text !== 'none' && (text !== 'auto' || defaultText !== 'auto')
   return {
     placeholder,
-    usual,
+    defaultText,
     help,
     isList: true,
-    read: (given, faults) => readEach(given.filter(isItem), read, faults),
+    read: (rawValues, errors) => parseEach(rawValues.filter(isItem), parse, errors),
   }
 }
 
 /** Items are divided by commas or blanks, or stand on several lines. */
-function words<Item>(
+function listSetting<Item>(
   placeholder: string,
-  usual: string,
-  read: Reader<Item>,
+  defaultText: string,
+  parse: ValueParser<Item>,
   help: string,
 ): Setting<readonly Item[]> {
-  const setting = lines(placeholder, usual, read, help)
-  const divide = ({ text, source }: Given): Given[] =>
-    text.split(/[\s,]+/).map((word) => ({ text: unquoted(word), source }))
-  return { ...setting, read: (given, faults) => setting.read(given.flatMap(divide), faults) }
+  const setting = repeatedSetting(placeholder, defaultText, parse, help)
+  const splitItems = ({ text, source }: RawValue): RawValue[] =>
+    text.split(/[\s,]+/).map((item) => ({ text: stripQuotes(item), source }))
+  return {
+    ...setting,
+    read: (rawValues, errors) => setting.read(rawValues.flatMap(splitItems), errors),
+  }
 }
 
-function readEach<Item>(given: readonly Given[], read: Reader<Item>, faults: Finding[]): Item[] {
-  return given.flatMap(({ text, source }) => {
+function parseEach<Item>(
+  rawValues: readonly RawValue[],
+  parse: ValueParser<Item>,
+  errors: ConfigProblem[],
+): Item[] {
+  return rawValues.flatMap(({ text, source }) => {
     try {
-      if (text === '') throw invalid('the value is missing')
+      if (text === '') throw invalidArgument('the value is missing')
       // The directory of `DIRECTORY/FILE:LINE`; of a flag it is the current one.
-      return [read(text, dirname(source))]
+      return [parse(text, dirname(source))]
     } catch (error) {
       if (!(error instanceof LampfieldError)) throw error
-      faults.push({ source, sentence: error.message })
+      errors.push({ source, sentence: error.message })
       return []
     }
   })
 }
 
-function unless<Value>(none: string, read: Reader<Value>): Reader<Value | undefined> {
-  return (text, directory) => (text === none ? undefined : read(text, directory))
+function undefinedIf<Value>(
+  keyword: string,
+  parse: ValueParser<Value>,
+): ValueParser<Value | undefined> {
+  return (text, directory) => (text === keyword ? undefined : parse(text, directory))
 }
 
-function word<Word extends string>(...allowed: readonly Word[]): Reader<Word> {
+function oneOf<Word extends string>(...allowed: readonly Word[]): ValueParser<Word> {
   return (text) => {
-    const found = allowed.find((one) => one === text.toLowerCase())
-    if (found === undefined) {
-      throw invalid(`"${text}" is not valid here: use ${allowed.join(', ')}`)
+    const choice = allowed.find((candidate) => candidate === text.toLowerCase())
+    if (choice === undefined) {
+      throw invalidArgument(`"${text}" is not valid here: use ${allowed.join(', ')}`)
     }
-    return found
+    return choice
   }
 }
 
 /** The words that Asterisk takes for yes and no. */
-function yesOrNo(text: string): boolean {
+function parseBoolean(text: string): boolean {
   return /^(yes|true|y|t|1|on)$/.test(
-    word('yes', 'true', 'y', 't', '1', 'on', 'no', 'false', 'n', 'f', '0', 'off')(text, ''),
+    oneOf('yes', 'true', 'y', 't', '1', 'on', 'no', 'false', 'n', 'f', '0', 'off')(text, ''),
   )
 }
 
-function webAddress(text: string): string {
+function parseHttpUrl(text: string): string {
   if (/^https?:\/\//i.test(text) && URL.canParse(text)) return text
-  throw invalid(
+  throw invalidArgument(
     `"${text.slice(0, 60)}" is not the address of a page, such as https://pbx1.example.com/`,
   )
 }
 
 /** Reads a whole number. */
-export function wholeNumber(text: string, least: number, most: number): number {
-  if (/^\d{1,10}$/.test(text) && Number(text) >= least && Number(text) <= most) return Number(text)
-  throw invalid(`"${text}" is not a whole number from ${least} to ${most}`)
+export function parseWholeNumber(text: string, min: number, max: number): number {
+  if (/^\d{1,10}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
+  throw invalidArgument(`"${text}" is not a whole number from ${min} to ${max}`)
 }
 
-function shortName(text: string): string {
-  const fault = nameFault(text, 64)
-  if (fault !== undefined) throw invalid(`"${text.slice(0, 64)}" is not valid here: ${fault}`)
+function parseShortName(text: string): string {
+  const errorMessage = nameErrorMessage(text, 64)
+  if (errorMessage !== undefined) {
+    throw invalidArgument(`"${text.slice(0, 64)}" is not valid here: ${errorMessage}`)
+  }
   return text
 }
 
-function pattern(text: string): string {
-  const fault = nameFault(text)
-  if (fault !== undefined) {
-    throw invalid(`"${text.slice(0, 64)}" is not a pattern such as Custom:night*: ${fault}`)
+function parsePattern(text: string): string {
+  const errorMessage = nameErrorMessage(text)
+  if (errorMessage !== undefined) {
+    throw invalidArgument(
+      `"${text.slice(0, 64)}" is not a pattern such as Custom:night*: ${errorMessage}`,
+    )
   }
   return text
 }
 
 /** A path as it is written in a directory. */
-export function path(text: string, directory: string): string {
+export function resolvePath(text: string, directory: string): string {
   return text.startsWith('~/') ? join(homedir(), text.slice(2)) : resolve(directory, text)
 }
 
 /** An extension and its hint. The context is `default` if none is written, as in the dialplan. */
-function namedHint(text: string): readonly [extension: string, hint: Hint] {
-  const plain = text.replaceAll(/["“”]/g, '')
+function parseHintSetting(text: string): readonly [extension: string, hint: Hint] {
+  const withoutQuotes = text.replaceAll(/["“”]/g, '')
   const [, extension, context = '@default', devices = ''] =
-    /^([^\s@,]+)(@[^\s@,]+)?\s*,(.+)$/.exec(plain) ?? []
+    /^([^\s@,]+)(@[^\s@,]+)?\s*,(.+)$/.exec(withoutQuotes) ?? []
   const hint = parseHint(devices)
   if (extension !== undefined && hint.devices.length + hint.presence.length > 0) {
     return [extension + context, hint]
   }
-  throw invalid(
+  throw invalidArgument(
     `"${text.slice(0, 80)}" is not a hint such as 1234@default, PJSIP/alice&Custom:door`,
   )
 }
 
-function user(text: string): readonly [number: string, devices: readonly string[]] {
+function parseUserSetting(text: string): readonly [number: string, devices: readonly string[]] {
   const [, number, phones = ''] = /^(\d+)\s*,(.+)$/.exec(text.replaceAll(/["“”]/g, '')) ?? []
   const { devices } = parseHint(phones)
   if (number !== undefined && devices.length > 0) return [number, devices]
-  throw invalid(
+  throw invalidArgument(
     `"${text.slice(0, 80)}" is not a number and its phones, such as 200, DAHDI/1&PJSIP/5001`,
   )
 }
 
-function program(text: string, directory: string): string {
-  const file = path(text, directory)
+function parseProgramPath(text: string, directory: string): string {
+  const file = resolvePath(text, directory)
   try {
     accessSync(file, constants.X_OK)
     return file
@@ -492,8 +538,10 @@ function program(text: string, directory: string): string {
  * too: a second node on this server would have the same entity ID, and replace its states.
  */
 function defaultDataDirectory(): string {
-  const ofService = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
-  return process.getuid?.() === 0 || existsSync(ofService) ? ofService : userDataDirectory()
+  const serviceDirectory = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
+  return process.getuid?.() === 0 || existsSync(serviceDirectory)
+    ? serviceDirectory
+    : userDataDirectory()
 }
 
 export function userDataDirectory(): string {
@@ -517,37 +565,39 @@ const posixClasses: Readonly<Record<string, string>> = {
  * Reads a filter of Asterisk, such as `^PJSIP/[[:digit:]]+$`. Some people write only one pair of
  * brackets.
  */
-function regex(text: string): RegExp {
-  const source = text.replaceAll(/\[(?:\[:[a-z]+:\]|[^\]])+\]/g, (set) =>
-    (/^\[:[a-z]+:\]$/.test(set) ? `[${set}]` : set).replaceAll(
-      /\[:([a-z]+):\]/g,
-      (written, name: string) => posixClasses[name] ?? written,
-    ),
+function parseRegex(text: string): RegExp {
+  const source = text.replaceAll(/\[(?:\[:[a-z]+:\]|[^\]])+\]/g, (bracketExpression) =>
+    (/^\[:[a-z]+:\]$/.test(bracketExpression)
+      ? `[${bracketExpression}]`
+      : bracketExpression
+    ).replaceAll(/\[:([a-z]+):\]/g, (posixClass, name: string) => posixClasses[name] ?? posixClass),
   )
   try {
     return new RegExp(source, 'i')
   } catch (error) {
-    throw invalid((error as Error).message)
+    throw invalidArgument((error as Error).message)
   }
 }
 
 /** An address of this machine for HTTP or SIP. A port alone means loopback. */
-function address(text: string): Address {
-  const written = /^\d{1,5}$/.test(text) ? `127.0.0.1:${text}` : text
-  if (!/:\d{1,5}$|^\//.test(written)) {
-    throw invalid(
+function parseIpAddress(text: string): Address {
+  const hostAndPort = /^\d{1,5}$/.test(text) ? `127.0.0.1:${text}` : text
+  if (!/:\d{1,5}$|^\//.test(hostAndPort)) {
+    throw invalidArgument(
       `"${text.slice(0, 60)}" is not an address: write an IP address and a port, such as 127.0.0.1:8090`,
     )
   }
-  const [, kind, host = '', , port] = parseAddress(written).split('/')
-  if (kind?.startsWith('ip') !== true && host !== 'localhost') {
-    throw invalid(`"${text}" has a name: write an IP address, such as 127.0.0.1:8090`)
+  const [, protocol, host = '', , port] = parseAddress(hostAndPort).split('/')
+  if (protocol?.startsWith('ip') !== true && host !== 'localhost') {
+    throw invalidArgument(`"${text}" has a name: write an IP address, such as 127.0.0.1:8090`)
   }
   return { host: host === 'localhost' ? '127.0.0.1' : host, port: Number(port) }
 }
 
 /** An address for SIP. Containers know each other by name. */
-function sipAddress(text: string): Address {
+function parseSipAddress(text: string): Address {
   const [, host, port] = /^(?!localhost:)([a-z][\w.-]*):(\d{1,5})$/i.exec(text) ?? []
-  return host === undefined ? address(text) : { host, port: wholeNumber(port!, 1, 65_535) }
+  return host === undefined
+    ? parseIpAddress(text)
+    : { host, port: parseWholeNumber(port!, 1, 65_535) }
 }

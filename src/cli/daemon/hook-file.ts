@@ -6,14 +6,14 @@ import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
 import { isBug } from '../../cluster/telemetry.ts'
 
 /** Linux reads no more of the line that names the interpreter. */
-const lineMaxBytes = 256
+const maxShebangBytes = 256
 
 /** States what is wrong with the file and what to do, or returns undefined. */
-export function hookFault(file: string): string | undefined {
+export function hookErrorMessage(file: string): string | undefined {
   let line: string
   try {
     if (!statSync(file).isFile()) return 'it is not a file'
-    line = firstLine(file)
+    line = readFirstLine(file)
   } catch (error) {
     if (isBug(error)) throw error
     // A program can be executable without being readable.
@@ -28,14 +28,14 @@ export function hookFault(file: string): string | undefined {
   if (line.endsWith('\r') && !/perl\s+-/.test(line)) {
     return 'it has Windows line endings (CRLF): save it with LF, or run dos2unix on it'
   }
-  const name = Buffer.from(interpreter, 'latin1').toString()
-  return existsSync(name)
+  const interpreterPath = Buffer.from(interpreter, 'latin1').toString()
+  return existsSync(interpreterPath)
     ? undefined
-    : `its interpreter ${name} does not exist: install it, or correct the first line`
+    : `its interpreter ${interpreterPath} does not exist: install it, or correct the first line`
 }
 
-function firstLine(file: string): string {
-  const bytes = Buffer.alloc(lineMaxBytes)
+function readFirstLine(file: string): string {
+  const bytes = Buffer.alloc(maxShebangBytes)
   const descriptor = openSync(file, 'r')
   try {
     return bytes.toString('latin1', 0, readSync(descriptor, bytes)).split('\n')[0]!

@@ -4,17 +4,17 @@ import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { settledOrAborted, systemClock, type Log } from '../../cluster/environment.ts'
-import { hookFault } from './hook-file.ts'
+import { hookErrorMessage } from './hook-file.ts'
 
 /** What a hook sees of the environment of this process. */
-const inherited = /^(PATH|HOME|USER|LANG|LC_.*|TZ)$/
+const inheritedEnvPattern = /^(PATH|HOME|USER|LANG|LC_.*|TZ)$/
 
-const errorMaxCharacters = 500
+const maxStderrLength = 500
 
 /** The error output can arrive after the exit, and a background job can keep it open for ever. */
-const errorWaitMs = 200
+const stderrTimeoutMs = 200
 
-interface Run {
+interface HookInvocation {
   readonly program: string
   readonly args: readonly string[]
   /** What the log calls the reason for this run. */
@@ -36,36 +36,43 @@ export class HookRunner {
   ) {}
 
   /** Logs a warning if the program cannot be started. */
-  check(program: string): void {
-    const fault = hookFault(program)
-    if (fault !== undefined) this.log.warn(`the hook ${program} cannot run: ${fault}`)
+  warnIfNotRunnable(program: string): void {
+    const errorMessage = hookErrorMessage(program)
+    if (errorMessage !== undefined) this.log.warn(`the hook ${program} cannot run: ${errorMessage}`)
   }
 
   /** Resolves when the process has exited. A failure is logged. */
-  async run(run: Run): Promise<void> {
-    const kill = new AbortController()
-    const timeout = new Error(`it took longer than ${run.timeLimitS} s`)
-    const cancelTimeout = systemClock.after(run.timeLimitS * 1000, () => kill.abort(timeout))
+  async run(invocation: HookInvocation): Promise<void> {
+    const killController = new AbortController()
+    const timeoutError = new Error(`it took longer than ${invocation.timeLimitS} s`)
+    const cancelTimeout = systemClock.after(invocation.timeLimitS * 1000, () =>
+      killController.abort(timeoutError),
+    )
 
-    const ended = this.#spawn(run, kill.signal)
-    this.#running.set(kill, ended)
-    await ended
-    this.#running.delete(kill)
+    const finished = this.#spawn(invocation, killController.signal)
+    this.#running.set(killController, finished)
+    await finished
+    this.#running.delete(killController)
     cancelTimeout()
   }
 
   /** Lets the running hooks finish until the deadline, and kills the others. */
   async stop(deadline: AbortSignal): Promise<void> {
     await settledOrAborted(this.#running.values(), deadline)
-    for (const kill of this.#running.keys()) {
-      kill.abort(new Error('it was killed because the node stopped'))
+    for (const killController of this.#running.keys()) {
+      killController.abort(new Error('it was killed because the node stopped'))
     }
     await Promise.all(this.#running.values())
   }
 
-  async #spawn({ program, args, cause, isInitial }: Run, kill: AbortSignal): Promise<void> {
+  async #spawn(
+    { program, args, cause, isInitial }: HookInvocation,
+    killSignal: AbortSignal,
+  ): Promise<void> {
     const env = {
-      ...Object.fromEntries(Object.entries(process.env).filter(([name]) => inherited.test(name))),
+      ...Object.fromEntries(
+        Object.entries(process.env).filter(([name]) => inheritedEnvPattern.test(name)),
+      ),
       LAMPFIELD_DATA_DIR: this.dataDirectory,
       ...(isInitial === true && { LAMPFIELD_INITIAL: '1' }),
     }
@@ -78,9 +85,9 @@ export class HookRunner {
         detached: true,
         stdio: ['ignore', 'ignore', 'pipe'],
       })
-      await supervise(child, kill)
+      await waitForExit(child, killSignal)
     } catch (error) {
-      const reason = hookFault(program) ?? (error as Error).message
+      const reason = hookErrorMessage(program) ?? (error as Error).message
       this.counts.hook_failures += 1
       this.log.error(`the hook ${program} failed for ${cause}: ${reason}`)
     }
@@ -88,26 +95,26 @@ export class HookRunner {
 }
 
 /** Waits for the exit, and throws the reason of a failure. Only the signal kills children. */
-async function supervise(child: ChildProcess, kill: AbortSignal): Promise<void> {
+async function waitForExit(child: ChildProcess, killSignal: AbortSignal): Promise<void> {
   await once(child, 'spawn')
 
   // A background job would die of a closed pipe, so it stays open. It must not delay a stop.
   const stderr = (child.stderr as Socket).setEncoding('utf8').unref()
-  let output = ''
-  stderr.on('data', (part: string) => {
-    output = (output + part).slice(0, errorMaxCharacters)
+  let stderrText = ''
+  stderr.on('data', (chunk: string) => {
+    stderrText = (stderrText + chunk).slice(0, maxStderrLength)
   })
 
   try {
-    await once(child, 'exit', { signal: kill })
+    await once(child, 'exit', { signal: killSignal })
   } catch (error) {
     // A process that cannot be killed must not keep this one alive.
     child.unref()
     process.kill(-child.pid!, 'SIGKILL')
-    throw kill.reason ?? error
+    throw killSignal.reason ?? error
   }
   if (child.exitCode === 0) return
 
-  if (!stderr.readableEnded) await Promise.race([once(stderr, 'end'), setTimeout(errorWaitMs)])
-  throw new Error(output.trim() || `it exited with ${child.exitCode ?? child.signalCode}`)
+  if (!stderr.readableEnded) await Promise.race([once(stderr, 'end'), setTimeout(stderrTimeoutMs)])
+  throw new Error(stderrText.trim() || `it exited with ${child.exitCode ?? child.signalCode}`)
 }

@@ -1,28 +1,28 @@
 /** The log of the program. */
 import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
 import type { Settings } from '../configuration/settings.ts'
-import { paint, timeText, type Terminal } from '../terminal.ts'
-import { isJournal, withPriority } from './systemd.ts'
+import { colourize, formatTime, type Terminal } from '../terminal.ts'
+import { isJournalStream, withJournalPriority } from './systemd.ts'
 
 /**
  * Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with
  * Ctrl-S must not stop the node.
  */
-const waitingMaxBytes = 4 * 1024 * 1024
+const maxBufferedBytes = 4 * 1024 * 1024
 
-const colours = { error: 'red', warn: 'yellow', info: undefined, debug: 'gray' } as const
+const colourByLevel = { error: 'red', warn: 'yellow', info: undefined, debug: 'gray' } as const
 
 interface LogRecord {
   readonly time: string
-  readonly level: keyof typeof colours
+  readonly level: keyof typeof colourByLevel
   readonly msg: string
   readonly stack?: string
 }
 
 /** The standard output. Lines are lost while the disk is full, and the node goes on. */
 function openOutput(): DestinationStream {
-  const open = () => {
-    const stream = destination({ dest: 1, sync: false, maxLength: waitingMaxBytes })
+  const openStream = () => {
+    const stream = destination({ dest: 1, sync: false, maxLength: maxBufferedBytes })
     // With lines that it cannot write, a stream of pino would not let the process end.
     stream.on('error', () => {
       stream.destroy()
@@ -30,8 +30,8 @@ function openOutput(): DestinationStream {
     })
     return stream
   }
-  let output: ReturnType<typeof open> | undefined
-  return { write: (line) => void (output ??= open()).write(line) }
+  let output: ReturnType<typeof openStream> | undefined
+  return { write: (line) => void (output ??= openStream()).write(line) }
 }
 
 /** Logs to the standard output: JSON for programs, or lines for people. */
@@ -40,15 +40,15 @@ export function createLogger(
   { env, stdout }: Terminal,
 ): Logger {
   const output = openOutput()
-  const hasPriorities = isJournal(1, env)
+  const hasPriorities = isJournalStream(1, env)
   const isJson =
     logFormat === 'json' ||
     (logFormat === 'auto' && env['JOURNAL_STREAM'] !== undefined && stdout.isTTY !== true)
 
   const write = (json: string): void => {
     const record = JSON.parse(json) as LogRecord
-    const lines = isJson ? json : textOf(record, stdout)
-    output.write(hasPriorities ? withPriority(record.level, lines) : lines)
+    const lines = isJson ? json : formatLogRecord(record, stdout)
+    output.write(hasPriorities ? withJournalPriority(record.level, lines) : lines)
   }
   const options = {
     level: logLevel,
@@ -59,7 +59,10 @@ export function createLogger(
   return pino(options, { write })
 }
 
-function textOf({ time, level, msg, stack }: LogRecord, stdout: Terminal['stdout']): string {
-  const line = `${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`
+function formatLogRecord(
+  { time, level, msg, stack }: LogRecord,
+  stdout: Terminal['stdout'],
+): string {
+  const line = `${formatTime(time)} ${colourize(stdout, `${level.padEnd(5)} ${msg}`, colourByLevel[level])}\n`
   return stack === undefined ? line : `${line}${stack.replaceAll(/^/gm, '    ')}\n`
 }

@@ -7,17 +7,21 @@ import { statSync } from 'node:fs'
 import { createServer, isIP } from 'node:net'
 import { hostOf } from '../../cluster/network/address.ts'
 import { isBug } from '../../cluster/telemetry.ts'
-import { socketPath } from '../../control/client/client.ts'
+import { controlSocketPath } from '../../control/client/client.ts'
 import { readTokenFile, readTokens } from '../../control/token.ts'
-import { invalid, messageOf } from '../../model/error.ts'
-import type { Finding } from '../configuration/conf-file.ts'
+import { invalidArgument, messageOf } from '../../model/error.ts'
+import type { ConfigProblem } from '../configuration/conf-file.ts'
 import type { Configuration } from '../configuration/configuration.ts'
-import { bridgeSettings, httpOptions } from '../configuration/settings.ts'
-import { hookFault } from './hook-file.ts'
+import { bridgeSettingsOf, httpOptionsOf } from '../configuration/settings.ts'
+import { hookErrorMessage } from './hook-file.ts'
 
-export async function startFaults({ settings, views, faults }: Configuration): Promise<Finding[]> {
+export async function findStartErrors({
+  settings,
+  settingViews,
+  errors,
+}: Configuration): Promise<ConfigProblem[]> {
   const { general, hooks, asterisk } = settings
-  const found: Finding[] = []
+  const startErrors: ConfigProblem[] = []
 
   async function check<Value>(
     setting: string,
@@ -28,43 +32,43 @@ export async function startFaults({ settings, views, faults }: Configuration): P
       if (value !== undefined) await assert(value)
     } catch (error) {
       if (isBug(error)) throw error
-      const source = views.find(({ name }) => name === setting)?.source ?? setting
-      found.push({ source, sentence: messageOf(error) })
+      const source = settingViews.find(({ name }) => name === setting)?.source ?? setting
+      startErrors.push({ source, sentence: messageOf(error) })
     }
   }
 
   await check('http_token_file', general.httpTokenFile, readTokenFile)
   await check('http_read_token_file', general.httpReadTokenFile, readTokenFile)
-  const areTokensReadable = found.length === 0
+  const areTokensReadable = startErrors.length === 0
 
   await check('hooks.on_change', hooks.onChange, assertRunnable)
   await check('hooks.on_alarm', hooks.onAlarm, assertRunnable)
   // The other checks need complete settings.
-  if (faults.length > 0) return found
+  if (errors.length > 0) return startErrors
 
-  if (areTokensReadable) await check('http_read_token_file', httpOptions(settings), readTokens)
-  await check('data_dir', general.dataDir, socketPath)
+  if (areTokensReadable) await check('http_read_token_file', httpOptionsOf(settings), readTokens)
+  await check('data_dir', general.dataDir, controlSocketPath)
   await check('data_dir', general.dataDir, assertDirectory)
-  await check('http', general.http?.host, assertLocal)
-  for (const address of general.listen) await check('listen', hostOf(address), assertLocal)
-  if (asterisk.mode === 'off') return found
+  await check('http', general.http?.host, assertLocalAddress)
+  for (const address of general.listen) await check('listen', hostOf(address), assertLocalAddress)
+  if (asterisk.mode === 'off') return startErrors
 
-  await check('asterisk.sip_listen', asterisk.sipListen.host, assertLocal)
+  await check('asterisk.sip_listen', asterisk.sipListen.host, assertLocalAddress)
   await check('asterisk.follow', asterisk.follow, (follow) => {
     const isSecure =
-      general.keyFile !== undefined && bridgeSettings(settings).credentials !== undefined
+      general.keyFile !== undefined && bridgeSettingsOf(settings).credentials !== undefined
     if (follow.includes('forwarding') && !isSecure) {
-      throw invalid(
+      throw invalidArgument(
         'call forwarding is synchronized only with a cluster key and a password for Asterisk: run "lampfield invite", and then "lampfield asterisk setup"',
       )
     }
   })
-  return found
+  return startErrors
 }
 
 function assertRunnable(program: string): void {
-  const fault = hookFault(program)
-  if (fault !== undefined) throw invalid(`${program} cannot run: ${fault}`)
+  const errorMessage = hookErrorMessage(program)
+  if (errorMessage !== undefined) throw invalidArgument(`${program} cannot run: ${errorMessage}`)
 }
 
 /** A start creates a missing directory. */
@@ -73,20 +77,20 @@ function assertDirectory(path: string): void {
     statSync(`${path}/.`)
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException
-    if (code === 'ENOTDIR') throw invalid(`${path} is not a directory`)
+    if (code === 'ENOTDIR') throw invalidArgument(`${path} is not a directory`)
     // The user of the service can have other permissions than this one.
     if (code !== 'ENOENT' && code !== 'EACCES') throw error
   }
 }
 
-async function assertLocal(host: string): Promise<void> {
+async function assertLocalAddress(host: string): Promise<void> {
   if (isIP(host) === 0 || ['0.0.0.0', '::'].includes(host)) return
 
   const server = createServer()
   try {
     await once(server.listen(0, host), 'listening')
   } catch (error) {
-    throw invalid(
+    throw invalidArgument(
       `the node cannot listen on ${host} (${messageOf(error)}): use an address of this machine`,
     )
   }

@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { fstatSync, realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
-import { delayMaxMs, type Log, type LogLevel } from '../../cluster/environment.ts'
+import { maxTimerDelayMs, type Log, type LogLevel } from '../../cluster/environment.ts'
 
 /**
  * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no
@@ -15,18 +15,23 @@ export function notifySystemd(message: string, log: Log): void {
     .unref()
 }
 
-const priorities: Readonly<Record<LogLevel, number>> = { error: 3, warn: 4, info: 6, debug: 7 }
+const syslogPriorities: Readonly<Record<LogLevel, number>> = {
+  error: 3,
+  warn: 4,
+  info: 6,
+  debug: 7,
+}
 
 /** Child processes inherit the variable, so only the device and inode in it identify the journal. */
-export function isJournal(descriptor: number, env: NodeJS.ProcessEnv): boolean {
+export function isJournalStream(descriptor: number, env: NodeJS.ProcessEnv): boolean {
   if (env['JOURNAL_STREAM'] === undefined) return false
   const { dev, ino } = fstatSync(descriptor, { bigint: true })
   return env['JOURNAL_STREAM'] === `${dev}:${ino}`
 }
 
 /** journald takes a prefix such as `<4>` off each line, and uses it as the priority. */
-export const withPriority = (level: LogLevel, lines: string): string =>
-  lines.replaceAll(/[^\n]+/g, `<${priorities[level]}>$&`)
+export const withJournalPriority = (level: LogLevel, lines: string): string =>
+  lines.replaceAll(/[^\n]+/g, `<${syslogPriorities[level]}>$&`)
 
 const restartDelayMs = 10_000
 
@@ -42,30 +47,30 @@ export async function delayRestart(): Promise<void> {
 }
 
 /** Milliseconds between two signs of life that systemd asks for. Undefined: none are needed. */
-export function watchdogMs(): number | undefined {
-  const limit = Number(process.env['WATCHDOG_USEC'] ?? 0)
-  return limit > 0 ? Math.min(limit / 2000, delayMaxMs) : undefined
+export function watchdogIntervalMs(): number | undefined {
+  const timeoutMicroseconds = Number(process.env['WATCHDOG_USEC'] ?? 0)
+  return timeoutMicroseconds > 0 ? Math.min(timeoutMicroseconds / 2000, maxTimerDelayMs) : undefined
 }
 
 /**
  * Before version 246, `systemd-notify` can end before systemd has seen whose message it was. The
  * message is lost then, and systemd would end a healthy node.
  */
-export function losesNotifications(): boolean {
+export function systemdLosesNotifications(): boolean {
   const [, version] =
     /^systemd (\d+)/.exec(spawnSync('systemctl', ['--version'], { encoding: 'utf8' }).stdout) ?? []
   return Number(version) < 246
 }
 
 /** A systemd unit that runs this program on this machine. */
-export function systemdUnit(user: string, config: string | undefined): string {
+export function formatSystemdUnit(user: string, config: string | undefined): string {
   // npx starts the program through a link in its cache.
-  const commandOf = (...words: readonly string[]): string =>
+  const formatCommand = (...words: readonly string[]): string =>
     [process.execPath, realpathSync(process.argv[1] ?? ''), ...words]
       .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)
       .join(' ')
-  const start = commandOf('start', ...(config === undefined ? [] : ['--config', config]))
-  const check = commandOf('config', 'check', ...(config === undefined ? [] : [config]))
+  const startCommand = formatCommand('start', ...(config === undefined ? [] : ['--config', config]))
+  const checkCommand = formatCommand('config', 'check', ...(config === undefined ? [] : [config]))
   return `# Install it as root:
 #   useradd --system ${user} && mkdir -p /etc/lampfield && chown -R ${user} /etc/lampfield
 #   lampfield systemd > /etc/systemd/system/lampfield.service
@@ -78,13 +83,13 @@ Wants=network-online.target
 StartLimitIntervalSec=0
 
 [Service]
-${losesNotifications() ? 'Type=simple' : 'Type=notify\nWatchdogSec=30'}
+${systemdLosesNotifications() ? 'Type=simple' : 'Type=notify\nWatchdogSec=30'}
 NotifyAccess=all
-ExecStart=${start}
+ExecStart=${startCommand}
 # Not every system has a program named kill.
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 # A signal has no result. This makes the reload fail if the node refuses the file.
-ExecReload=${check}
+ExecReload=${checkCommand}
 User=${user}
 StateDirectory=lampfield
 StateDirectoryMode=0700

@@ -9,7 +9,7 @@ import type { Socket } from 'node:net'
 export interface FirewallRules {
   readonly isBlocking: boolean
   /** Browsers always reach this port. */
-  readonly pagePort: number | undefined
+  readonly webUiPort: number | undefined
 }
 
 /** The argument for `node --import`. Only a module with this query installs the firewall. */
@@ -19,30 +19,30 @@ function installFirewall(): void {
   const sockets = new Set<Socket>()
   let rules: FirewallRules | undefined
 
-  const guard = (socket: Socket): void => {
+  const trackSocket = (socket: Socket): void => {
     sockets.add(socket)
     socket.once('close', () => sockets.delete(socket))
     // Node.js announces an outgoing socket before it connects, which would undo the reset.
-    if (rules?.isBlocking === true) process.nextTick(reset, socket)
+    if (rules?.isBlocking === true) process.nextTick(resetSocket, socket)
   }
 
-  subscribe('net.client.socket', (message) => guard((message as { socket: Socket }).socket))
+  subscribe('net.client.socket', (message) => trackSocket((message as { socket: Socket }).socket))
   subscribe('net.server.socket', (message) => {
     const { socket } = message as { socket: Socket }
     const isControlSocket = socket.localPort === undefined
-    if (!isControlSocket && socket.localPort !== rules?.pagePort) guard(socket)
+    if (!isControlSocket && socket.localPort !== rules?.webUiPort) trackSocket(socket)
   })
 
   process.on('message', (message: FirewallRules) => {
     rules = message
-    if (rules.isBlocking) sockets.forEach(reset)
+    if (rules.isBlocking) sockets.forEach(resetSocket)
   })
   // The node must not outlive a demo that was killed, and the channel must not keep it alive.
   process.on('disconnect', () => process.exit())
   process.channel?.unref()
 }
 
-function reset(socket: Socket): void {
+function resetSocket(socket: Socket): void {
   socket.on('error', () => {})
   socket.destroy(new Error('network partition'))
 }

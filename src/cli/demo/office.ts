@@ -7,10 +7,10 @@ import type { DemoServer } from './server.ts'
 
 const phonesPerServer = 12
 /** One phone of a server changes in this time, which an eye can follow. */
-const changeMs = 1000
+const changeIntervalMs = 1000
 
 /** The states of a phone in turn. It is idle most of the time. */
-const cycle: readonly DeviceState[] = [
+const stateCycle: readonly DeviceState[] = [
   ...Array<DeviceState>(5).fill('NOT_INUSE'),
   'RINGING',
   'INUSE',
@@ -19,25 +19,28 @@ const cycle: readonly DeviceState[] = [
 ]
 
 /** Reports the phones from the extension `first` on, until the process exits. */
-export async function simulatePhones({ client }: DemoServer, first: number): Promise<never> {
+export async function simulatePhones(
+  { client }: DemoServer,
+  firstExtension: number,
+): Promise<never> {
   const phones = Array.from({ length: phonesPerServer }, (_, index) => ({
-    device: `PJSIP/${first + index}`,
-    phase: randomInt(cycle.length),
+    device: `PJSIP/${firstExtension + index}`,
+    phase: randomInt(stateCycle.length),
   }))
 
   for (;;) {
-    const changing = phones[randomInt(phones.length)]
-    if (changing !== undefined) changing.phase += 1
+    const changingPhone = phones[randomInt(phones.length)]
+    if (changingPhone !== undefined) changingPhone.phase += 1
 
     try {
       // As Asterisk does, it reports all phones, so that a restarted node learns them again.
       for (const { device, phase } of phones) {
-        await client.setDeviceState(device, cycle[phase % cycle.length] ?? 'NOT_INUSE')
+        await client.setDeviceState(device, stateCycle[phase % stateCycle.length] ?? 'NOT_INUSE')
       }
     } catch (error) {
       // The server was killed, or still starts.
       if (!(error instanceof LampfieldError)) throw error
     }
-    await setTimeout(changeMs)
+    await setTimeout(changeIntervalMs)
   }
 }

@@ -1,11 +1,11 @@
 /** One server of the demo: the daemon in a process of its own, behind a firewall. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { basename, join } from 'node:path'
-import { ControlClient } from '../../control/client/client.ts'
+import { ApiClient } from '../../control/client/client.ts'
 import { firewallUrl, type FirewallRules } from './firewall.ts'
 
 export class DemoServer {
-  readonly client: ControlClient
+  readonly client: ApiClient
   #process: ChildProcess | undefined
   #rules: FirewallRules
 
@@ -13,10 +13,10 @@ export class DemoServer {
   constructor(
     readonly name: string,
     private readonly directory: string,
-    pagePort?: number,
+    webUiPort?: number,
   ) {
-    this.client = new ControlClient(join(directory, name))
-    this.#rules = { isBlocking: false, pagePort }
+    this.client = new ApiClient(join(directory, name))
+    this.#rules = { isBlocking: false, webUiPort }
   }
 
   get isStarted(): boolean {
@@ -27,12 +27,12 @@ export class DemoServer {
     return this.#rules.isBlocking
   }
 
-  get pageUrl(): string {
-    return `http://127.0.0.1:${this.#rules.pagePort}/`
+  get webUiUrl(): string {
+    return `http://127.0.0.1:${this.#rules.webUiPort}/`
   }
 
   start(): void {
-    const { pagePort } = this.#rules
+    const { webUiPort } = this.#rules
     const flags = {
       '--config': '/dev/null',
       '--listen': '127.0.0.1:0',
@@ -40,15 +40,15 @@ export class DemoServer {
       '--data-dir': this.client.dataDirectory,
       '--cluster': basename(this.directory),
       '--key-file': join(this.directory, 'key'),
-      ...(pagePort !== undefined && { '--http': String(pagePort), '--page-url': this.pageUrl }),
+      ...(webUiPort !== undefined && { '--http': String(webUiPort), '--page-url': this.webUiUrl }),
     }
-    const program = [...process.execArgv, '--import', firewallUrl, process.argv[1] ?? '']
+    const nodeArgs = [...process.execArgv, '--import', firewallUrl, process.argv[1] ?? '']
     // Settings of the user's own node must not matter here.
     const env = Object.entries(process.env).filter(([name]) => !name.startsWith('LAMPFIELD_'))
 
     this.#process = spawn(
       process.execPath,
-      [...program, 'start', ...Object.entries(flags).flat()],
+      [...nodeArgs, 'start', ...Object.entries(flags).flat()],
       {
         env: Object.fromEntries(env),
         stdio: ['ignore', 'ignore', 'inherit', 'ipc'],

@@ -3,35 +3,35 @@ import { on, once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'
 import { ReadStream } from 'node:tty'
 import type { Terminal } from '../terminal.ts'
-import { DemoCluster, type Step } from './cluster.ts'
+import { DemoCluster, type DemoStep } from './cluster.ts'
 import { simulatePhones } from './office.ts'
-import { stepsOf } from './story.ts'
+import { createSteps } from './story.ts'
 
 const keysHelp = 'Keys: p partitions pbx3, h heals, k kills pbx1, r restarts it, Ctrl-C quits.'
 const ctrlC = '\u0003'
 
 /** Runs until Ctrl-C. The process exits with 1 if a step was not seen. */
 export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
-  const cluster = new DemoCluster(stdout, await freePorts(3))
-  const perform = async ({ text, act }: Step): Promise<void> => {
+  const cluster = new DemoCluster(stdout, await findFreePorts(3))
+  const performOrExit = async ({ description, action }: DemoStep): Promise<void> => {
     // The lamps of the story do not apply, because keys come in any order.
-    if (!(await cluster.perform({ text, act }))) process.exit(1)
+    if (!(await cluster.performStep({ description, action }))) process.exit(1)
   }
 
-  const { start, set } = stepsOf(cluster)
-  await perform(start)
-  await perform(set)
+  const { start, set } = createSteps(cluster)
+  await performOrExit(start)
+  await performOrExit(set)
   for (const [index, server] of cluster.servers.entries()) {
     void simulatePhones(server, 100 * (index + 1) + 1)
-    stdout.write(`The page of ${server.name} is at ${server.pageUrl}\n`)
+    stdout.write(`The page of ${server.name} is at ${server.webUiUrl}\n`)
   }
 
   const keys = readKeys(stdin)
   stdout.write(`\n${keysHelp}\n\n`)
   try {
     for await (const key of keys) {
-      const steps = stepsOfKey(key, cluster)
-      for (const step of steps) await perform(step)
+      const steps = stepsForKey(key, cluster)
+      for (const step of steps) await performOrExit(step)
       if (steps.length === 0 && key.trim() !== '') stdout.write(`${keysHelp}\n\n`)
     }
   } finally {
@@ -41,9 +41,9 @@ export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
 }
 
 /** A key that does not apply now, such as `h` without a partition, has no steps. */
-function stepsOfKey(key: string, cluster: DemoCluster): Step[] {
+function stepsForKey(key: string, cluster: DemoCluster): DemoStep[] {
   const [pbx1, , pbx3] = cluster.servers
-  const { partition, diverge, heal, kill, restart } = stepsOf(cluster)
+  const { partition, diverge, heal, kill, restart } = createSteps(cluster)
 
   if (key === 'p' && !pbx3.isPartitioned) return [partition, diverge]
   if (key === 'h' && pbx3.isPartitioned) return [heal]
@@ -68,7 +68,7 @@ function readKeys(stdin: Terminal['stdin']): AsyncIterable<string> {
 }
 
 /** The ports are chosen beforehand, so that a page keeps its address when its node restarts. */
-async function freePorts(count: number): Promise<number[]> {
+async function findFreePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))
 

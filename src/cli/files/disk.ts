@@ -32,10 +32,10 @@ import { isBug } from '../../cluster/telemetry.ts'
  * The content of a file with one character for each byte, since people write names in any encoding.
  * Undefined if there is no such file.
  */
-export type Content = string | undefined
+export type FileContent = string | undefined
 
 /** An ID of -1 leaves the file to the caller. */
-export interface Rights {
+export interface FilePermissions {
   readonly uid: number
   readonly gid: number
   readonly mode: number
@@ -43,53 +43,57 @@ export interface Rights {
 
 export interface FileChange {
   readonly file: string
-  readonly before: Content
-  readonly after: Content
+  readonly before: FileContent
+  readonly after: FileContent
   /** The rights of a file with a secret. Any other file keeps its attributes. */
-  readonly secret?: Rights | undefined
+  readonly secretPermissions?: FilePermissions | undefined
   /** A new file gets the attributes of this one. Default: everyone can read it. */
-  readonly model?: string | undefined
+  readonly templateFile?: string | undefined
   /** A user who can have chosen the path, as with an `#include`. */
-  readonly namedBy?: number | undefined
+  readonly pathChosenByUid?: number | undefined
   /** The earlier file stays beside the new one, with this ending. */
-  readonly keptAs?: string | undefined
+  readonly backupSuffix?: string | undefined
 }
 
 /** A change on the disk. One of the two must be called. */
-export interface Step {
+export interface UndoableStep {
   /** Brings back the earlier file itself, with all its attributes. */
   undo(): void
   commit(): void
 }
 
 /** As in Linux. */
-const linksMax = 40
+const maxSymlinks = 40
 const { O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, W_OK } = constants
 const hasProc = existsSync('/proc/self/fdinfo')
 
-const causes: Readonly<Record<string, string>> = {
+const reasonByErrorCode: Readonly<Record<string, string>> = {
   EROFS: 'its file system is read-only',
   EACCES: 'this requires root',
   EPERM: 'it is immutable',
 }
 
 /** Why a change cannot be made. It writes nothing. */
-export function refusalOf(change: FileChange): string | undefined {
+export function changeErrorMessage(change: FileChange): string | undefined {
   try {
-    const { path, users } = locate(change)
-    let entry = path
-    while (!existsSync(dirname(entry))) entry = dirname(entry)
-    inDirectory(entry, users, (name, directory) => {
+    const { path, requiredOwners } = resolveSymlinks(change)
+    let topmostEntry = path
+    while (!existsSync(dirname(topmostEntry))) topmostEntry = dirname(topmostEntry)
+    withPinnedDirectory(topmostEntry, requiredOwners, (name, directory) => {
       accessSync(dirname(name), W_OK)
       if (lstatSync(name, { throwIfNoEntry: false })?.isFile() !== true) return
-      const isMounted = withOpen(name, O_NOFOLLOW, (file) => mountOf(file) !== mountOf(directory))
+      const isMounted = withOpenFile(
+        name,
+        O_NOFOLLOW,
+        (file) => mountIdOf(file) !== mountIdOf(directory),
+      )
       if (isMounted) throw new Error('it is mounted as a single file')
       if (process.getuid?.() === 0) accessSync(name, W_OK)
     })
     return undefined
   } catch (error) {
     const { code = '', message } = error as NodeJS.ErrnoException
-    return causes[code] ?? message
+    return reasonByErrorCode[code] ?? message
   }
 }
 
@@ -97,54 +101,63 @@ export function refusalOf(change: FileChange): string | undefined {
  * Replaces, creates or deletes a file in one step, and adds to `steps` what it has done, also if it
  * throws.
  */
-export function perform(change: FileChange, steps: Step[]): void {
-  const { path, users } = locate(change)
-  const { file, before, after, secret, model, keptAs } = change
-  makeDirectory(dirname(path), users, steps)
-  const at = (act: (name: string) => void): void => inDirectory(path, users, act)
-  at((name) => {
-    if (after === undefined) return renameSync(name, hidden(name, 'old'))
-    const next = hidden(name, 'new')
+export function applyChange(change: FileChange, steps: UndoableStep[]): void {
+  const { path, requiredOwners } = resolveSymlinks(change)
+  const { file, before, after, secretPermissions, templateFile, backupSuffix } = change
+  makeDirectory(dirname(path), requiredOwners, steps)
+  const inTargetDirectory = (action: (name: string) => void): void =>
+    withPinnedDirectory(path, requiredOwners, action)
+  inTargetDirectory((name) => {
+    if (after === undefined) return renameSync(name, hiddenSiblingOf(name, 'old'))
+    const temporaryPath = hiddenSiblingOf(name, 'new')
     try {
       if (before === undefined) {
-        if (model === undefined || secret !== undefined) {
-          create(next, after, secret ?? { uid: -1, gid: -1, mode: 0o644 })
-        } else withOpen(model, 0, (like) => create(next, after, like))
+        if (templateFile === undefined || secretPermissions !== undefined) {
+          createFile(temporaryPath, after, secretPermissions ?? { uid: -1, gid: -1, mode: 0o644 })
+        } else {
+          withOpenFile(templateFile, 0, (templateDescriptor) =>
+            createFile(temporaryPath, after, templateDescriptor),
+          )
+        }
       } else {
-        withOpen(name, O_NOFOLLOW, (old) => {
+        withOpenFile(name, O_NOFOLLOW, (oldDescriptor) => {
           // The plan can also have read another file, through a link that is gone now.
-          if (readFileSync(old, 'latin1') !== before) {
+          if (readFileSync(oldDescriptor, 'latin1') !== before) {
             throw new Error(`${file} has changed meanwhile`)
           }
-          create(next, after, secret ?? old)
+          createFile(temporaryPath, after, secretPermissions ?? oldDescriptor)
         })
-        keep(name, hidden(name, 'old'))
+        createBackupLink(name, hiddenSiblingOf(name, 'old'))
       }
-      renameSync(next, name)
+      renameSync(temporaryPath, name)
     } finally {
-      rmSync(next, { force: true })
+      rmSync(temporaryPath, { force: true })
     }
   })
   // A file that is deleted no longer shows who owns it.
-  const later = (act: (name: string) => void) => (): void => inDirectory(path, [], act)
+  const deferInDirectory = (action: (name: string) => void) => (): void =>
+    withPinnedDirectory(path, [], action)
   if (before === undefined) {
-    steps.push({ undo: later((name) => rmSync(name, { force: true })), commit: () => {} })
+    steps.push({
+      undo: deferInDirectory((name) => rmSync(name, { force: true })),
+      commit: () => {},
+    })
   } else {
     steps.push({
-      undo: later((name) => renameSync(hidden(name, 'old'), name)),
-      commit: later((name) =>
-        keptAs === undefined
-          ? rmSync(hidden(name, 'old'))
-          : renameSync(hidden(name, 'old'), name + keptAs),
+      undo: deferInDirectory((name) => renameSync(hiddenSiblingOf(name, 'old'), name)),
+      commit: deferInDirectory((name) =>
+        backupSuffix === undefined
+          ? rmSync(hiddenSiblingOf(name, 'old'))
+          : renameSync(hiddenSiblingOf(name, 'old'), name + backupSuffix),
       ),
     })
   }
 }
 
 /** Adds bits to the mode of a directory. */
-export function widenDirectory(directory: string, bits: number): void {
-  const { path, users } = locate({ file: directory, after: '' })
-  inDirectory(join(path, 'any'), users, (_, descriptor) =>
+export function addDirectoryModeBits(directory: string, bits: number): void {
+  const { path, requiredOwners } = resolveSymlinks({ file: directory, after: '' })
+  withPinnedDirectory(join(path, 'any'), requiredOwners, (_, descriptor) =>
     fchmodSync(descriptor, fstatSync(descriptor).mode | bits),
   )
 }
@@ -153,30 +166,45 @@ export function widenDirectory(directory: string, bits: number): void {
  * The path without links, and the other users who have a say in where it leads. A link that is
  * deleted is not followed.
  */
-function locate({ file, after, namedBy }: Pick<FileChange, 'file' | 'after' | 'namedBy'>): {
+function resolveSymlinks({
+  file,
+  after,
+  pathChosenByUid,
+}: Pick<FileChange, 'file' | 'after' | 'pathChosenByUid'>): {
   path: string
-  users: number[]
+  requiredOwners: number[]
 } {
-  const look = (name: string) => lstatSync(name, { bigint: true, throwIfNoEntry: false })
-  const rest = resolve(file).split('/')
-  const owners: number[] = []
+  const lstatIfExists = (name: string) => lstatSync(name, { bigint: true, throwIfNoEntry: false })
+  const remainingSegments = resolve(file).split('/')
+  const linkOwners: number[] = []
   let path = '/'
-  for (let part = rest.shift(); part !== undefined; part = rest.shift()) {
-    path = join(path, part)
-    const link = look(path)
-    if (link?.isSymbolicLink() !== true || (rest.length === 0 && after === undefined)) continue
+  for (
+    let segment = remainingSegments.shift();
+    segment !== undefined;
+    segment = remainingSegments.shift()
+  ) {
+    path = join(path, segment)
+    const link = lstatIfExists(path)
+    if (
+      link?.isSymbolicLink() !== true ||
+      (remainingSegments.length === 0 && after === undefined)
+    ) {
+      continue
+    }
     const target = readlinkSync(path)
-    const again = look(path)
-    if (again?.ino !== link.ino || again.ctimeNs !== link.ctimeNs) {
+    const recheckedLink = lstatIfExists(path)
+    if (recheckedLink?.ino !== link.ino || recheckedLink.ctimeNs !== link.ctimeNs) {
       throw new Error(`${path} has changed meanwhile`)
     }
-    if (owners.push(Number(link.uid)) > linksMax) throw new Error('its links form a loop')
-    rest.unshift(...target.split('/'))
+    if (linkOwners.push(Number(link.uid)) > maxSymlinks) throw new Error('its links form a loop')
+    remainingSegments.unshift(...target.split('/'))
     path = target.startsWith('/') ? '/' : dirname(path)
   }
   return {
     path,
-    users: [...owners, namedBy ?? 0].filter((user) => user !== 0 && user !== process.getuid?.()),
+    requiredOwners: [...linkOwners, pathChosenByUid ?? 0].filter(
+      (user) => user !== 0 && user !== process.getuid?.(),
+    ),
   }
 }
 
@@ -184,51 +212,62 @@ function locate({ file, after, namedBy }: Pick<FileChange, 'file' | 'after' | 'n
  * Acts on a path without links, by a name that stays in its directory. Each of `users` must own the
  * directory or the file.
  */
-function inDirectory(
+function withPinnedDirectory(
   path: string,
-  users: readonly number[],
-  act: (name: string, directory: number) => void,
+  requiredOwners: readonly number[],
+  action: (name: string, directory: number) => void,
 ): void {
-  withOpen(dirname(path), O_DIRECTORY, (directory) => {
-    const held = hasProc ? `/proc/self/fd/${directory}` : dirname(path)
-    if (hasProc && readlinkSync(held) !== dirname(path)) {
+  withOpenFile(dirname(path), O_DIRECTORY, (directory) => {
+    const pinnedPath = hasProc ? `/proc/self/fd/${directory}` : dirname(path)
+    if (hasProc && readlinkSync(pinnedPath) !== dirname(path)) {
       throw new Error(`${dirname(path)} has changed meanwhile`)
     }
-    const name = join(held, basename(path))
+    const name = join(pinnedPath, basename(path))
     const owners = [fstatSync(directory).uid, lstatSync(name, { throwIfNoEntry: false })?.uid]
-    const user = users.find((each) => !owners.includes(each))
-    if (user !== undefined) {
+    const nonOwner = requiredOwners.find((uid) => !owners.includes(uid))
+    if (nonOwner !== undefined) {
       throw new Error(
-        `a link or an #include of the user with ID ${user} leads to ${path}, which that user does not own`,
+        `a link or an #include of the user with ID ${nonOwner} leads to ${path}, which that user does not own`,
       )
     }
     try {
-      act(name, directory)
+      action(name, directory)
     } catch (error) {
       throw Object.assign(error as Error, {
-        message: (error as Error).message.replaceAll(held, dirname(path)),
+        message: (error as Error).message.replaceAll(pinnedPath, dirname(path)),
       })
     }
   })
 }
 
-function makeDirectory(path: string, users: readonly number[], steps: Step[]): void {
+function makeDirectory(
+  path: string,
+  requiredOwners: readonly number[],
+  steps: UndoableStep[],
+): void {
   if (existsSync(path)) return
-  makeDirectory(dirname(path), users, steps)
-  inDirectory(path, users, (name) => mkdirSync(name))
-  steps.push({ undo: () => inDirectory(path, [], (name) => rmdirSync(name)), commit: () => {} })
+  makeDirectory(dirname(path), requiredOwners, steps)
+  withPinnedDirectory(path, requiredOwners, (name) => mkdirSync(name))
+  steps.push({
+    undo: () => withPinnedDirectory(path, [], (name) => rmdirSync(name)),
+    commit: () => {},
+  })
   // Whatever the umask is, all users must reach the files that they have rights for.
-  widenDirectory(path, 0o011)
+  addDirectoryModeBits(path, 0o011)
 }
 
 /** `like` is an open file whose attributes the new one gets, or its rights. */
-function create(name: string, content: string, like: number | Rights): void {
+function createFile(
+  name: string,
+  content: string,
+  attributeSource: number | FilePermissions,
+): void {
   rmSync(name, { force: true })
-  const file = openSync(name, 'wx', 0o600)
+  const descriptor = openSync(name, 'wx', 0o600)
   try {
     // Node.js has no call for access control lists and security labels. Without GNU cp, the file
     // gets only owner and mode.
-    if (typeof like === 'number' && hasProc) {
+    if (typeof attributeSource === 'number' && hasProc) {
       const args = [
         '--attributes-only',
         '--preserve=all',
@@ -236,14 +275,15 @@ function create(name: string, content: string, like: number | Rights): void {
         '/proc/self/fd/3',
         '/proc/self/fd/4',
       ]
-      spawnSync('cp', args, { stdio: ['ignore', 'ignore', 'ignore', like, file] })
+      spawnSync('cp', args, { stdio: ['ignore', 'ignore', 'ignore', attributeSource, descriptor] })
     }
-    const { uid, gid, mode } = typeof like === 'number' ? fstatSync(like) : like
-    if (process.getuid?.() === 0) fchownSync(file, uid, gid)
-    fchmodSync(file, mode & 0o777)
-    writeFileSync(file, content, { encoding: 'latin1', flush: true })
+    const { uid, gid, mode } =
+      typeof attributeSource === 'number' ? fstatSync(attributeSource) : attributeSource
+    if (process.getuid?.() === 0) fchownSync(descriptor, uid, gid)
+    fchmodSync(descriptor, mode & 0o777)
+    writeFileSync(descriptor, content, { encoding: 'latin1', flush: true })
   } finally {
-    closeSync(file)
+    closeSync(descriptor)
   }
 }
 
@@ -251,24 +291,26 @@ function create(name: string, content: string, like: number | Rights): void {
  * Gives a file a second name. On a file system without hard links, it lacks the first one for a
  * moment.
  */
-function keep(name: string, second: string): void {
-  rmSync(second, { force: true })
+function createBackupLink(name: string, backupPath: string): void {
+  rmSync(backupPath, { force: true })
   try {
-    linkSync(name, second)
+    linkSync(name, backupPath)
   } catch (error) {
     if (isBug(error)) throw error
-    renameSync(name, second)
+    renameSync(name, backupPath)
   }
 }
 
 /** No wildcard of an #include matches a hidden file. */
-const hidden = (name: string, ending: string): string =>
-  join(dirname(name), `.${basename(name)}.${ending}`)
+const hiddenSiblingOf = (name: string, suffix: string): string =>
+  join(dirname(name), `.${basename(name)}.${suffix}`)
 
-const mountOf = (file: number): string | undefined =>
-  hasProc ? /^mnt_id:.*/m.exec(readFileSync(`/proc/self/fdinfo/${file}`, 'utf8'))?.[0] : undefined
+const mountIdOf = (descriptor: number): string | undefined =>
+  hasProc
+    ? /^mnt_id:.*/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'utf8'))?.[0]
+    : undefined
 
-function withOpen<Result>(
+function withOpenFile<Result>(
   path: string,
   flags: number,
   use: (descriptor: number) => Result,
@@ -283,7 +325,7 @@ function withOpen<Result>(
 }
 
 /** Whether all users can read a file, or its reader cannot. */
-export function lacksRights(file: string, reader: Rights): boolean {
+export function hasWrongPermissions(file: string, reader: FilePermissions): boolean {
   const { uid, gid, mode } = statSync(file)
   const isOpenToAll = (mode & 0o007) !== 0
   const isOwner = reader.uid === -1 || uid === reader.uid

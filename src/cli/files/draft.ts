@@ -6,69 +6,69 @@ import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
 import { decodeText } from '../../control/text-file.ts'
 import {
-  lacksRights,
-  perform,
-  refusalOf,
-  type Content,
+  hasWrongPermissions,
+  applyChange,
+  changeErrorMessage,
+  type FileContent,
   type FileChange,
-  type Step,
+  type UndoableStep,
 } from './disk.ts'
 
-export interface Change extends FileChange {
+export interface PlannedChange extends FileChange {
   /** What changes and why, for the administrator. */
   readonly reasons: readonly string[]
 }
 
 /** The content that a text has in UTF-8. */
-export const inUtf8 = (text: string): string => Buffer.from(text).toString('latin1')
+export const toUtf8Content = (text: string): string => Buffer.from(text).toString('latin1')
 
 const isFile = (path: string): boolean =>
   statSync(path, { throwIfNoEntry: false })?.isFile() === true
 
 export class Draft {
-  readonly #changes = new Map<string, Change>()
+  readonly #changes = new Map<string, PlannedChange>()
   /** Each file is read once, so that a change follows from exactly the content that it replaces. */
-  readonly #found = new Map<string, Content>()
-  readonly #steps: Step[] = []
+  readonly #originalContents = new Map<string, FileContent>()
+  readonly #appliedSteps: UndoableStep[] = []
 
   constructor(
     /**
      * A new file beside these gets the attributes of the first that exists, so that Asterisk can read
      * it and others cannot.
      */
-    private readonly models: readonly string[] = [],
+    private readonly templateFiles: readonly string[] = [],
   ) {}
 
   /**
    * Asterisk does not load a file that includes a missing one. So new files come first, and files
    * are deleted last.
    */
-  get changes(): Change[] {
-    const rankOf = ({ before, after }: Change): number =>
+  get changes(): PlannedChange[] {
+    const rankOf = ({ before, after }: PlannedChange): number =>
       before === undefined ? 0 : after === undefined ? 2 : 1
-    const isNeeded = ({ before, after, secret }: Change): boolean =>
-      before !== after || (secret !== undefined && after !== undefined)
+    const isNeeded = ({ before, after, secretPermissions }: PlannedChange): boolean =>
+      before !== after || (secretPermissions !== undefined && after !== undefined)
     return [...this.#changes.values()].filter(isNeeded).sort((a, b) => rankOf(a) - rankOf(b))
   }
 
   /** A message for each change that cannot be made. */
   get blockers(): string[] {
     return this.changes.flatMap((change) => {
-      const refusal = refusalOf(change)
+      const errorMessage = changeErrorMessage(change)
       const remedy = `Remove the cause, or make the change yourself: ${change.reasons.join('; ')}`
-      return refusal === undefined
+      return errorMessage === undefined
         ? []
-        : [`${change.file} cannot be changed: ${refusal}. ${remedy}.`]
+        : [`${change.file} cannot be changed: ${errorMessage}. ${remedy}.`]
     })
   }
 
-  read(file: string): Content {
+  read(file: string): FileContent {
     const change = this.#changes.get(file)
     if (change !== undefined) return change.after
-    if (!this.#found.has(file)) {
-      this.#found.set(file, isFile(file) ? readFileSync(file, 'latin1') : undefined)
+    if (!this.#originalContents.has(file)) {
+      this.#originalContents.set(file, isFile(file) ? readFileSync(file, 'latin1') : undefined)
     }
-    return this.#found.get(file)
+    return this.#originalContents.get(file)
   }
 
   /** The text of a file in any encoding that editors save. */
@@ -79,14 +79,14 @@ export class Draft {
 
   /** The names in a directory, sorted. */
   list(directory: string): string[] {
-    const planned = [...this.#changes.keys()]
+    const plannedNames = [...this.#changes.keys()]
       .filter((file) => dirname(file) === directory)
       .map((file) => basename(file))
-    const present =
+    const existingNames =
       statSync(directory, { throwIfNoEntry: false })?.isDirectory() === true
         ? readdirSync(directory)
         : []
-    return [...new Set([...present, ...planned])].sort()
+    return [...new Set([...existingNames, ...plannedNames])].sort()
   }
 
   /**
@@ -95,30 +95,33 @@ export class Draft {
    */
   write(
     file: string,
-    after: Content,
+    after: FileContent,
     reason: string,
-    options: Pick<FileChange, 'secret' | 'namedBy' | 'keptAs'> = {},
+    options: Pick<FileChange, 'secretPermissions' | 'pathChosenByUid' | 'backupSuffix'> = {},
   ): void {
-    const isSame = after === this.read(file)
-    const earlier = this.#changes.get(file)
-    if (isSame && earlier !== undefined) return
+    const isUnchanged = after === this.read(file)
+    const earlierChange = this.#changes.get(file)
+    if (isUnchanged && earlierChange !== undefined) return
 
-    const { secret } = options
-    const changesOnlyRights = isSame && secret !== undefined && lacksRights(file, secret)
-    if (isSame && !changesOnlyRights) return
+    const { secretPermissions } = options
+    const changesOnlyPermissions =
+      isUnchanged && secretPermissions !== undefined && hasWrongPermissions(file, secretPermissions)
+    if (isUnchanged && !changesOnlyPermissions) return
 
     const reasons = new Set([
-      ...(earlier?.reasons ?? []),
-      isSame ? 'keep other users from reading it' : reason,
+      ...(earlierChange?.reasons ?? []),
+      isUnchanged ? 'keep other users from reading it' : reason,
     ])
-    const model = this.models.find((each) => dirname(each) === dirname(file) && isFile(each))
+    const templateFile = this.templateFiles.find(
+      (candidate) => dirname(candidate) === dirname(file) && isFile(candidate),
+    )
     this.#changes.set(file, {
-      ...earlier,
+      ...earlierChange,
       ...options,
       file,
-      before: this.#found.get(file),
+      before: this.#originalContents.get(file),
       after,
-      model,
+      templateFile,
       reasons: [...reasons],
     })
   }
@@ -128,16 +131,16 @@ export class Draft {
    * must follow.
    */
   apply(): void {
-    for (const change of this.changes) perform(change, this.#steps)
+    for (const change of this.changes) applyChange(change, this.#appliedSteps)
   }
 
   /** Drops the earlier files. */
   commit(): void {
-    for (const step of this.#steps.splice(0)) step.commit()
+    for (const step of this.#appliedSteps.splice(0)) step.commit()
   }
 
   /** Takes back what `apply` has written, also if it failed on the way. */
   restore(): void {
-    for (const step of this.#steps.splice(0).reverse()) step.undo()
+    for (const step of this.#appliedSteps.splice(0).reverse()) step.undo()
   }
 }

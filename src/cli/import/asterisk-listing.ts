@@ -2,23 +2,23 @@
 import type { DatabaseValue } from '../../control/schemas.ts'
 import type { RowHandler } from './row.ts'
 
-const keyColumns = 50
-const separator = /:(?=\s|$)/g
-const listingEnd = /^\s*(\d+)\s+results\s+found/i
+const keyColumnWidth = 50
+const separatorPattern = /:(?=\s|$)/g
+const listingEndPattern = /^\s*(\d+)\s+results\s+found/i
 
 /** The lines of Asterisk's `database show`, which scripts of administrators read. */
-export function asteriskListing(values: readonly DatabaseValue[]): string[] {
+export function formatAsteriskListing(values: readonly DatabaseValue[]): string[] {
   return [
-    ...values.map(({ key, value }) => `${`/${key}`.padEnd(keyColumns)}: ${value.padEnd(25)}`),
+    ...values.map(({ key, value }) => `${`/${key}`.padEnd(keyColumnWidth)}: ${value.padEnd(25)}`),
     `${values.length} results found.`,
   ]
 }
 
-export const isListedValue = (line: string): boolean => /^\s*\/.*:(\s|$)/.test(line)
+export const isListingValueLine = (line: string): boolean => /^\s*\/.*:(\s|$)/.test(line)
 
 /** A first value that has lost its slash begins a listing too, so it is not skipped as a title. */
 export const beginsListing = (line: string): boolean =>
-  isListedValue(line) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEnd.test(line)
+  isListingValueLine(line) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEndPattern.test(line)
 
 /**
  * Reads one listing or several. Asterisk drops lines that its reader does not take within 100 ms,
@@ -26,29 +26,30 @@ export const beginsListing = (line: string): boolean =>
  */
 export function readListing(lines: readonly string[], firstLine: number, onRow: RowHandler): void {
   const remedy = 'Asterisk drops lines that wait in a pipe, so write the listing to a file'
-  let found = 0
+  let valueCount = 0
 
-  for (const [at, text] of lines.entries()) {
-    const line = firstLine + at
-    const [, stated] = listingEnd.exec(text) ?? []
+  for (const [index, text] of lines.entries()) {
+    const line = firstLine + index
+    const [, statedCount] = listingEndPattern.exec(text) ?? []
 
-    if (isListedValue(text)) {
-      onRow({ line, ...splitValue(text.trim()) })
-      found += 1
-    } else if (stated !== undefined) {
-      const fault = `Asterisk found ${stated} results, but the listing has ${found}: ${remedy}`
-      if (Number(stated) !== found) onRow({ line, fault, severity: 'incomplete' })
-      found = 0
+    if (isListingValueLine(text)) {
+      onRow({ line, ...parseValueLine(text.trim()) })
+      valueCount += 1
+    } else if (statedCount !== undefined) {
+      const message = `Asterisk found ${statedCount} results, but the listing has ${valueCount}: ${remedy}`
+      if (Number(statedCount) !== valueCount) onRow({ line, message, severity: 'incomplete' })
+      valueCount = 0
     } else if (text.trim() !== '' && !text.includes('*CLI>')) {
-      const fault = 'this is not a line of "database show": write /family/key : value, or remove it'
-      onRow({ line, fault })
+      const message =
+        'this is not a line of "database show": write /family/key : value, or remove it'
+      onRow({ line, message })
     }
   }
 
-  if (found > 0) {
-    const line = firstLine + lines.findLastIndex(isListedValue)
-    const fault = `the listing ends without "results found", so it may be cut off: ${remedy}`
-    onRow({ line, fault, severity: 'incomplete' })
+  if (valueCount > 0) {
+    const line = firstLine + lines.findLastIndex(isListingValueLine)
+    const message = `the listing ends without "results found", so it may be cut off: ${remedy}`
+    onRow({ line, message, severity: 'incomplete' })
   }
 }
 
@@ -56,11 +57,15 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
  * Only the padding of the key tells the separator from a colon in the key. Asterisk counts its
  * bytes, which are as many as its characters in a code page.
  */
-function splitValue(text: string): DatabaseValue {
-  const colons = Array.from(text.matchAll(separator), ({ index }) => index)
-  const endsColumn = (at: number): boolean =>
-    at === keyColumns || (at < keyColumns && Buffer.byteLength(text.slice(0, at)) === keyColumns)
-  const colon = colons.find(endsColumn) ?? text.search(separator)
+function parseValueLine(text: string): DatabaseValue {
+  const colonOffsets = Array.from(text.matchAll(separatorPattern), ({ index }) => index)
+  const endsKeyColumn = (offset: number): boolean =>
+    offset === keyColumnWidth ||
+    (offset < keyColumnWidth && Buffer.byteLength(text.slice(0, offset)) === keyColumnWidth)
+  const separatorOffset = colonOffsets.find(endsKeyColumn) ?? text.search(separatorPattern)
 
-  return { key: text.slice(1, colon).trim(), value: text.slice(colon + 1).trim() }
+  return {
+    key: text.slice(1, separatorOffset).trim(),
+    value: text.slice(separatorOffset + 1).trim(),
+  }
 }

@@ -1,11 +1,11 @@
 /** Reads and writes shared values as CSV, also after a spreadsheet has saved the file. */
 import { CsvError, parse } from 'csv-parse/sync'
 import type { DatabaseValue } from '../../control/schemas.ts'
-import { fieldOf, rowOf, type Fault, type Field, type RowHandler } from './row.ts'
+import { parseFieldName, parseRow, type RowProblem, type RowField, type RowHandler } from './row.ts'
 
 /** In English, German, French and Spanish. */
-const truthValue = 'true|false|wahr|falsch|vrai|faux|verdadero|falso'
-const month =
+const booleanWords = 'true|false|wahr|falsch|vrai|faux|verdadero|falso'
+const monthPrefixes =
   'jan|ene|f[eé][bv]|m[aä]r|a[pvb]r|ma[yi]|ju[nli]|aug|aoû|ago|sep|o[ck]t|nov|d[eéi][cz]'
 
 /**
@@ -13,8 +13,8 @@ const month =
  * and `true`. An apostrophe prevents that, and is still there when the sheet is saved. Each of
  * these places gets one more, so the import can tell it from those of the text.
  */
-const guards: readonly (readonly [add: RegExp, remove: RegExp])[] = [
-  ['^', String.raw`'*(?:[^\p{L}']|(?:${truthValue})\s*$|(?:${month})\p{L}*[\s./-]*\d)`],
+const spreadsheetEscapes: readonly (readonly [add: RegExp, remove: RegExp])[] = [
+  ['^', String.raw`'*(?:[^\p{L}']|(?:${booleanWords})\s*$|(?:${monthPrefixes})\p{L}*[\s./-]*\d)`],
   // Where the separator is a semicolon, a cell begins behind it.
   ['(?<=;)', String.raw`'*\s*[=+@-]`],
   // The import drops spaces around a cell.
@@ -24,59 +24,62 @@ const guards: readonly (readonly [add: RegExp, remove: RegExp])[] = [
   new RegExp(`${before}'(?=${after})`, 'giu'),
 ])
 
-const guarded = (text: string): string =>
-  guards.reduce((result, [add]) => result.replace(add, "'"), text)
-export const unguarded = (cell: string): string =>
-  guards.reduceRight((result, [, remove]) => result.replace(remove, ''), cell)
+const escapeForSpreadsheet = (text: string): string =>
+  spreadsheetEscapes.reduce((result, [add]) => result.replace(add, "'"), text)
+export const unescapeFromSpreadsheet = (cell: string): string =>
+  spreadsheetEscapes.reduceRight((result, [, remove]) => result.replace(remove, ''), cell)
 
 /** With a byte-order mark, without which Excel does not read UTF-8. */
-export function csvOf(values: readonly DatabaseValue[]): string {
-  const cell = (text: string): string =>
+export function formatCsv(values: readonly DatabaseValue[]): string {
+  const quoteCell = (text: string): string =>
     /[",;]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
   const lines = values.map(({ key, value, expiresAt }) =>
     [key, value, expiresAt === undefined ? '' : new Date(expiresAt).toISOString()]
-      .map((text) => cell(guarded(text)))
+      .map((text) => quoteCell(escapeForSpreadsheet(text)))
       .join(','),
   )
   return `\ufeff${['key,value,expires', ...lines].join('\n')}\n`
 }
 
 /** Far above a key and a value, because other columns can have long comments. */
-const rowMaxBytes = 1e6
-const tooLong = `this row has more than ${rowMaxBytes / 1e6} MB: shorten it, or close its quotation marks`
+const maxRowBytes = 1e6
+const rowTooLongMessage = `this row has more than ${maxRowBytes / 1e6} MB: shorten it, or close its quotation marks`
 
 /** The header and the rows are parsed alike. */
 const dialect = { record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true }
 export const delimiters = [',', ';', '\t', '|']
 
 /** A quoted title of a column can have line breaks. */
-const headerMaxLines = 10
+const maxHeaderLines = 10
 
 /** Spreadsheets write a long number as `4.93012E+11` or `4,93012345678901E+018`. */
-const roundedNumber = /^[+-]?\d([.,]\d+)?E\+\d{2,3}$/i
+const roundedNumberPattern = /^[+-]?\d([.,]\d+)?E\+\d{2,3}$/i
 
-interface Header {
+interface CsvHeader {
   readonly delimiter: string
-  readonly fields: readonly (Field | undefined)[]
+  readonly fields: readonly (RowField | undefined)[]
 }
 
 /** Returns the header that begins at this index of the lines, if there is one. */
-export function headerAt(lines: readonly string[], at: number): Header | undefined {
-  const line = lines[at] ?? ''
-  if (line.length > rowMaxBytes) return undefined
+export function parseHeaderAt(lines: readonly string[], index: number): CsvHeader | undefined {
+  const line = lines[index] ?? ''
+  if (line.length > maxRowBytes) return undefined
 
   const hasOpenQuote = line.split('"').length % 2 === 0
-  const text = hasOpenQuote ? lines.slice(at, at + headerMaxLines).join('\n') : line
+  const text = hasOpenQuote ? lines.slice(index, index + maxHeaderLines).join('\n') : line
   if (!/key/i.test(text)) return undefined
 
   return delimiters
-    .map((delimiter) => ({ delimiter, fields: firstRecord(text, delimiter).map(fieldOf) }))
+    .map((delimiter) => ({
+      delimiter,
+      fields: parseFirstRecord(text, delimiter).map(parseFieldName),
+    }))
     .find(({ fields }) => fields.includes('key') && fields.includes('value'))
 }
 
-function firstRecord(text: string, delimiter: string): string[] {
+function parseFirstRecord(text: string, delimiter: string): string[] {
   try {
-    return parse(text.slice(0, rowMaxBytes), { ...dialect, delimiter, to: 1 })[0] ?? []
+    return parse(text.slice(0, maxRowBytes), { ...dialect, delimiter, to: 1 })[0] ?? []
   } catch (error) {
     if (error instanceof CsvError) return []
     throw error
@@ -87,25 +90,31 @@ function firstRecord(text: string, delimiter: string): string[] {
 export function readCsv(
   lines: readonly string[],
   firstLine: number,
-  { delimiter, fields }: Header,
+  { delimiter, fields }: CsvHeader,
   onRow: RowHandler,
 ): void {
-  const twice = fields.find((field, at) => field !== undefined && fields.indexOf(field) < at)
-  if (twice !== undefined) {
+  const duplicateField = fields.find(
+    (field, index) => field !== undefined && fields.indexOf(field) < index,
+  )
+  if (duplicateField !== undefined) {
     return onRow({
       line: firstLine,
-      fault: `there are two columns for ${twice}: rename or remove one`,
+      message: `there are two columns for ${duplicateField}: rename or remove one`,
     })
   }
 
-  const used = fields.flatMap((field, at) => (field === undefined ? [] : [at]))
-  const syntaxFault = readRecords(lines, firstLine, delimiter, ({ line, cells }) => {
+  const usedColumns = fields.flatMap((field, index) => (field === undefined ? [] : [index]))
+  const syntaxProblem = readRecords(lines, firstLine, delimiter, ({ line, cells }) => {
     if (line === firstLine) return
 
-    const fault = cellsFault(cells, fields.length, used)
-    onRow(fault === undefined ? rowOf(line, fields, cells.map(unguarded)) : { line, fault })
+    const message = cellsErrorMessage(cells, fields.length, usedColumns)
+    onRow(
+      message === undefined
+        ? parseRow(line, fields, cells.map(unescapeFromSpreadsheet))
+        : { line, message },
+    )
   })
-  if (syntaxFault !== undefined) onRow(syntaxFault)
+  if (syntaxProblem !== undefined) onRow(syntaxProblem)
 }
 
 export interface CsvRecord {
@@ -120,10 +129,10 @@ export function readRecords(
   firstLine: number,
   delimiter: string,
   onRecord: (record: CsvRecord) => void,
-): Fault | undefined {
+): RowProblem | undefined {
   // The limit of the parser does not count separators and spaces.
-  const long = lines.findIndex(({ length }) => length > rowMaxBytes)
-  if (long >= 0) return { line: firstLine + long, fault: tooLong }
+  const longLineIndex = lines.findIndex(({ length }) => length > maxRowBytes)
+  if (longLineIndex >= 0) return { line: firstLine + longLineIndex, message: rowTooLongMessage }
 
   let line = firstLine
   const onParsed = (record: string[]): null => {
@@ -139,35 +148,37 @@ export function readRecords(
     parse(lines.join('\n'), {
       ...dialect,
       delimiter,
-      max_record_size: rowMaxBytes,
+      max_record_size: maxRowBytes,
       on_record: onParsed,
     })
     return undefined
   } catch (error) {
     if (!(error instanceof CsvError)) throw error
-    if (error.code === 'CSV_MAX_RECORD_SIZE') return { line, fault: tooLong }
+    if (error.code === 'CSV_MAX_RECORD_SIZE') return { line, message: rowTooLongMessage }
     return {
       line,
-      fault:
+      message:
         'the quotation marks do not match: put them around the whole cell, and write each one inside it twice',
     }
   }
 }
 
 /** States what is wrong with a row of a table of this width. `used` has the indexes that matter. */
-export function cellsFault(
+export function cellsErrorMessage(
   cells: readonly string[],
-  width: number,
-  used: readonly number[],
+  columnCount: number,
+  usedColumns: readonly number[],
 ): string | undefined {
-  if (cells.slice(width).some(Boolean)) {
+  if (cells.slice(columnCount).some(Boolean)) {
     const remedy = 'put a value that contains the separator in quotation marks'
     return `there are more cells than in the header: ${remedy}`
   }
 
-  const rounded = cells.find((cell, at) => used.includes(at) && roundedNumber.test(cell))
-  if (rounded === undefined) return undefined
+  const roundedCell = cells.find(
+    (cell, index) => usedColumns.includes(index) && roundedNumberPattern.test(cell),
+  )
+  if (roundedCell === undefined) return undefined
 
   const remedy = 'format the column as text, and enter the number again'
-  return `a spreadsheet has rounded this number to ${rounded}: ${remedy}`
+  return `a spreadsheet has rounded this number to ${roundedCell}: ${remedy}`
 }

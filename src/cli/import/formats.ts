@@ -1,30 +1,30 @@
 /** Finds the format of a file with shared values from its content. */
-import { beginsListing, isListedValue, readListing } from './asterisk-listing.ts'
-import { headerAt, readCsv } from './csv.ts'
+import { beginsListing, isListingValueLine, readListing } from './asterisk-listing.ts'
+import { parseHeaderAt, readCsv } from './csv.ts'
 import { readJson } from './json.ts'
-import { titleMaxLines, type RowHandler } from './row.ts'
+import { maxTitleLines, type RowHandler } from './row.ts'
 
-const beginsJson = /^\s*(\[\s*([{\]]|$)|\{)/
+const jsonStartPattern = /^\s*(\[\s*([{\]]|$)|\{)/
 
-interface Format {
+interface DetectedFormat {
   /** The index of its first line. Lines above it are a title. */
-  readonly at: number
+  readonly startIndex: number
   readonly read: (lines: readonly string[], firstLine: number, onRow: RowHandler) => void
 }
 
 /** Reads any of the formats. Returns how many lines at the top belong to none. */
 export function readRows(text: string, onRow: RowHandler): number {
   const lines = text.split('\n')
-  const format = formatOf(lines)
+  const format = detectFormat(lines)
   if (format !== undefined) {
-    format.read(lines.slice(format.at), format.at + 1, onRow)
-    return format.at
+    format.read(lines.slice(format.startIndex), format.startIndex + 1, onRow)
+    return format.startIndex
   }
 
   const reason = text.trim() === '' ? 'the file is empty' : 'the format is unknown'
-  const formats =
+  const supportedFormats =
     'CSV below the header key,value, the output of "lampfield db show --json", or that of "database show" in Asterisk'
-  onRow({ line: 1, fault: `${reason}: give ${formats}` })
+  onRow({ line: 1, message: `${reason}: give ${supportedFormats}` })
   return lines.length
 }
 
@@ -38,22 +38,28 @@ export function unsupportedFormatOf(text: string): 'vCard' | 'XML' | undefined {
   return isElement || /^<\?xml\b/i.test(content) ? 'XML' : undefined
 }
 
-function formatOf(lines: readonly string[]): Format | undefined {
-  let titleLines = 0
-  for (const [at, line] of lines.entries()) {
-    if (beginsJson.test(line)) {
-      return { at, read: (body, firstLine, onRow) => readJson(body.join('\n'), firstLine, onRow) }
+function detectFormat(lines: readonly string[]): DetectedFormat | undefined {
+  let titleLineCount = 0
+  for (const [startIndex, line] of lines.entries()) {
+    if (jsonStartPattern.test(line)) {
+      return {
+        startIndex,
+        read: (body, firstLine, onRow) => readJson(body.join('\n'), firstLine, onRow),
+      }
     }
 
-    const header = isListedValue(line) ? undefined : headerAt(lines, at)
+    const header = isListingValueLine(line) ? undefined : parseHeaderAt(lines, startIndex)
     if (header !== undefined) {
-      return { at, read: (body, firstLine, onRow) => readCsv(body, firstLine, header, onRow) }
+      return {
+        startIndex,
+        read: (body, firstLine, onRow) => readCsv(body, firstLine, header, onRow),
+      }
     }
 
-    if (line.trim() !== '') titleLines += 1
-    if (titleLines === titleMaxLines) break
+    if (line.trim() !== '') titleLineCount += 1
+    if (titleLineCount === maxTitleLines) break
   }
 
-  const at = lines.findIndex(beginsListing)
-  return at < 0 ? undefined : { at, read: readListing }
+  const startIndex = lines.findIndex(beginsListing)
+  return startIndex < 0 ? undefined : { startIndex, read: readListing }
 }

@@ -1,29 +1,35 @@
 /** Reads the CSV of another system's phone book, from the columns that the user has chosen. */
-import { matcher } from '../../model/name.ts'
-import { cellsFault, delimiters, readRecords, unguarded, type CsvRecord } from './csv.ts'
-import { callerIdOf, splitNumbers } from './phone-number.ts'
-import { printable, titleMaxLines, type RowHandler } from './row.ts'
+import { createGlobMatcher } from '../../model/name.ts'
+import {
+  cellsErrorMessage,
+  delimiters,
+  readRecords,
+  unescapeFromSpreadsheet,
+  type CsvRecord,
+} from './csv.ts'
+import { parseCallerId, splitNumbers } from './phone-number.ts'
+import { sanitizeForTerminal, maxTitleLines, type RowHandler } from './row.ts'
 
 /** Each is a list of headings, which can contain `*`, or of positions from 1, separated by commas. */
-export interface Columns {
+export interface PhoneBookColumns {
   readonly numbers: string
   readonly names: string
 }
 
 /** How many rows were skipped, by what they lack. */
-export interface Skipped {
+export interface SkippedRowCounts {
   number: number
   name: number
 }
 
 /** The first records of a file, as one delimiter splits them. */
-interface Sample {
+interface DelimiterSample {
   readonly delimiter: string
   readonly records: readonly CsvRecord[]
 }
 
 /** Where the chosen columns are. Their indexes count from 0. */
-interface Layout {
+interface ColumnLayout {
   readonly delimiter: string
   /** Undefined if all columns are chosen by position. */
   readonly header: CsvRecord | undefined
@@ -32,11 +38,15 @@ interface Layout {
 }
 
 /** Reports each number as a key without a family, with the name as its value. */
-export function readPhoneBook(text: string, columns: Columns, onRow: RowHandler): Skipped {
+export function readPhoneBook(
+  text: string,
+  columns: PhoneBookColumns,
+  onRow: RowHandler,
+): SkippedRowCounts {
   const skipped = { number: 0, name: 0 }
-  const layout = layoutOf(text, columns)
+  const layout = findColumnLayout(text, columns)
   if (layout === undefined) {
-    onRow({ line: 1, fault: missingColumns(text, columns) })
+    onRow({ line: 1, message: formatMissingColumns(text, columns) })
     return skipped
   }
 
@@ -44,49 +54,51 @@ export function readPhoneBook(text: string, columns: Columns, onRow: RowHandler)
   const onRecord = ({ line, cells }: CsvRecord): void => {
     if (line <= (header?.line ?? 0)) return
 
-    const fault = cellsFault(cells, header?.cells.length ?? cells.length, layout.numbers)
-    if (fault !== undefined) return onRow({ line, fault })
+    const message = cellsErrorMessage(cells, header?.cells.length ?? cells.length, layout.numbers)
+    if (message !== undefined) return onRow({ line, message })
 
-    const cellAt = (index: number): string => unguarded(cells[index] ?? '')
+    const cellAt = (index: number): string => unescapeFromSpreadsheet(cells[index] ?? '')
     const name = layout.names.map(cellAt).join(' ').replaceAll(/\s+/g, ' ').trim()
-    const numbers = callerIdsIn(layout.numbers.map(cellAt), line, onRow)
+    const numbers = extractCallerIds(layout.numbers.map(cellAt), line, onRow)
 
     if (numbers.length === 0) skipped.number += 1
     else if (name === '') skipped.name += 1
     else for (const key of numbers) onRow({ line, key, value: name })
   }
 
-  const fault = readRecords(text.split('\n'), 1, delimiter, onRecord)
-  if (fault !== undefined) onRow(fault)
+  const syntaxProblem = readRecords(text.split('\n'), 1, delimiter, onRecord)
+  if (syntaxProblem !== undefined) onRow(syntaxProblem)
   return skipped
 }
 
 /** Returns the header of a table, or else its fullest row. Undefined if the text is no table. */
-export function columnsOf(text: string): CsvRecord | undefined {
-  const filled = ({ cells }: CsvRecord): number => cells.filter(Boolean).length
-  const [likeliest] = samplesOf(text)
+export function findLikelyHeader(text: string): CsvRecord | undefined {
+  const countFilledCells = ({ cells }: CsvRecord): number => cells.filter(Boolean).length
+  const [bestSample] = sampleDelimiters(text)
 
-  return likeliest?.records.filter(isSplit).sort((a, b) => filled(b) - filled(a))[0]
+  return bestSample?.records
+    .filter(hasSeveralCells)
+    .sort((a, b) => countFilledCells(b) - countFilledCells(a))[0]
 }
 
-function callerIdsIn(cells: readonly string[], line: number, onRow: RowHandler): string[] {
-  return cells.flatMap(splitNumbers).flatMap((written) => {
-    const callerId = callerIdOf(written)
+function extractCallerIds(cells: readonly string[], line: number, onRow: RowHandler): string[] {
+  return cells.flatMap(splitNumbers).flatMap((input) => {
+    const callerId = parseCallerId(input)
     if (callerId !== undefined) return [callerId]
 
-    const fault = `"${printable(written)}" is not a phone number, and is skipped`
-    onRow({ line, fault, severity: 'warning' })
+    const message = `"${sanitizeForTerminal(input)}" is not a phone number, and is skipped`
+    onRow({ line, message, severity: 'warning' })
     return []
   })
 }
 
-const isSplit = ({ cells }: CsvRecord): boolean => cells.length > 1
+const hasSeveralCells = ({ cells }: CsvRecord): boolean => cells.length > 1
 
 /** The delimiter that splits the largest share of the records comes first. */
-function samplesOf(text: string): Sample[] {
-  const lines = text.split('\n', titleMaxLines)
-  const share = ({ records }: Sample): number =>
-    records.filter(isSplit).length / Math.max(1, records.length)
+function sampleDelimiters(text: string): DelimiterSample[] {
+  const lines = text.split('\n', maxTitleLines)
+  const splitShareOf = ({ records }: DelimiterSample): number =>
+    records.filter(hasSeveralCells).length / Math.max(1, records.length)
 
   // The comma loses a tie, because each name can have one: `Smith, Jo;5551234`.
   const samples = delimiters.toReversed().map((delimiter) => {
@@ -95,20 +107,20 @@ function samplesOf(text: string): Sample[] {
     readRecords(lines, 1, delimiter, (record) => records.push(record))
     return { delimiter, records }
   })
-  return samples.sort((a, b) => share(b) - share(a))
+  return samples.sort((a, b) => splitShareOf(b) - splitShareOf(a))
 }
 
-function layoutOf(text: string, columns: Columns): Layout | undefined {
-  for (const { delimiter, records } of samplesOf(text)) {
+function findColumnLayout(text: string, columns: PhoneBookColumns): ColumnLayout | undefined {
+  for (const { delimiter, records } of sampleDelimiters(text)) {
     for (const record of records) {
-      const numbers = namesIn(columns.numbers, record)
-      const names = namesIn(columns.names, record)
-      const chosen = [...numbers, ...names]
-      if (!chosen.every((name) => indexesOf(name, record).length > 0)) continue
+      const numbers = splitColumnList(columns.numbers, record)
+      const names = splitColumnList(columns.names, record)
+      const chosenColumns = [...numbers, ...names]
+      if (!chosenColumns.every((name) => findColumnIndexes(name, record).length > 0)) continue
 
       return {
         delimiter,
-        header: chosen.every(isPosition) ? undefined : record,
+        header: chosenColumns.every(isPosition) ? undefined : record,
         numbers: distinctIndexesOf(numbers, record),
         names: distinctIndexesOf(names, record),
       }
@@ -117,52 +129,52 @@ function layoutOf(text: string, columns: Columns): Layout | undefined {
   return undefined
 }
 
-function missingColumns(text: string, { numbers, names }: Columns): string {
-  const header = columnsOf(text)
+function formatMissingColumns(text: string, { numbers, names }: PhoneBookColumns): string {
+  const header = findLikelyHeader(text)
   if (header === undefined) return 'the file has no columns: export the phone book as CSV'
 
   const missing = [numbers, names]
-    .flatMap((list) => namesIn(list, header))
-    .filter((name) => indexesOf(name, header).length === 0)
-  return `there is no column ${missing.map((name) => `"${printable(name)}"`).join(' or ')}`
+    .flatMap((list) => splitColumnList(list, header))
+    .filter((name) => findColumnIndexes(name, header).length === 0)
+  return `there is no column ${missing.map((name) => `"${sanitizeForTerminal(name)}"`).join(' or ')}`
 }
 
 const isPosition = (name: string): boolean => /^\s*\d+\s*$/.test(name)
 
 /** Splits a list of columns, unless it is one heading with a comma. */
-const namesIn = (list: string, header: CsvRecord): string[] =>
+const splitColumnList = (list: string, header: CsvRecord): string[] =>
   exactIndexesOf(list, header).length > 0 ? [list] : list.split(',')
 
 /** A column that several of the names match is used once. */
 const distinctIndexesOf = (names: readonly string[], header: CsvRecord): number[] => [
-  ...new Set(names.flatMap((name) => indexesOf(name, header))),
+  ...new Set(names.flatMap((name) => findColumnIndexes(name, header))),
 ]
 
 /** `*` matches any string, unless a heading has exactly this name, as in `Name*`. */
-function indexesOf(name: string, header: CsvRecord): number[] {
+function findColumnIndexes(name: string, header: CsvRecord): number[] {
   const exact = exactIndexesOf(name, header)
   // A pattern could also match the only cell of a title above the header.
   const isTitle = header.cells.filter(Boolean).length < 2
   if (exact.length > 0 || isTitle) return exact
 
-  const matches = matcher(folded(name))
+  const matches = createGlobMatcher(normalizeHeading(name))
   return header.cells.flatMap((cell, index) =>
-    cell !== '' && matches(folded(cell)) ? [index] : [],
+    cell !== '' && matches(normalizeHeading(cell)) ? [index] : [],
   )
 }
 
 /** Several columns can have one heading. */
 function exactIndexesOf(name: string, { cells }: CsvRecord): number[] {
   return cells.flatMap((cell, index) => {
-    const isMeant = isPosition(name)
+    const isMatch = isPosition(name)
       ? Number(name) === index + 1
-      : cell !== '' && folded(cell) === folded(name)
-    return isMeant ? [index] : []
+      : cell !== '' && normalizeHeading(cell) === normalizeHeading(name)
+    return isMatch ? [index] : []
   })
 }
 
 /** Case, spaces and underscores do not matter in a heading. */
-const folded = (heading: string): string =>
+const normalizeHeading = (heading: string): string =>
   heading
     .normalize()
     .toLowerCase()

@@ -1,17 +1,17 @@
 /** Collects the values that an import will write, and what is wrong with the rows of its file. */
-import { importFault, importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
+import { importErrorMessage, importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../control/schemas.ts'
-import { counted } from '../terminal.ts'
-import { callerIdOf } from './phone-number.ts'
-import { printable, refusal, type Fault, type Row } from './row.ts'
+import { formatCount } from '../terminal.ts'
+import { parseCallerId } from './phone-number.ts'
+import { sanitizeForTerminal, importRefusedError, type RowProblem, type ImportRow } from './row.ts'
 
 /** The values of one family or of all, each key once. Throws at the first value beyond a limit. */
-export class Selection {
+export class RowCollector {
   readonly #family: string | undefined
-  readonly #byKey = new Map<string, Row>()
-  readonly #faults: Fault[] = []
+  readonly #rowsByKey = new Map<string, ImportRow>()
+  readonly #problems: RowProblem[] = []
   /** Rows without a family. Only the whole file shows what they mean. */
-  readonly #bare: Row[] = []
+  readonly #rowsWithoutFamily: ImportRow[] = []
   #hasFamilies = false
   #requestBytes = JSON.stringify({ values: [] }).length
 
@@ -23,110 +23,120 @@ export class Selection {
   }
 
   /** Takes a row of a file with keys and values. */
-  addRow(row: Row | Fault): void {
-    if ('fault' in row) return void this.#faults.push(row)
+  addRow(row: ImportRow | RowProblem): void {
+    if ('message' in row) return void this.#problems.push(row)
 
     const family = this.#family
-    if (family === undefined) return this.#select(row)
-    if (!row.key.includes('/')) return void this.#bare.push(row)
+    if (family === undefined) return this.#acceptRow(row)
+    if (!row.key.includes('/')) return void this.#rowsWithoutFamily.push(row)
 
     this.#hasFamilies = true
     if (isInFamily(row.key, family)) {
-      this.#select(row)
-    } else if (isInFamily(loosely(row.key), loosely(family))) {
-      const fault = `the key ${printable(row.key)} is not in the family ${family}, because case and spaces matter: correct or remove it`
-      this.#faults.push({ line: row.line, fault, severity: 'incomplete' })
+      this.#acceptRow(row)
+    } else if (isInFamily(normalizeName(row.key), normalizeName(family))) {
+      const message = `the key ${sanitizeForTerminal(row.key)} is not in the family ${family}, because case and spaces matter: correct or remove it`
+      this.#problems.push({ line: row.line, message, severity: 'incomplete' })
     }
   }
 
   /** Takes a number of a phone book. Contacts often share one, so a second name is no error. */
-  addContact(contact: Row | Fault): void {
-    if ('fault' in contact) return void this.#faults.push(contact)
+  addContact(contact: ImportRow | RowProblem): void {
+    if ('message' in contact) return void this.#problems.push(contact)
 
-    const row = this.#inFamily(contact)
-    const first = this.#byKey.get(row.key)
-    if (first === undefined) {
-      this.#select(row)
-    } else if (first.value !== row.value) {
-      const fault = `${contact.key} is also on line ${first.line}, and keeps the name "${printable(first.value)}"`
-      this.#faults.push({ line: row.line, fault, severity: 'warning' })
+    const row = this.#withFamilyPrefix(contact)
+    const firstRow = this.#rowsByKey.get(row.key)
+    if (firstRow === undefined) {
+      this.#acceptRow(row)
+    } else if (firstRow.value !== row.value) {
+      const message = `${contact.key} is also on line ${firstRow.line}, and keeps the name "${sanitizeForTerminal(firstRow.value)}"`
+      this.#problems.push({ line: row.line, message, severity: 'warning' })
     }
   }
 
   /** Call it once, after the last row. */
-  finish(): { values: DatabaseValue[]; faults: Fault[] } {
-    for (const row of this.#bare) {
+  finish(): { values: DatabaseValue[]; problems: RowProblem[] } {
+    for (const row of this.#rowsWithoutFamily) {
       if (this.#hasFamilies) {
-        const fault =
+        const message =
           'the key has no family, but other keys have a slash: ' +
-          `write ${this.#family}/${printable(row.key)}, or add a column "family"`
-        this.#faults.push({ line: row.line, fault, severity: 'incomplete' })
+          `write ${this.#family}/${sanitizeForTerminal(row.key)}, or add a column "family"`
+        this.#problems.push({ line: row.line, message, severity: 'incomplete' })
       } else if (row.key === '') {
-        this.#faults.push({ line: row.line, fault: 'the key is missing', severity: 'incomplete' })
+        this.#problems.push({
+          line: row.line,
+          message: 'the key is missing',
+          severity: 'incomplete',
+        })
       } else {
-        this.#select(this.#inFamily(row))
+        this.#acceptRow(this.#withFamilyPrefix(row))
       }
     }
 
     return {
-      values: Array.from(this.#byKey.values(), ({ line, ...value }) => value),
-      faults: this.#faults.sort((a, b) => a.line - b.line),
+      values: Array.from(this.#rowsByKey.values(), ({ line, ...value }) => value),
+      problems: this.#problems.sort((a, b) => a.line - b.line),
     }
   }
 
-  #inFamily(row: Row): Row {
+  #withFamilyPrefix(row: ImportRow): ImportRow {
     return { ...row, key: `${this.#family}/${row.key}` }
   }
 
-  #select(row: Row): void {
+  #acceptRow(row: ImportRow): void {
     const { line } = row
-    const first = this.#byKey.get(row.key) ?? row
-    if (first === row) this.#store(row)
+    const firstRow = this.#rowsByKey.get(row.key) ?? row
+    if (firstRow === row) this.#storeRow(row)
 
-    const fault = importFault(row) ?? conflictOf(first, row)
-    if (fault !== undefined) return void this.#faults.push({ line, fault })
+    const message = importErrorMessage(row) ?? conflictErrorMessage(firstRow, row)
+    if (message !== undefined) return void this.#problems.push({ line, message })
 
-    const warning = lookupWarning(row)
-    if (warning !== undefined) this.#faults.push({ line, fault: warning, severity: 'warning' })
+    const warning = lookupWarningMessage(row)
+    if (warning !== undefined) this.#problems.push({ line, message: warning, severity: 'warning' })
   }
 
-  #store(row: Row): void {
+  #storeRow(row: ImportRow): void {
     const { line, ...value } = row
-    this.#byKey.set(row.key, row)
+    this.#rowsByKey.set(row.key, row)
     this.#requestBytes += Buffer.byteLength(`${JSON.stringify(value)},`)
 
-    if (this.#byKey.size > importLimits.values) {
-      const limit = counted(importLimits.values, 'value')
-      throw refusal(`${this.fileName}:${line}: there are more than ${limit}: split the file`)
+    if (this.#rowsByKey.size > importLimits.values) {
+      const limit = formatCount(importLimits.values, 'value')
+      throw importRefusedError(
+        `${this.fileName}:${line}: there are more than ${limit}: split the file`,
+      )
     }
     if (this.#requestBytes > importLimits.requestBytes) {
       const limit = `${importLimits.requestBytes / 1e6} MB as JSON`
-      throw refusal(`${this.fileName}:${line}: the values take more than ${limit}: split the file`)
+      throw importRefusedError(
+        `${this.fileName}:${line}: the values take more than ${limit}: split the file`,
+      )
     }
   }
 }
 
-const loosely = (name: string): string => name.toLowerCase().replaceAll(/[\s\p{Cf}]/gu, '')
+const normalizeName = (name: string): string => name.toLowerCase().replaceAll(/[\s\p{Cf}]/gu, '')
 
-function conflictOf(first: Row, later: Row): string | undefined {
-  if (first.value === later.value && first.expiresAt === later.expiresAt) return undefined
-  return `line ${first.line} has the same key with another value: remove one of them`
+function conflictErrorMessage(firstRow: ImportRow, laterRow: ImportRow): string | undefined {
+  if (firstRow.value === laterRow.value && firstRow.expiresAt === laterRow.expiresAt) {
+    return undefined
+  }
+  return `line ${firstRow.line} has the same key with another value: remove one of them`
 }
 
 /** States why a dialplan would not find a key or could not dial a value, though it looks right. */
-function lookupWarning({ key, value }: Row): string | undefined {
-  const inKey = invisibleInNumber(key.slice(key.lastIndexOf('/') + 1))
-  if (inKey !== undefined) {
-    return `the key has the invisible character ${inKey}, so a lookup will not find it: type it again`
+function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
+  const invisibleInKey = findInvisibleCharacter(key.slice(key.lastIndexOf('/') + 1))
+  if (invisibleInKey !== undefined) {
+    return `the key has the invisible character ${invisibleInKey}, so a lookup will not find it: type it again`
   }
 
-  const inValue = invisibleInNumber(value)
-  if (inValue !== undefined) {
-    return `the number in the value has the invisible character ${inValue}: type it again`
+  const invisibleInValue = findInvisibleCharacter(value)
+  if (invisibleInValue !== undefined) {
+    return `the number in the value has the invisible character ${invisibleInValue}: type it again`
   }
 
-  const [, formatted] = /^cidname\/([\d+*#]*[^\d+*#].*)/.exec(key) ?? []
-  const callerId = formatted && callerIdOf(formatted)
+  const [, formattedNumber] = /^cidname\/([\d+*#]*[^\d+*#].*)/.exec(key) ?? []
+  const callerId = formattedNumber && parseCallerId(formattedNumber)
   if (!callerId) return undefined
   return `a caller ID has no spaces or punctuation, so a lookup will not find this key: write ${callerId}`
 }
@@ -135,10 +145,10 @@ function lookupWarning({ key, value }: Row): string | undefined {
  * Returns the first invisible character of a number, such as the U+202D of one copied from a phone.
  * Other strings need such characters, for right-to-left scripts and emoji.
  */
-function invisibleInNumber(text: string): string | undefined {
+function findInvisibleCharacter(text: string): string | undefined {
   // U+FEFF is white space, which the CSV reader drops around a cell.
-  const code = /(?!\s)\p{Cf}/u.exec(text)?.[0].codePointAt(0)
-  if (code === undefined || callerIdOf(text) === undefined) return undefined
+  const codePoint = /(?!\s)\p{Cf}/u.exec(text)?.[0].codePointAt(0)
+  if (codePoint === undefined || parseCallerId(text) === undefined) return undefined
 
-  return `U+${code.toString(16).toUpperCase().padStart(4, '0')}`
+  return `U+${codePoint.toString(16).toUpperCase().padStart(4, '0')}`
 }

@@ -3,7 +3,7 @@
  * that survives mail and chat.
  */
 import { hash } from 'node:crypto'
-import { invalid } from '../../model/error.ts'
+import { invalidArgument } from '../../model/error.ts'
 
 export interface Invitation {
   readonly cluster: string
@@ -19,14 +19,15 @@ const keyBytes = 32
  * The number of the format, the content, and its checksum. They are hexadecimal, so that no program
  * takes a part for markup or a flag.
  */
-const linePattern = /lampfield\.(\d+)\.([0-9a-f]+)\.([0-9a-f]{8})/
+const invitationPattern = /lampfield\.(\d+)\.([0-9a-f]+)\.([0-9a-f]{8})/
 const checksumOf = (content: string): string => hash('sha256', content).slice(0, 8)
 
 /** Without what mail programs and terminals add where they wrap, indent and quote. */
-const unwrapped = (text: string): string => text.replaceAll(/[\s\p{Cf}>|=\\\0]/gu, '').toLowerCase()
+const stripWrapping = (text: string): string =>
+  text.replaceAll(/[\s\p{Cf}>|=\\\0]/gu, '').toLowerCase()
 
 /** The content is the number of keys, the keys, and the rest as JSON. */
-export function lineOf({ cluster, keys, peers, latest }: Invitation): string {
+export function encodeInvitation({ cluster, keys, peers, latest }: Invitation): string {
   const content = Buffer.concat([
     Uint8Array.of(keys.length),
     ...keys,
@@ -36,20 +37,21 @@ export function lineOf({ cluster, keys, peers, latest }: Invitation): string {
 }
 
 /** Whether a text has a line up to its end, which can still be damaged. */
-export const hasLine = (text: string): boolean => linePattern.test(unwrapped(text))
+export const containsInvitation = (text: string): boolean =>
+  invitationPattern.test(stripWrapping(text))
 
 /** Finds the line in a text. Its errors do not repeat the text, which is a secret. */
-export function readInvitation(text: string): Invitation {
-  const [, format, content = '', checksum] = linePattern.exec(unwrapped(text)) ?? []
+export function decodeInvitation(text: string): Invitation {
+  const [, format, content = '', checksum] = invitationPattern.exec(stripWrapping(text)) ?? []
   const remedy =
     'nothing was changed. Copy the whole line that "lampfield invite" prints on a server of the cluster'
-  if (!unwrapped(text).includes('lampfield.')) {
-    throw invalid(`this is not an invitation, and ${remedy}`)
+  if (!stripWrapping(text).includes('lampfield.')) {
+    throw invalidArgument(`this is not an invitation, and ${remedy}`)
   }
-  const damaged = invalid(`the invitation is damaged or incomplete, and ${remedy}`)
-  if (checksum !== checksumOf(content)) throw damaged
+  const damagedError = invalidArgument(`the invitation is damaged or incomplete, and ${remedy}`)
+  if (checksum !== checksumOf(content)) throw damagedError
   if (format !== '1') {
-    throw invalid(
+    throw invalidArgument(
       'the invitation is from a newer Lampfield, and nothing was changed. Upgrade this server first',
     )
   }
@@ -63,11 +65,11 @@ export function readInvitation(text: string): Invitation {
       bytes.subarray(1 + keys.length * keyBytes).toString(),
     ) as [string, string[], string[]]
     // Each of them becomes a part of one line of the configuration.
-    const isText = (value: unknown): boolean =>
+    const isSingleLineString = (value: unknown): boolean =>
       typeof value === 'string' && /^[^\p{Cc}]+$/u.test(value)
     if (
       keys.length > 0 &&
-      [cluster, ...peers, ...latest].every(isText) &&
+      [cluster, ...peers, ...latest].every(isSingleLineString) &&
       [peers, latest].every(Array.isArray)
     ) {
       return { cluster, keys, peers, latest }
@@ -76,5 +78,5 @@ export function readInvitation(text: string): Invitation {
     // Its message would quote the secret.
     if (!(error instanceof SyntaxError || error instanceof TypeError)) throw error
   }
-  throw damaged
+  throw damagedError
 }

@@ -4,73 +4,95 @@ import { networkInterfaces } from 'node:os'
 import { dirname, resolve } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/address.ts'
-import type { ControlClient } from '../../control/client/client.ts'
+import {
+  hostOf,
+  isLoopback,
+  parsePeerAddress,
+  formatPeerAddress,
+} from '../../cluster/network/address.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import { ifUnreachable } from '../../control/client/fallbacks.ts'
 import type { Member, NodeInfo } from '../../control/schemas.ts'
-import { invalid } from '../../model/error.ts'
+import { invalidArgument } from '../../model/error.ts'
 import { readClusterKeys } from '../configuration/cluster-key.ts'
-import type { Call } from '../command.ts'
+import type { CommandContext } from '../command.ts'
 import {
-  configurationFile,
-  faultsError,
+  resolveConfigFile,
+  configurationError,
   readConfiguration,
   systemConfFile,
 } from '../configuration/configuration.ts'
 import { controlUnit, readUnit } from '../systemctl.ts'
-import { warn, withPrompt, type Terminal } from '../terminal.ts'
+import { printWarning, withPrompt, type Terminal } from '../terminal.ts'
 import { pollUntil } from '../wait.ts'
 import { writeClusterConf } from './cluster-conf.ts'
-import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.ts'
+import {
+  containsInvitation,
+  encodeInvitation,
+  decodeInvitation,
+  type Invitation,
+} from './invitation.ts'
 import { lastingDataWarning } from './lasting-data.ts'
 
-type ClusterCall = Call<{ config?: string; address?: string; yes?: true }, readonly string[]>
+type JoinContext = CommandContext<
+  { config?: string; address?: string; yes?: true },
+  readonly string[]
+>
 
 /** One address that answers is enough. A few more help when the inviting server is down. */
-const peersMax = 8
+const maxInvitationPeers = 8
 /** Far more than a mail with an invitation. */
-const inputMaxCharacters = 100_000
+const maxInputLength = 100_000
 /**
  * A cause of isolation is final only after some time, because a slow link takes long for a
  * handshake.
  */
-const joinMs = { withReason: 15_000, most: 45_000 }
+const joinTimeoutsMs = { withAlarm: 15_000, withoutAlarm: 45_000 }
 
 /** Prints the line, and everything else on standard error. */
-export async function invite(call: ClusterCall): Promise<boolean> {
-  const { options, terminal, client } = call
+export async function invite(context: JoinContext): Promise<boolean> {
+  const { options, terminal, client } = context
   const print = (text: string): void => void terminal.stderr.write(`${text}\n`)
   const configuration = readConfiguration(options, terminal.env)
-  if (configuration.faults.length > 0) throw faultsError(configuration)
-  const named = options.address === undefined ? [] : [parsePeer(options.address)]
-  const [node, members, views] = await Promise.all([
+  if (configuration.errors.length > 0) throw configurationError(configuration)
+  const explicitAddresses = options.address === undefined ? [] : [parsePeerAddress(options.address)]
+  const [node, members, settingViews] = await Promise.all([
     client.node(),
     client.members(),
     client.settings(),
   ])
-  const settingOf = (name: string) => views.find((view) => view.name === name)!
-  const listOf = (name: string): string[] =>
-    String(settingOf(name).value)
+  const findSetting = (name: string) => settingViews.find((view) => view.name === name)!
+  const readListSetting = (name: string): string[] =>
+    String(findSetting(name).value)
       .split(/[\s,"']+/)
       .filter((word) => word !== '' && word !== 'none')
-  const { value, source } = settingOf('key_file')
+  const { value, source } = findSetting('key_file')
   const keys =
     configuration.settings.general.keyFile ??
     (node.keyed ? readClusterKeys(resolve(dirname(source), String(value))) : [randomBytes(32)])
-  const others = members.filter(isOther)
+  const otherMembers = members.filter(isLiveOtherMember)
   const addresses = [
-    ...named,
-    ...reachable(node.addresses),
-    ...listOf('peer').map(parsePeer),
-    ...others.flatMap((other) => reachable(other.addresses).slice(0, 1)),
+    ...explicitAddresses,
+    ...selectReachableAddresses(node.addresses),
+    ...readListSetting('peer').map(parsePeerAddress),
+    ...otherMembers.flatMap((member) => selectReachableAddresses(member.addresses).slice(0, 1)),
   ]
-  const peers = [...new Set(addresses.map(peerText))].slice(0, peersMax)
-  const invitation = { cluster: node.cluster, keys, peers, latest: listOf('reducers.latest') }
+  const peers = [...new Set(addresses.map(formatPeerAddress))].slice(0, maxInvitationPeers)
+  const invitation = {
+    cluster: node.cluster,
+    keys,
+    peers,
+    latest: readListSetting('reducers.latest'),
+  }
   if (!node.keyed) {
-    const warning = `These servers run without a key: ${namesOf(others)}. They share nothing with this one until you run "lampfield join" on each.`
-    if (others.length > 0 && !(await confirm(call, `${warning} Generate a key?`))) return false
-    for (const message of write(call, { ...invitation, peers: [] })) print(message)
-    if (!(await restart(call, invitation))) print('Restart the node now, so that it uses the key.')
+    const warning = `These servers run without a key: ${formatNames(otherMembers)}. They share nothing with this one until you run "lampfield join" on each.`
+    if (otherMembers.length > 0 && !(await confirm(context, `${warning} Generate a key?`))) {
+      return false
+    }
+    for (const message of writeConfiguration(context, { ...invitation, peers: [] })) print(message)
+    if (!(await restartService(context, invitation))) {
+      print('Restart the node now, so that it uses the key.')
+    }
   }
   print(
     `Run "lampfield join" on each other server, and paste this line. It has the cluster key: keep it secret.`,
@@ -78,45 +100,48 @@ export async function invite(call: ClusterCall): Promise<boolean> {
   print(
     `They connect to ${peers.join(', ')}. If they reach this server by another address, add it with --address.`,
   )
-  terminal.stdout.write(`${lineOf(invitation)}\n`)
+  terminal.stdout.write(`${encodeInvitation(invitation)}\n`)
   return true
 }
 
-export async function join(call: ClusterCall): Promise<boolean> {
-  const { args, options, terminal, client } = call
+export async function join(context: JoinContext): Promise<boolean> {
+  const { args, options, terminal, client } = context
   const print = (text: string): void => void terminal.stdout.write(`${text}\n`)
-  const invitation = readInvitation(
-    args.length > 0 && args[0] !== '-' ? args.join('') : await readLine(terminal),
+  const invitation = decodeInvitation(
+    args.length > 0 && args[0] !== '-' ? args.join('') : await readInvitationFromStdin(terminal),
   )
   const { keyFile: keys, cluster } = readConfiguration(options, terminal.env).settings.general
-  const isAnother =
-    keys?.every((key) => !invitation.keys.some((invited) => isDeepStrictEqual(invited, key))) ===
-    true
-  const others = isAnother ? (await client.members().catch(ifUnreachable([]))).filter(isOther) : []
+  const hasOtherKey =
+    keys?.every(
+      (key) => !invitation.keys.some((invitationKey) => isDeepStrictEqual(invitationKey, key)),
+    ) === true
+  const otherMembers = hasOtherKey
+    ? (await client.members().catch(ifUnreachable([]))).filter(isLiveOtherMember)
+    : []
   if (
-    others.length > 0 &&
+    otherMembers.length > 0 &&
     !(await confirm(
-      call,
-      `This server shares states with ${namesOf(others)} under another key. Leave them?`,
+      context,
+      `This server shares states with ${formatNames(otherMembers)} under another key. Leave them?`,
     ))
   ) {
     return false
   }
 
-  const running = await client.node().catch(ifUnreachable(undefined))
-  const changesKey = isAnother || !(running?.keyed ?? keys !== undefined)
-  const changesName = (running?.cluster ?? cluster) !== invitation.cluster
-  if ((changesKey || changesName) && !(await acceptsMerge(call, invitation))) return false
+  const runningNode = await client.node().catch(ifUnreachable(undefined))
+  const changesKey = hasOtherKey || !(runningNode?.keyed ?? keys !== undefined)
+  const changesName = (runningNode?.cluster ?? cluster) !== invitation.cluster
+  if ((changesKey || changesName) && !(await confirmDataMerge(context, invitation))) return false
 
-  for (const message of write(call, invitation)) print(message)
-  if (!(await restart(call, invitation))) {
+  for (const message of writeConfiguration(context, invitation)) print(message)
+  if (!(await restartService(context, invitation))) {
     print('Restart the node now. "lampfield check" then shows which servers it reaches.')
     return true
   }
   const { reached, reasons } = await waitForServers(client)
   if (reached.length > 0) {
     print(
-      `This server has joined the cluster ${invitation.cluster}, and reached ${namesOf(reached)}.`,
+      `This server has joined the cluster ${invitation.cluster}, and reached ${formatNames(reached)}.`,
     )
   } else {
     print(
@@ -128,70 +153,80 @@ export async function join(call: ClusterCall): Promise<boolean> {
 }
 
 /** Warns of the data that this node brings along. Only a person at a terminal is asked. */
-async function acceptsMerge(call: ClusterCall, { cluster }: Invitation): Promise<boolean> {
-  const warning = await lastingDataWarning(call.client, { cluster, isService: isService(call) })
+async function confirmDataMerge(context: JoinContext, { cluster }: Invitation): Promise<boolean> {
+  const warning = await lastingDataWarning(context.client, {
+    cluster,
+    isService: targetsService(context),
+  })
   if (warning === undefined) return true
 
-  warn(call.terminal, warning)
-  return call.terminal.stdin.isTTY !== true || confirm(call, 'Join with this data?')
+  printWarning(context.terminal, warning)
+  return context.terminal.stdin.isTTY !== true || confirm(context, 'Join with this data?')
 }
 
 /** Whether the command is about the files of the service. */
-const isService = ({ options, terminal }: ClusterCall): boolean =>
-  options.dataDir === undefined && configurationFile(options, terminal.env) === systemConfFile
+const targetsService = ({ options, terminal }: JoinContext): boolean =>
+  options.dataDir === undefined && resolveConfigFile(options, terminal.env) === systemConfFile
 
-const isOther = ({ status }: Member): boolean => status === 'alive' || status === 'suspect'
-const namesOf = (members: readonly Member[]): string => members.map(({ name }) => name).join(', ')
+const isLiveOtherMember = ({ status }: Member): boolean =>
+  status === 'alive' || status === 'suspect'
+const formatNames = (members: readonly Member[]): string =>
+  members.map(({ name }) => name).join(', ')
 
 /**
  * One address for each host, IPv4 first. The bridges of containers and virtual machines lead to no
  * other server.
  */
-function reachable(addresses: readonly string[]): string[] {
-  const bridges = Object.entries(networkInterfaces()).filter(([name]) =>
+function selectReachableAddresses(addresses: readonly string[]): string[] {
+  const virtualBridges = Object.entries(networkInterfaces()).filter(([name]) =>
     /^(docker|podman|virbr|cni|br-[0-9a-f]{12})/.test(name),
   )
-  const isBridge = (address: string): boolean =>
-    bridges.some(([, infos]) => infos?.some((info) => info.address === hostOf(address)))
+  const isOnVirtualBridge = (address: string): boolean =>
+    virtualBridges.some(([, infos]) => infos?.some((info) => info.address === hostOf(address)))
   const sorted = addresses.toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-  const first = sorted.filter(
+  const onePerHost = sorted.filter(
     (address, index) => index === 0 || hostOf(sorted[index - 1]!) !== hostOf(address),
   )
-  const outside = first.filter((address) => !isLoopback(address) && !isBridge(address))
-  return outside.length > 0 ? outside : first
+  const externalAddresses = onePerHost.filter(
+    (address) => !isLoopback(address) && !isOnVirtualBridge(address),
+  )
+  return externalAddresses.length > 0 ? externalAddresses : onePerHost
 }
 
-function write({ options, terminal, client }: ClusterCall, invitation: Invitation): string[] {
+function writeConfiguration(
+  { options, terminal, client }: JoinContext,
+  invitation: Invitation,
+): string[] {
   return writeClusterConf(
-    configurationFile(options, terminal.env),
+    resolveConfigFile(options, terminal.env),
     client.dataDirectory,
     invitation,
   )
 }
 
 /** Reads until the end of the invitation, so that a person need not type Ctrl-D. */
-async function readLine({ stdin, stderr }: Terminal): Promise<string> {
+async function readInvitationFromStdin({ stdin, stderr }: Terminal): Promise<string> {
   if (stdin.isTTY === true) stderr.write('Paste the line that "lampfield invite" printed:\n')
   let text = ''
-  const add = (part: unknown, done: () => void): void => {
-    text += String(part)
+  const appendChunk = (chunk: unknown, done: () => void): void => {
+    text += String(chunk)
     if (
-      text.length > inputMaxCharacters ||
-      hasLine(text) ||
+      text.length > maxInputLength ||
+      containsInvitation(text) ||
       (stdin.isTTY === true && /\S\s*\n\s*\n$/.test(text))
     ) {
       done()
     }
   }
   await new Promise<void>((resolve) =>
-    stdin.on('data', (part) => add(part, resolve)).on('end', resolve),
+    stdin.on('data', (chunk) => appendChunk(chunk, resolve)).on('end', resolve),
   )
   stdin.removeAllListeners('data').pause()
   return text
 }
 
 async function confirm(
-  { options, terminal: { stdin, stderr } }: ClusterCall,
+  { options, terminal: { stdin, stderr } }: JoinContext,
   prompt: string,
 ): Promise<boolean> {
   if (options.yes) return true
@@ -202,40 +237,43 @@ async function confirm(
 }
 
 /** Restarts the node if it is that of the service. Resolves with false if a person must do so. */
-async function restart(call: ClusterCall, { cluster }: Invitation): Promise<boolean> {
-  const { client } = call
+async function restartService(context: JoinContext, { cluster }: Invitation): Promise<boolean> {
+  const { client } = context
   const readNode = (): Promise<NodeInfo | undefined> =>
     client.node().catch(ifUnreachable(undefined))
   const unit = await readUnit()
-  const running = await readNode()
-  const isOfUnit =
-    running === undefined ? isService(call) && unit.isLoaded : unit.pid === running.pid
-  if (!isOfUnit || !(await controlUnit('restart'))) return false
+  const runningNode = await readNode()
+  const isRunByUnit =
+    runningNode === undefined
+      ? targetsService(context) && unit.isLoaded
+      : unit.pid === runningNode.pid
+  if (!isRunByUnit || !(await controlUnit('restart'))) return false
 
   // An older systemd does not wait until the node answers.
-  await pollUntil(async () => (await readNode()) !== undefined, joinMs.most)
+  await pollUntil(async () => (await readNode()) !== undefined, joinTimeoutsMs.withoutAlarm)
   const node = await client.node()
   if (node.keyed && node.cluster === cluster) return true
-  throw invalid(
+  throw invalidArgument(
     'the node does not use the new settings, because a flag or a variable overrides them: "lampfield settings" shows which',
   )
 }
 
 /** Waits until the node has the states of all servers that it discovers, or is isolated. */
 async function waitForServers(
-  client: ControlClient,
+  client: ApiClient,
 ): Promise<{ reached: Member[]; reasons: readonly string[] }> {
   const startedAt = Date.now()
-  let reachedBefore = 0
+  let previousReachedCount = 0
   for (;;) {
-    const [self, ...others] = await client.members()
-    const reached = others.filter((other) => isOther(other) && other.complete)
-    const isOver =
-      Date.now() - startedAt > (self!.alarms.length > 0 ? joinMs.withReason : joinMs.most)
-    const isSettled = reached.length > 0 && reached.length === reachedBefore
-    if (isOver || isSettled) return { reached, reasons: self!.alarms }
+    const [self, ...otherMembers] = await client.members()
+    const reached = otherMembers.filter((member) => isLiveOtherMember(member) && member.complete)
+    const hasTimedOut =
+      Date.now() - startedAt >
+      (self!.alarms.length > 0 ? joinTimeoutsMs.withAlarm : joinTimeoutsMs.withoutAlarm)
+    const isSettled = reached.length > 0 && reached.length === previousReachedCount
+    if (hasTimedOut || isSettled) return { reached, reasons: self!.alarms }
 
-    reachedBefore = reached.length
+    previousReachedCount = reached.length
     await setTimeout(1000)
   }
 }

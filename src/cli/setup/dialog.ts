@@ -1,14 +1,14 @@
 /** What the setup prints, and what it asks. */
-import { problemLine } from '../severity.ts'
-import { paint, withPrompt, type Output, type Terminal } from '../terminal.ts'
-import type { Plan, PlanOptions } from './plan/plan.ts'
+import { formatProblemLine } from '../severity.ts'
+import { colourize, withPrompt, type Output, type Terminal } from '../terminal.ts'
+import type { SetupPlan, PlanOptions } from './plan/plan.ts'
 import type { ClusterReport } from './verify/cluster.ts'
 
 const firewallNote =
   'the firewall of FreePBX admits only trusted hosts. Add the other servers on each server: ' +
   'Connectivity > Firewall > Networks, Trusted'
 
-export function printPlan(stdout: Output, { draft, modules }: Plan): void {
+export function printPlan(stdout: Output, { draft, modules }: SetupPlan): void {
   const steps = draft.changes.flatMap(({ file, before, reasons }) =>
     reasons.map((reason) => `${file}${before === undefined ? ' (new)' : ''}: ${reason}`),
   )
@@ -26,7 +26,7 @@ export function printPlan(stdout: Output, { draft, modules }: Plan): void {
 /** Returns the administrator's choices, or undefined without a yes. */
 export function confirmPlan(
   { stdin, stdout }: Terminal,
-  plan: Plan,
+  plan: SetupPlan,
 ): Promise<Pick<PlanOptions, 'mailboxStorage'> | undefined> {
   return withPrompt(stdin, stdout, async (ask) => {
     if ((await ask('Continue?')) !== 'yes') return undefined
@@ -39,25 +39,27 @@ export function confirmPlan(
 }
 
 export function printWarnings(stdout: Output, notes: readonly string[]): void {
-  for (const note of notes) stdout.write(`${paint(stdout, `note: ${note}`, 'yellow')}\n`)
+  for (const note of notes) stdout.write(`${colourize(stdout, `note: ${note}`, 'yellow')}\n`)
 }
 
 export function printOldMechanisms(output: Output, warnings: readonly string[]): void {
   for (const warning of warnings) {
-    output.write(`${paint(output, `warning: ${warning}`, 'yellow')}\n`)
+    output.write(`${colourize(output, `warning: ${warning}`, 'yellow')}\n`)
   }
 }
 
 export function printFailure(stdout: Output, problems: readonly string[]): void {
-  stdout.write(`${paint(stdout, 'The setup failed, and has restored all files.', 'red')}\n`)
+  stdout.write(`${colourize(stdout, 'The setup failed, and has restored all files.', 'red')}\n`)
   for (const problem of problems) stdout.write(`problem: ${problem}\n`)
 }
 
-export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport): void {
+export function printSuccess(stdout: Output, plan: SetupPlan, cluster: ClusterReport): void {
   const { agreed, alarms } = cluster.check
-  stdout.write(`${paint(stdout, headlineOf(cluster), 'green')}\n`)
+  stdout.write(`${colourize(stdout, formatHeadline(cluster), 'green')}\n`)
   if (!agreed) {
-    for (const alarm of alarms) stdout.write(`${problemLine(stdout, alarm, cluster.conditions)}\n`)
+    for (const alarm of alarms) {
+      stdout.write(`${formatProblemLine(stdout, alarm, cluster.conditions)}\n`)
+    }
   }
   printNotes(stdout, plan, cluster)
 
@@ -70,12 +72,19 @@ export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport)
 }
 
 /** There is no report on the cluster while the node is down. */
-export function printNotes(output: Output, plan: Plan, cluster: ClusterReport | undefined): void {
-  const ofCluster = cluster === undefined ? [] : notesOnCluster(plan, cluster)
-  for (const note of [...ofCluster, ...plan.findings.notes]) output.write(`note: ${note}\n`)
+export function printNotes(
+  output: Output,
+  plan: SetupPlan,
+  cluster: ClusterReport | undefined,
+): void {
+  const clusterNotes = cluster === undefined ? [] : collectClusterNotes(plan, cluster)
+  for (const note of [...clusterNotes, ...plan.findings.notes]) output.write(`note: ${note}\n`)
 }
 
-function notesOnCluster({ pbx }: Plan, { check, isBehindFirewall }: ClusterReport): string[] {
+function collectClusterNotes(
+  { pbx }: SetupPlan,
+  { check, isBehindFirewall }: ClusterReport,
+): string[] {
   return [
     ...(check.agreed ? check.alarms : []),
     ...(pbx.isFreepbx && isBehindFirewall ? [firewallNote] : []),
@@ -83,17 +92,25 @@ function notesOnCluster({ pbx }: Plan, { check, isBehindFirewall }: ClusterRepor
   ]
 }
 
-function headlineOf({ others, check }: ClusterReport): string {
-  const sharing = others.filter(({ asterisk }) => asterisk === 'connected').map(({ name }) => name)
-  const waiting = others.filter(({ asterisk }) => asterisk !== 'connected').map(({ name }) => name)
+function formatHeadline({ otherMembers, check }: ClusterReport): string {
+  const connectedNames = otherMembers
+    .filter(({ asterisk }) => asterisk === 'connected')
+    .map(({ name }) => name)
+  const unconnectedNames = otherMembers
+    .filter(({ asterisk }) => asterisk !== 'connected')
+    .map(({ name }) => name)
 
-  const sentences = ['Asterisk is connected.']
-  if (sharing.length > 0) sentences.push(`Hints are shared with ${sharing.join(', ')}.`)
-  if (waiting.length > 0) {
-    sentences.push(
-      `Lampfield runs on ${waiting.join(', ')}, but reports no connected Asterisk there.`,
+  const messages = ['Asterisk is connected.']
+  if (connectedNames.length > 0) {
+    messages.push(`Hints are shared with ${connectedNames.join(', ')}.`)
+  }
+  if (unconnectedNames.length > 0) {
+    messages.push(
+      `Lampfield runs on ${unconnectedNames.join(', ')}, but reports no connected Asterisk there.`,
     )
   }
-  if (others.length === 0 && check.agreed) sentences.push('No other server runs Lampfield yet.')
-  return sentences.join(' ')
+  if (otherMembers.length === 0 && check.agreed) {
+    messages.push('No other server runs Lampfield yet.')
+  }
+  return messages.join(' ')
 }

@@ -6,33 +6,35 @@
 const signature = 'by "lampfield asterisk setup"'
 
 /** The first line of a file that was missing. */
-export const createdLine: string = `; This file was made ${signature}`
+export const createdFileMarker: string = `; This file was made ${signature}`
 
 const commentPrefix = `; Switched off ${signature}: `
 
 /** The first lines of a file that belongs to the setup alone. */
 export const generatedHeader: string = `; Written ${signature}. "lampfield asterisk setup --undo" removes it.\n\n`
 
-export const marked = (line: string): string => `${line} ; ${signature}`
+export const markLine = (line: string): string => `${line} ; ${signature}`
 
 export const isMarked = (line: string): boolean => line.trimEnd().endsWith(`; ${signature}`)
 
-export const commentedOut = (line: string): string => commentPrefix + line
+export const commentOutLine = (line: string): string => commentPrefix + line
 
 /**
  * The lines as they were before the setup. Undefined for a file that it made, and to which nothing
  * was added.
  */
-export function unmarked(lines: readonly string[]): string[] | undefined {
-  const others = lines
-    .filter((line) => !isMarked(line) && line !== createdLine)
+export function revertMarkedLines(lines: readonly string[]): string[] | undefined {
+  const originalLines = lines
+    .filter((line) => !isMarked(line) && line !== createdFileMarker)
     .map((line) => (line.startsWith(commentPrefix) ? line.slice(commentPrefix.length) : line))
-  return lines[0] === createdLine && others.join('').trim() === '' ? undefined : others
+  return lines[0] === createdFileMarker && originalLines.join('').trim() === ''
+    ? undefined
+    : originalLines
 }
 
 /**
  * Adds a line at the end. A last line without a line feed gets one only while the new line is
  * there.
  */
-export const appended = (lines: readonly string[], line: string): string[] =>
+export const appendLine = (lines: readonly string[], line: string): string[] =>
   lines.at(-1) === '' ? lines.toSpliced(-1, 0, line) : [...lines, line]

@@ -9,10 +9,10 @@
  */
 import { DeviceFilter } from '../../asterisk/state/device-context.ts'
 import { CommandError } from '../command-error.ts'
-import type { Call } from '../command.ts'
+import type { CommandContext } from '../command.ts'
 import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
-import { readSharedSwitches, storeSwitches } from './apply/switches.ts'
-import { Transaction } from './apply/transaction.ts'
+import { readSharedSwitches, storeSwitchesInAsterisk } from './apply/switches.ts'
+import { SetupTransaction } from './apply/transaction.ts'
 import { checkHintSpelling, checkPerServerHints } from './check/hints.ts'
 import { checkOldMechanisms } from './check/old-mechanisms.ts'
 import { checkQueueMembers } from './check/queues.ts'
@@ -28,38 +28,41 @@ import {
 import { readHints } from './inspect/dialplan.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
-import { ifServed, readBoundAddress } from './inspect/running-node.ts'
-import { planSetup, planUndo, type Plan } from './plan/plan.ts'
-import { readCluster, verifyCluster } from './verify/cluster.ts'
+import { undefinedIfUnavailable, readBoundAddress } from './inspect/running-node.ts'
+import { planSetup, planUndo, type SetupPlan } from './plan/plan.ts'
+import { readClusterReport, verifyCluster } from './verify/cluster.ts'
 
-type SetupCall = Call<{ config?: string; dryRun?: true; yes?: true; undo?: true }>
+type SetupContext = CommandContext<{ config?: string; dryRun?: true; yes?: true; undo?: true }>
 
 /**
  * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It is
  * idempotent. Resolves with false if it has changed nothing because it failed, or got no yes.
  */
-export async function setUpAsterisk(call: SetupCall): Promise<boolean> {
-  const node = new NodeConf(call.options, call.terminal.env)
-  return call.options.undo ? disconnect(call, node) : connect(call, node)
+export async function setUpAsterisk(context: SetupContext): Promise<boolean> {
+  const nodeConf = new NodeConf(context.options, context.terminal.env)
+  return context.options.undo ? disconnect(context, nodeConf) : connect(context, nodeConf)
 }
 
-async function connect({ options, terminal, client }: SetupCall, node: NodeConf): Promise<boolean> {
+async function connect(
+  { options, terminal, client }: SetupContext,
+  nodeConf: NodeConf,
+): Promise<boolean> {
   const { stdout } = terminal
   const boundAddress = await readBoundAddress(client)
-  let plan = await planSetup(await inspectAsterisk(), node, { boundAddress })
+  let plan = await planSetup(await inspectAsterisk(), nodeConf, { boundAddress })
   assertApplicable(plan)
   printPlan(stdout, plan)
 
   // Scripts compare the standard output of a dry run with "No file needs a change."
   const adviceOutput = options.dryRun ? terminal.stderr : stdout
-  printOldMechanisms(adviceOutput, await checkOldMechanisms(plan.pbx, node))
+  printOldMechanisms(adviceOutput, await checkOldMechanisms(plan.pbx, nodeConf))
   if (options.dryRun) {
-    plan.findings.notes.push(...(await notesOnHints(plan, node)))
-    printNotes(adviceOutput, plan, await ifServed(readCluster(client)))
+    plan.findings.notes.push(...(await collectHintNotes(plan, nodeConf)))
+    printNotes(adviceOutput, plan, await undefinedIfUnavailable(readClusterReport(client)))
     return true
   }
 
-  if (!options.yes && needsConfirmation(plan, node)) {
+  if (!options.yes && needsConfirmation(plan, nodeConf)) {
     const choices = await confirmPlan(terminal, plan)
     if (choices === undefined) {
       stdout.write('Nothing was changed.\n')
@@ -67,39 +70,39 @@ async function connect({ options, terminal, client }: SetupCall, node: NodeConf)
     }
 
     // The files may have changed while the prompt was open.
-    const current = new NodeConf(options, terminal.env)
-    plan = await planSetup(await inspectAsterisk(), current, { boundAddress, ...choices })
+    const currentNodeConf = new NodeConf(options, terminal.env)
+    plan = await planSetup(await inspectAsterisk(), currentNodeConf, { boundAddress, ...choices })
     assertApplicable(plan)
   }
 
-  plan.findings.notes.push(...(await notesOnHints(plan, node)))
-  const problems = await new Transaction(plan, client, stdout).connect()
+  plan.findings.notes.push(...(await collectHintNotes(plan, nodeConf)))
+  const problems = await new SetupTransaction(plan, client, stdout).connect()
   if (problems.length > 0) printFailure(stdout, problems)
   else printSuccess(stdout, plan, await verifyCluster(client))
   return problems.length === 0
 }
 
 async function disconnect(
-  { options, terminal, client }: SetupCall,
-  node: NodeConf,
+  { options, terminal, client }: SetupContext,
+  nodeConf: NodeConf,
 ): Promise<boolean> {
   const { stdout } = terminal
-  const plan = planUndo(await inspectAsterisk(), node)
+  const plan = planUndo(await inspectAsterisk(), nodeConf)
   assertApplicable(plan)
   printPlan(stdout, plan)
-  printWarnings(stdout, await checkQueueMembers(client, node.settings.name))
+  printWarnings(stdout, await checkQueueMembers(client, nodeConf.settings.name))
   if (options.dryRun) return true
 
   const mailboxes = await readOwnMailboxes(client)
-  const switches = await readSharedSwitches(client, node)
-  const problems = await new Transaction(plan, client, stdout).disconnect()
+  const switches = await readSharedSwitches(client, nodeConf)
+  const problems = await new SetupTransaction(plan, client, stdout).disconnect()
   if (problems.length > 0) {
     printFailure(stdout, problems)
     return false
   }
 
   try {
-    await storeSwitches(plan.pbx, switches)
+    await storeSwitchesInAsterisk(plan.pbx, switches)
   } finally {
     printWarnings(stdout, await withdrawMailboxes(client, mailboxes))
   }
@@ -107,24 +110,32 @@ async function disconnect(
   return true
 }
 
-async function notesOnHints({ settings }: Plan, node: NodeConf): Promise<string[]> {
+async function collectHintNotes({ settings }: SetupPlan, nodeConf: NodeConf): Promise<string[]> {
   try {
     const hints = await readHints()
-    const filter = new DeviceFilter(settings, node.isSharedSwitch)
-    return [...checkHintSpelling(hints, settings), ...checkPerServerHints(hints, filter, node.file)]
+    const filter = new DeviceFilter(settings, nodeConf.isSharedSwitch)
+    return [
+      ...checkHintSpelling(hints, settings),
+      ...checkPerServerHints(hints, filter, nodeConf.file),
+    ]
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
     return [`The hints were not checked: ${error.message}`]
   }
 }
 
-function assertApplicable({ findings: { blockers } }: Plan): void {
+function assertApplicable({ findings: { blockers } }: SetupPlan): void {
   if (blockers.length > 0) throw new CommandError([...blockers, 'Nothing was changed.'].join('\n'))
 }
 
 /** The first confirmation also covers what later runs change in the files of the setup. */
-function needsConfirmation({ pbx, draft, isStorageUnknown }: Plan, node: NodeConf): boolean {
-  const isOwn = (file: string): boolean => pbx.isGenerated(file) || file === node.file
-  const isUpdate = draft.changes.every(({ file, before }) => before !== undefined && isOwn(file))
+function needsConfirmation(
+  { pbx, draft, isStorageUnknown }: SetupPlan,
+  nodeConf: NodeConf,
+): boolean {
+  const isManagedFile = (file: string): boolean => pbx.isGenerated(file) || file === nodeConf.file
+  const isUpdate = draft.changes.every(
+    ({ file, before }) => before !== undefined && isManagedFile(file),
+  )
   return !isUpdate || isStorageUnknown
 }

@@ -3,12 +3,12 @@
  * Asterisk on this machine and its files show.
  */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ControlClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../control/client/client.ts'
 import type { Symptom } from '../../model/condition.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
-import type { Change } from '../files/draft.ts'
+import type { PlannedChange } from '../files/draft.ts'
 import { checkHintSpelling } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'
 import { corosyncMessage } from './check/old-mechanisms.ts'
@@ -16,16 +16,16 @@ import { isCorosyncActive } from './inspect/corosync.ts'
 import { readHints } from './inspect/dialplan.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
-import { planSetup, type Plan } from './plan/plan.ts'
+import { planSetup, type SetupPlan } from './plan/plan.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
 /** The node already says so if Asterisk hangs. */
 const consoleTimeoutMs = 5000
 /** A refused node retries every few seconds, so the reason is this near the end of the log. */
-const recentBytes = 50_000
+const logLookbackBytes = 50_000
 
-export async function asteriskStatus(
-  client: ControlClient,
+export async function readAsteriskStatus(
+  client: ApiClient,
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<BridgeStatus> {
@@ -37,18 +37,18 @@ export async function asteriskStatus(
   })
 
   // If Asterisk hangs, each of the two waits for its timeout.
-  const [causes, hints] = await Promise.all([
+  const [causes, hintProblems] = await Promise.all([
     diagnose(status, flags, env),
     ifInspectable(async () => {
       const { settings } = new NodeConf(flags, env)
       return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
     }),
   ])
-  return { ...status, problems: [...causes, ...hints, ...status.problems] }
+  return { ...status, problems: [...causes, ...hintProblems, ...status.problems] }
 }
 
 /** What the configuration of Asterisk needs, such as another setup, for "lampfield check". */
-export async function setupAdvice(
+export async function findSetupAdvice(
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
@@ -94,40 +94,40 @@ async function ifInspectable(inspect: () => Promise<string[]>): Promise<string[]
 
 async function diagnoseConnection(
   status: BridgeStatus | undefined,
-  node: NodeConf,
+  nodeConf: NodeConf,
 ): Promise<string[]> {
   const isHealthy = status?.problems.length === 0
   // A connection that was configured by hand, and works, need not be what the setup would write.
-  if (isHealthy && !node.isSetUp) return []
+  if (isHealthy && !nodeConf.isSetUp) return []
 
   const running = await inspectAsterisk(consoleTimeoutMs)
-  const plan = await planSetup(running, node, { boundAddress: status?.sipListen })
-  const { blockers, suspects } = plan.findings
+  const plan = await planSetup(running, nodeConf, { boundAddress: status?.sipListen })
+  const { blockers, possibleCauses } = plan.findings
   if (blockers.length > 0) return blockers
 
-  const rewritten = isHealthy ? [] : await checkLoopback(plan.settings)
-  if (rewritten.length > 0) return rewritten
+  const natProblems = isHealthy ? [] : await checkLoopback(plan.settings)
+  if (natProblems.length > 0) return natProblems
 
-  const steps = neededSteps(plan, node, { isHealthy })
+  const steps = describeNeededSteps(plan, nodeConf, { isHealthy })
   if (steps.length > 0) {
-    const again = node.isSetUp ? ' again' : ''
+    const again = nodeConf.isSetUp ? ' again' : ''
     return [`"lampfield asterisk setup" must run${again}. Its plan: ${steps.join('. ')}.`]
   }
 
   if (status?.link !== 'refused') return []
-  const log = await LogTail.open(plan.pbx, recentBytes)
-  return [...log.quote([node.settings.sipListen.host]), ...suspects]
+  const logTail = await LogTail.open(plan.pbx, logLookbackBytes)
+  return [...logTail.findExcerpts([nodeConf.settings.sipListen.host]), ...possibleCauses]
 }
 
-function neededSteps(
-  { pbx, draft, modules }: Plan,
-  node: NodeConf,
+function describeNeededSteps(
+  { pbx, draft, modules }: SetupPlan,
+  nodeConf: NodeConf,
   { isHealthy }: { readonly isHealthy: boolean },
 ): string[] {
   const withoutPort = (content = ''): string => content.replace(/^(asterisk = \S+):\d+/m, '$1')
-  const isNeeded = ({ file, before, after }: Change): boolean => {
+  const isNeeded = ({ file, before, after }: PlannedChange): boolean => {
     // The node learns a new port from Asterisk.
-    if (isHealthy && file === node.file) return withoutPort(before) !== withoutPort(after)
+    if (isHealthy && file === nodeConf.file) return withoutPort(before) !== withoutPort(after)
     // FreePBX resets the permissions of all files of Asterisk at each start.
     return before !== after || !pbx.isFreepbx
   }

@@ -3,12 +3,12 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import * as decoding from 'lib0/decoding'
 import * as encoding from 'lib0/encoding'
 import { LampfieldError } from '../../model/error.ts'
-import { partMaxBytes } from '../network/network.ts'
+import { maxPartBytes } from '../network/network.ts'
 
 /** Writes and reads a value. One declaration serves both directions, so that they cannot differ. */
 export interface Field<T> {
-  write(to: encoding.Encoder, value: T): void
-  read(from: decoding.Decoder): T
+  write(encoder: encoding.Encoder, value: T): void
+  read(decoder: decoding.Decoder): T
 }
 
 export interface Codec<T> {
@@ -28,7 +28,7 @@ export class UndecodableError extends LampfieldError {
 }
 
 /** Runs a decoder on the data of another node, which can be anything. */
-export function decodeWith<T>(decode: () => T): T {
+export function decodeUntrusted<T>(decode: () => T): T {
   try {
     return decode()
   } catch (cause) {
@@ -43,38 +43,40 @@ export const bytes: Field<Uint8Array> = {
   read: decoding.readVarUint8Array,
 }
 export const flag: Field<boolean> = {
-  write: (to, value) => encoding.writeVarUint(to, Number(value)),
-  read: (from) => decoding.readVarUint(from) === 1,
+  write: (encoder, value) => encoding.writeVarUint(encoder, Number(value)),
+  read: (decoder) => decoding.readVarUint(decoder) === 1,
 }
 export const list = <T>(item: Field<T>): Field<T[]> => ({
-  write(to, values) {
-    encoding.writeVarUint(to, values.length)
-    for (const value of values) item.write(to, value)
+  write(encoder, values) {
+    encoding.writeVarUint(encoder, values.length)
+    for (const value of values) item.write(encoder, value)
   },
   // A false length ends with an error at the end of the data, before it takes memory.
-  read(from) {
+  read(decoder) {
     const values: T[] = []
-    for (let left = decoding.readVarUint(from); left > 0; left -= 1) values.push(item.read(from))
+    for (let remaining = decoding.readVarUint(decoder); remaining > 0; remaining -= 1) {
+      values.push(item.read(decoder))
+    }
     return values
   },
 })
 export function struct<F extends Fields>(fields: F): Field<ValuesOf<F>> {
-  const all = Object.entries(fields)
+  const fieldEntries = Object.entries(fields)
   return {
-    write(to, value) {
-      for (const [name, field] of all) field.write(to, value[name])
+    write(encoder, value) {
+      for (const [name, field] of fieldEntries) field.write(encoder, value[name])
     },
-    read(from) {
+    read(decoder) {
       const value: Record<string, unknown> = {}
-      for (const [name, field] of all) value[name] = field.read(from)
+      for (const [name, field] of fieldEntries) value[name] = field.read(decoder)
       return value as ValuesOf<F>
     },
   }
 }
 
 export const codec = <T>(field: Field<T>): Codec<T> => ({
-  encode: (value) => encoding.encode((to) => field.write(to, value)),
-  decode: (data) => decodeWith(() => field.read(decoding.createDecoder(data))),
+  encode: (value) => encoding.encode((encoder) => field.write(encoder, value)),
+  decode: (data) => decodeUntrusted(() => field.read(decoding.createDecoder(data))),
 })
 
 /**
@@ -84,28 +86,30 @@ export const codec = <T>(field: Field<T>): Codec<T> => ({
  * An appended field has no presence mark, so a reader would take the next one for it. The encoder
  * therefore throws if a field is present and an earlier one is absent.
  */
-export function extensibleCodec<First extends Fields, Appended extends Fields>(
-  first: First,
-  appended: Appended,
-): Codec<ValuesOf<First> & Partial<ValuesOf<Appended>>> {
-  const required: Field<Record<string, any>> = struct<Fields>(first)
-  const optional = Object.entries(appended)
+export function extensibleCodec<TRequired extends Fields, TAppended extends Fields>(
+  requiredFields: TRequired,
+  appendedFields: TAppended,
+): Codec<ValuesOf<TRequired> & Partial<ValuesOf<TAppended>>> {
+  const required: Field<Record<string, any>> = struct<Fields>(requiredFields)
+  const optional = Object.entries(appendedFields)
 
   return codec<any>({
-    write(to, value) {
-      required.write(to, value)
+    write(encoder, value) {
+      required.write(encoder, value)
 
-      let absent: string | undefined
+      let firstAbsentName: string | undefined
       for (const [name, field] of optional) {
-        if (value[name] === undefined) absent ??= name
-        else if (absent === undefined) field.write(to, value[name])
-        else throw new TypeError(`a message with the field ${name} must have ${absent} too`)
+        if (value[name] === undefined) firstAbsentName ??= name
+        else if (firstAbsentName === undefined) field.write(encoder, value[name])
+        else {
+          throw new TypeError(`a message with the field ${name} must have ${firstAbsentName} too`)
+        }
       }
     },
-    read(from) {
-      const value = required.read(from)
+    read(decoder) {
+      const value = required.read(decoder)
       for (const [name, field] of optional) {
-        value[name] = decoding.hasContent(from) ? field.read(from) : undefined
+        value[name] = decoding.hasContent(decoder) ? field.read(decoder) : undefined
       }
       return value
     },
@@ -115,4 +119,4 @@ export function extensibleCodec<First extends Fields, Appended extends Fields>(
 export const compress = (part: Uint8Array): Uint8Array => deflateRawSync(part, { level: 3 })
 
 export const decompress = (part: Uint8Array): Uint8Array =>
-  decodeWith(() => new Uint8Array(inflateRawSync(part, { maxOutputLength: partMaxBytes })))
+  decodeUntrusted(() => new Uint8Array(inflateRawSync(part, { maxOutputLength: maxPartBytes })))

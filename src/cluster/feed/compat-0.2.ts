@@ -6,15 +6,15 @@
 export class Withdrawals {
   /** The keys that the author has written as withdrawn into this segment. */
   readonly #ids = new Set<string>()
-  readonly #earlierIds: ReadonlySet<string>
+  readonly #previousSegmentIds: ReadonlySet<string>
 
-  constructor(earlier?: Withdrawals) {
-    this.#earlierIds = earlier === undefined ? new Set() : earlier.#ids
+  constructor(previous?: Withdrawals) {
+    this.#previousSegmentIds = previous === undefined ? new Set() : previous.#ids
   }
 
   /** Whether the segment before has this key as withdrawn. */
   wouldBeOverlooked(id: string): boolean {
-    return this.#earlierIds.has(id)
+    return this.#previousSegmentIds.has(id)
   }
 
   add(id: string): void {

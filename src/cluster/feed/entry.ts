@@ -1,10 +1,10 @@
 /** Entries and retired ranges as JSON arrays, which is their form on the wire and on disk. */
-import { deleter } from '../../model/crdt/registers.ts'
-import type { Range } from '../../model/crdt/retired.ts'
-import { ttlMaxMs, type Stamp, type Written } from '../../model/crdt/version.ts'
+import { tombstoneWriter } from '../../model/crdt/registers.ts'
+import type { DotRange } from '../../model/crdt/retired.ts'
+import { maxTtlMs, type WriteMetadata, type WrittenEntry } from '../../model/crdt/version.ts'
 
 /** Each release ignores the fields that it does not know. 0 stands for none and for false. */
-export type StampTuple = readonly [
+export type WriteMetadataTuple = readonly [
   writer?: string,
   serial?: number,
   ttlMs?: number,
@@ -12,59 +12,63 @@ export type StampTuple = readonly [
   expiresAt?: number,
 ]
 
-export type EntryTuple = readonly [value: unknown, time: number, ...StampTuple]
+export type EntryTuple = readonly [value: unknown, time: number, ...WriteMetadataTuple]
 
-export type RangeTuple = readonly [writer: string, first: number, last: number]
+export type DotRangeTuple = readonly [writer: string, first: number, last: number]
 
-export function entryTupleOf({ value, time, stamp }: Written): EntryTuple {
-  return stamp === undefined ? [value, time] : [value, time, ...stampTupleOf(stamp)]
+export function toEntryTuple({ value, time, metadata }: WrittenEntry): EntryTuple {
+  return metadata === undefined ? [value, time] : [value, time, ...toWriteMetadataTuple(metadata)]
 }
 
 /** The shortest form. */
-export function stampTupleOf(stamp: Stamp | undefined): StampTuple {
-  if (stamp === undefined) return []
+export function toWriteMetadataTuple(metadata: WriteMetadata | undefined): WriteMetadataTuple {
+  if (metadata === undefined) return []
 
-  const { writer, serial, ttl, isBound } = stamp
+  const { writer, serial, ttl, isBound } = metadata
   if (ttl === undefined) return isBound ? [writer, serial, 0, 1] : [writer, serial]
 
   const fields = [writer, serial, ttl.ms, Number(isBound)] as const
   return ttl.expiresAt === undefined ? fields : [...fields, ttl.expiresAt]
 }
 
-export const rangeTupleOf = ({ writer, first, last }: Range): RangeTuple => [writer, first, last]
+export const toDotRangeTuple = ({ writer, first, last }: DotRange): DotRangeTuple => [
+  writer,
+  first,
+  last,
+]
 
 // Other nodes wrote what the following functions read, so it can be anything.
 
-export function parseEntry(text: string | undefined): Written | undefined {
-  if (!text) return undefined
+export function parseEntry(json: string | undefined): WrittenEntry | undefined {
+  if (!json) return undefined
   try {
-    return readEntry(JSON.parse(text))
+    return readEntry(JSON.parse(json))
   } catch (error) {
     if (error instanceof SyntaxError) return undefined
     throw error
   }
 }
 
-export function readEntry(tuple: unknown): Written | undefined {
+export function readEntry(tuple: unknown): WrittenEntry | undefined {
   if (!Array.isArray(tuple) || !isNumber(tuple[1])) return undefined
-  const stamp = tuple.length > 2 ? readStamp(tuple.slice(2)) : undefined
-  return { value: tuple[0], time: tuple[1], stamp }
+  const metadata = tuple.length > 2 ? readWriteMetadata(tuple.slice(2)) : undefined
+  return { value: tuple[0], time: tuple[1], metadata }
 }
 
-export function readStamp(tuple: unknown): Stamp | undefined {
+export function readWriteMetadata(tuple: unknown): WriteMetadata | undefined {
   const [writer, serial, ttlMs, isBound, expiresAt] = Array.isArray(tuple)
     ? (tuple as unknown[])
     : []
-  if (typeof writer !== 'string' || writer.length <= deleter.length) return undefined
+  if (typeof writer !== 'string' || writer.length <= tombstoneWriter.length) return undefined
   if (!isNumber(serial) || !Number.isSafeInteger(serial)) return undefined
 
   const hasTtl = isNumber(ttlMs) && ttlMs > 0
-  const end = isNumber(expiresAt) ? expiresAt : undefined
-  const ttl = hasTtl ? { ms: Math.min(ttlMs, ttlMaxMs), expiresAt: end } : undefined
+  const validExpiresAt = isNumber(expiresAt) ? expiresAt : undefined
+  const ttl = hasTtl ? { ms: Math.min(ttlMs, maxTtlMs), expiresAt: validExpiresAt } : undefined
   return { writer, serial, ttl, isBound: isBound === 1 }
 }
 
-export function readRange(tuple: unknown): Range | undefined {
+export function readDotRange(tuple: unknown): DotRange | undefined {
   const [writer, first, last] = Array.isArray(tuple) ? (tuple as unknown[]) : []
   if (typeof writer !== 'string' || !isNumber(first) || !isNumber(last)) return undefined
   return first <= last ? { writer, first, last } : undefined

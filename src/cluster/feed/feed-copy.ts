@@ -11,22 +11,22 @@
  */
 import { Feed } from './feed.ts'
 import type { Head, Message, SignedHead } from './messages.ts'
-import { backlogMax } from './outbox.ts'
-import { chain, emptyHash, idOf, Segment, type Key } from './segment.ts'
+import { maxBacklog } from './outbox.ts'
+import { extendHashChain, emptyHash, channelKeyIdOf, Segment, type ChannelKey } from './segment.ts'
 
 /** How a message arrived. */
-export type Via = 'gossip' | 'sync'
+export type DeliveryPath = 'gossip' | 'sync'
 
 /** What has become of a message. It is skipped if it is old, or does not follow on from the copy. */
-export type Receipt = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
+export type ApplyResult = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
 
 /** Work in steps. A step can have changed the entries of some keys. */
-type Steps<Result> = Generator<readonly Key[] | void, Result>
+type Steps<Result> = Generator<readonly ChannelKey[] | void, Result>
 
 /** How far the author says that its feed has grown. */
 type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
 
-type State =
+type CopyState =
   | { readonly kind: 'sound' }
   /** The copy is being extended to this length, and takes no other message meanwhile. */
   | { readonly kind: 'receiving'; readonly length: number }
@@ -35,14 +35,14 @@ type State =
    * before the author's return to a snapshot. So the new copy must have at least the heartbeat that
    * the author had announced by then.
    */
-  | { readonly kind: 'corrupt'; readonly leastHeartbeat: number }
+  | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
-const sound: State = { kind: 'sound' }
+const soundState: CopyState = { kind: 'sound' }
 
 /** The segments of a feed while updates are added to them. */
 interface Segments {
-  readonly old: Segment | undefined
-  readonly current: Segment
+  readonly oldSegment: Segment | undefined
+  readonly currentSegment: Segment
 }
 
 export class FeedCopy extends Feed {
@@ -55,13 +55,13 @@ export class FeedCopy extends Feed {
    * The newest heartbeat in the copies that others passed on. A machine that was restored from a
    * snapshot must continue after it.
    */
-  passedOnHeartbeat = 0
+  newestRelayedHeartbeat = 0
   /**
    * Invariant: a sound copy has exactly the updates that `head` covers, and none without a head.
    *
    * Invariant: it is `receiving` only during a call of `receive`.
    */
-  #state: State = sound
+  #state: CopyState = soundState
 
   override get length(): number {
     if (this.#state.kind === 'receiving') return this.#state.length
@@ -81,19 +81,19 @@ export class FeedCopy extends Feed {
     return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
   }
 
-  announce({ heartbeat, length, hash, entries }: Head): void {
+  recordAnnouncement({ heartbeat, length, hash, entries }: Head): void {
     this.announced = { heartbeat, length, hash }
     this.entryCount = entries
   }
 
   /** An empty copy that takes its place while its author has too many entries. */
   toIgnored(): FeedCopy {
-    const empty = new FeedCopy(this.peer)
-    empty.isIgnored = true
-    empty.entryCount = this.entryCount
-    empty.announced = this.announced
-    empty.passedOnHeartbeat = this.passedOnHeartbeat
-    return empty
+    const ignoredCopy = new FeedCopy(this.peer)
+    ignoredCopy.isIgnored = true
+    ignoredCopy.entryCount = this.entryCount
+    ignoredCopy.announced = this.announced
+    ignoredCopy.newestRelayedHeartbeat = this.newestRelayedHeartbeat
+    return ignoredCopy
   }
 
   /**
@@ -101,34 +101,36 @@ export class FeedCopy extends Feed {
    * pauses between short steps, because a message can contain a whole feed. It yields each key when
    * it has a new value, in order.
    */
-  *receive({ first, updates, ...head }: Message, via: Via): Steps<Receipt> {
+  *receive({ first, updates, ...head }: Message, via: DeliveryPath): Steps<ApplyResult> {
     const state = this.#state
     if (head.heartbeat <= (this.head?.heartbeat ?? 0)) return 'skipped'
-    if (state.kind === 'corrupt' && head.heartbeat < state.leastHeartbeat) return 'skipped'
+    if (state.kind === 'corrupt' && head.heartbeat < state.minHeartbeat) return 'skipped'
 
     const isWholeFeed = first === head.oldStart
-    const isReplaced = isWholeFeed && (state.kind === 'corrupt' || this.current.length < first)
+    const isReplaced =
+      isWholeFeed && (state.kind === 'corrupt' || this.currentSegment.length < first)
     // A whole feed can have entries that lost long ago, and only a sync brings their winners.
     if (isReplaced && via === 'gossip') return 'skipped'
 
     const base: Segments = isReplaced
-      ? { old: undefined, current: new Segment(first) }
-      : { old: this.old, current: this.current }
-    if (base.current.length < first) return 'skipped'
+      ? { oldSegment: undefined, currentSegment: new Segment(first) }
+      : { oldSegment: this.oldSegment, currentSegment: this.currentSegment }
+    if (base.currentSegment.length < first) return 'skipped'
 
-    const added = updates.slice(base.current.length - first)
-    const isBacklog = via === 'sync' && added.length > backlogMax
+    const newUpdates = updates.slice(base.currentSegment.length - first)
+    const isBacklog = via === 'sync' && newUpdates.length > maxBacklog
     let isApplied = false
     this.#state = { kind: 'receiving', length: head.length }
     try {
-      if (!(yield* matchesHash(head, base, added))) return 'wrong-hash'
-      if (isReplaced) isApplied = yield* this.#replace(head, base.current, added)
-      else isApplied = yield* this.#extend(head, added, { isBacklog })
+      if (!(yield* matchesHash(head, base, newUpdates))) return 'wrong-hash'
+      if (isReplaced) {
+        isApplied = yield* this.#replaceSegments(head, base.currentSegment, newUpdates)
+      } else isApplied = yield* this.#appendUpdates(head, newUpdates, { isBacklog })
       return isApplied ? 'applied' : 'malformed'
     } finally {
       this.#state = isApplied
-        ? sound
-        : { kind: 'corrupt', leastHeartbeat: this.announced.heartbeat }
+        ? soundState
+        : { kind: 'corrupt', minHeartbeat: this.announced.heartbeat }
     }
   }
 
@@ -136,97 +138,109 @@ export class FeedCopy extends Feed {
   override *invariantViolations(): Generator<string> {
     yield* super.invariantViolations()
 
-    const { head, current } = this
+    const { head, currentSegment } = this
     if (this.isReceiving) yield 'the copy is still receiving a message'
     if (this.isIgnored && (head !== undefined || this.isActive)) yield 'an ignored copy is in use'
     if (this.#state.kind !== 'sound') return
 
-    if (head === undefined && current.length > 0) yield 'the copy has updates, and no head'
-    if (head !== undefined && !this.matches(head)) yield 'the head does not match the segments'
+    if (head === undefined && currentSegment.length > 0) yield 'the copy has updates, and no head'
+    if (head !== undefined && !this.matchesHead(head)) yield 'the head does not match the segments'
   }
 
   /**
    * Of a backlog, only the last value of each key is yielded. Returns false when an update is
    * malformed. Only a faulty node signs such a one.
    */
-  *#extend(
+  *#appendUpdates(
     head: SignedHead,
-    added: readonly Uint8Array[],
+    newUpdates: readonly Uint8Array[],
     { isBacklog }: { readonly isBacklog: boolean },
   ): Steps<boolean> {
     // The hash can cover nothing of this copy. If the author's machine was restored from a
     // snapshot, it then neither copies nor withdraws these keys.
-    const unproven = head.oldStart >= this.current.length ? [...this.keys()] : []
+    const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
-    const backlog = new Map<string, Key>()
-    for (const update of added) {
-      const changed = this.#apply(head, update)
-      if (changed === undefined) return false
+    const backlog = new Map<string, ChannelKey>()
+    for (const update of newUpdates) {
+      const changedKeys = this.#applyUpdate(head, update)
+      if (changedKeys === undefined) return false
 
-      if (isBacklog) for (const key of changed) backlog.set(idOf(key), key)
-      yield isBacklog ? [] : changed
+      if (isBacklog) for (const key of changedKeys) backlog.set(channelKeyIdOf(key), key)
+      yield isBacklog ? [] : changedKeys
     }
-    if (!isCompacting(head)) this.old = undefined
+    if (!isCompacting(head)) this.oldSegment = undefined
     this.head = head
 
     for (const key of backlog.values()) yield [key]
-    for (const key of unproven) {
-      if (key !== undefined && this.textOf(key.channel, key.key) === undefined) yield [key]
+    for (const key of unverifiedKeys) {
+      if (key !== undefined && this.jsonOf(key.channel, key.key) === undefined) yield [key]
     }
     return true
   }
 
   /** Returns the keys that an update has changed, or undefined if it is malformed. */
-  #apply(head: Head, update: Uint8Array): readonly Key[] | undefined {
-    if (isBoundary(head, this.current)) {
-      this.old = this.current
-      this.current = new Segment(this.old.length)
+  #applyUpdate(head: Head, update: Uint8Array): readonly ChannelKey[] | undefined {
+    if (isSegmentBoundary(head, this.currentSegment)) {
+      this.oldSegment = this.currentSegment
+      this.currentSegment = new Segment(this.oldSegment.length)
     }
 
-    const { old, current } = this
-    const applied = current.apply(update)
-    if (applied === undefined || old === undefined || !applied.areNew) return applied?.keys
+    const { oldSegment, currentSegment } = this
+    const applied = currentSegment.apply(update)
+    if (applied === undefined || oldSegment === undefined || !applied.areKeysNew) {
+      return applied?.keys
+    }
 
     // The author copies entries during a compaction, which changes nothing. A key that returns to
     // its old text does, and is not new in the segment then.
     return applied.keys.filter(
-      ({ channel, key }) => old.textOf(channel, key) !== current.textOf(channel, key),
+      ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )
   }
 
   /** Builds a new copy, and shows it when it is complete. Otherwise its keys would flicker. */
-  *#replace(head: SignedHead, empty: Segment, added: readonly Uint8Array[]): Steps<boolean> {
-    const before = new Map<string, { readonly key: Key; readonly text: string | undefined }>()
+  *#replaceSegments(
+    head: SignedHead,
+    emptySegment: Segment,
+    newUpdates: readonly Uint8Array[],
+  ): Steps<boolean> {
+    const previousEntries = new Map<
+      string,
+      { readonly key: ChannelKey; readonly json: string | undefined }
+    >()
     for (const key of this.keys()) {
-      if (key !== undefined) before.set(idOf(key), { key, text: this.textOf(key.channel, key.key) })
+      if (key !== undefined) {
+        previousEntries.set(channelKeyIdOf(key), { key, json: this.jsonOf(key.channel, key.key) })
+      }
       yield
     }
 
-    let old: Segment | undefined
-    let current = empty
-    for (const update of added) {
-      if (isBoundary(head, current)) {
-        old = current
-        current = new Segment(old.length)
+    let oldSegment: Segment | undefined
+    let currentSegment = emptySegment
+    for (const update of newUpdates) {
+      if (isSegmentBoundary(head, currentSegment)) {
+        oldSegment = currentSegment
+        currentSegment = new Segment(oldSegment.length)
       }
-      if (current.apply(update) === undefined) return false
+      if (currentSegment.apply(update) === undefined) return false
       yield
     }
 
     this.head = head
-    this.old = isCompacting(head) ? old : undefined
-    this.current = current
+    this.oldSegment = isCompacting(head) ? oldSegment : undefined
+    this.currentSegment = currentSegment
 
     for (const key of this.keys()) {
       if (key === undefined) {
         yield
         continue
       }
-      const isSame = before.get(idOf(key))?.text === this.textOf(key.channel, key.key)
-      before.delete(idOf(key))
-      yield isSame ? [] : [key]
+      const isUnchanged =
+        previousEntries.get(channelKeyIdOf(key))?.json === this.jsonOf(key.channel, key.key)
+      previousEntries.delete(channelKeyIdOf(key))
+      yield isUnchanged ? [] : [key]
     }
-    for (const { key } of before.values()) yield [key]
+    for (const { key } of previousEntries.values()) yield [key]
     return true
   }
 }
@@ -234,28 +248,30 @@ export class FeedCopy extends Feed {
 const isCompacting = (head: Head): boolean => head.start !== head.oldStart
 
 /** Whether the author began a new segment after this one. */
-const isBoundary = (head: Head, { start, length }: { start: number; length: number }): boolean =>
-  start < length && (length === head.start || length === head.oldStart)
+const isSegmentBoundary = (
+  head: Head,
+  { start, length }: { start: number; length: number },
+): boolean => start < length && (length === head.start || length === head.oldStart)
 
 /** Checks all updates before the first one is applied, so that a forged update is never applied. */
 function* matchesHash(
   head: Head,
-  { old, current }: Segments,
-  added: readonly Uint8Array[],
+  { oldSegment, currentSegment }: Segments,
+  newUpdates: readonly Uint8Array[],
 ): Generator<void, boolean> {
-  let oldHash = old?.hash ?? emptyHash
-  let { hash, start, length } = current
-  for (const update of added) {
-    if (isBoundary(head, { start, length })) {
+  let oldHash = oldSegment?.hash ?? emptyHash
+  let { hash, start, length } = currentSegment
+  for (const update of newUpdates) {
+    if (isSegmentBoundary(head, { start, length })) {
       oldHash = hash
       hash = emptyHash
       start = length
     }
-    hash = chain(hash, update)
+    hash = extendHashChain(hash, update)
     length += 1
     yield
   }
 
-  const whole = chain(isCompacting(head) ? oldHash : emptyHash, hash)
-  return length === head.length && Buffer.compare(whole, head.hash) === 0
+  const combinedHash = extendHashChain(isCompacting(head) ? oldHash : emptyHash, hash)
+  return length === head.length && Buffer.compare(combinedHash, head.hash) === 0
 }

@@ -1,116 +1,116 @@
 /** The changes of this node that wait for a commit. */
-import { withdrawn, type Change, type Key } from './segment.ts'
+import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 
 /** A longer backlog of overwritten values or missing updates is reduced to its last values. */
-export const backlogMax = 64
+export const maxBacklog = 64
 
 /** How much a commit can still write. */
-export class Budget {
-  #changes: number
-  #characters: number
+export class CommitBudget {
+  #remainingChanges: number
+  #remainingCharacters: number
 
   constructor({ changes, characters }: { readonly changes: number; readonly characters: number }) {
-    this.#changes = changes
-    this.#characters = characters
+    this.#remainingChanges = changes
+    this.#remainingCharacters = characters
   }
 
-  get isLeft(): boolean {
-    return this.#changes > 0 && this.#characters > 0
+  get hasRemaining(): boolean {
+    return this.#remainingChanges > 0 && this.#remainingCharacters > 0
   }
 
-  spend({ key, text }: Change): void {
-    this.#changes -= 1
-    this.#characters -= key.length + text.length
+  spend({ key, json }: KeyChange): void {
+    this.#remainingChanges -= 1
+    this.#remainingCharacters -= key.length + json.length
   }
 }
 
-interface Waiting extends Change {
-  text: string
+interface PendingChange extends KeyChange {
+  json: string
   /** No transaction has a key twice, so that readers see every value. */
   readonly transaction: number
 }
 
 export class Outbox {
   /** In their order. */
-  readonly #changes: Waiting[] = []
+  readonly #pendingChanges: PendingChange[] = []
   /** The last change by channel and key. One map would have to join both names for each look-up. */
-  readonly #last = new Map<string, Map<string, Waiting>>()
-  #transaction = 0
+  readonly #latestByChannel = new Map<string, Map<string, PendingChange>>()
+  #currentTransaction = 0
   #overwrittenCount = 0
 
   get size(): number {
-    return this.#changes.length
+    return this.#pendingChanges.length
   }
 
   /** Undefined if no change of the key waits. */
-  textOf(channel: string, key: string): string | undefined {
-    return this.#last.get(channel)?.get(key)?.text
+  jsonOf(channel: string, key: string): string | undefined {
+    return this.#latestByChannel.get(channel)?.get(key)?.json
   }
 
   /** The keys that get an entry. */
-  keys(): Key[] {
-    const last = [...this.#last.values()].flatMap((changes) => [...changes.values()])
-    return last.filter(({ text }) => text !== withdrawn)
+  keys(): ChannelKey[] {
+    const latest = [...this.#latestByChannel.values()].flatMap((changes) => [...changes.values()])
+    return latest.filter(({ json }) => json !== withdrawnMarker)
   }
 
-  add(channel: string, key: string, text: string): void {
-    let last = this.#last.get(channel)
-    if (last === undefined) {
-      last = new Map()
-      this.#last.set(channel, last)
+  add(channel: string, key: string, json: string): void {
+    let latest = this.#latestByChannel.get(channel)
+    if (latest === undefined) {
+      latest = new Map()
+      this.#latestByChannel.set(channel, latest)
     }
 
-    const before = last.get(key)
-    if (before !== undefined) {
+    const previous = latest.get(key)
+    if (previous !== undefined) {
       this.#overwrittenCount += 1
-      if (this.#overwrittenCount > backlogMax) {
-        before.text = text
+      if (this.#overwrittenCount > maxBacklog) {
+        previous.json = json
         return
       }
-      if (before.transaction === this.#transaction) this.#transaction += 1
+      if (previous.transaction === this.#currentTransaction) this.#currentTransaction += 1
     }
 
-    const change = { channel, key, text, transaction: this.#transaction }
-    last.set(key, change)
-    this.#changes.push(change)
+    const change = { channel, key, json, transaction: this.#currentTransaction }
+    latest.set(key, change)
+    this.#pendingChanges.push(change)
   }
 
   /** Like `add`, but overwrites a waiting change of the key, so that no reader sees its value. */
-  replace(channel: string, key: string, text: string): void {
-    const waiting = this.#last.get(channel)?.get(key)
-    if (waiting === undefined) this.add(channel, key, text)
-    else waiting.text = text
+  replace(channel: string, key: string, json: string): void {
+    const pending = this.#latestByChannel.get(channel)?.get(key)
+    if (pending === undefined) this.add(channel, key, json)
+    else pending.json = json
   }
 
   /** Takes as many changes as the budget allows, by transaction. */
-  take(budget: Budget): Change[][] {
-    const transactions = new Map<number, Change[]>()
+  takeTransactions(budget: CommitBudget): KeyChange[][] {
+    const transactions = new Map<number, KeyChange[]>()
     let count = 0
-    for (const change of this.#changes) {
-      if (!budget.isLeft) break
+    for (const change of this.#pendingChanges) {
+      if (!budget.hasRemaining) break
       budget.spend(change)
       count += 1
 
-      const others = transactions.get(change.transaction)
-      if (others === undefined) transactions.set(change.transaction, [change])
-      else others.push(change)
+      const transactionChanges = transactions.get(change.transaction)
+      if (transactionChanges === undefined) transactions.set(change.transaction, [change])
+      else transactionChanges.push(change)
     }
 
-    this.#remove(count)
+    this.#removeOldest(count)
     return [...transactions.values()]
   }
 
-  #remove(count: number): void {
-    const removed = this.#changes.splice(0, count)
+  #removeOldest(count: number): void {
+    const removed = this.#pendingChanges.splice(0, count)
     if (this.size === 0) {
-      this.#last.clear()
+      this.#latestByChannel.clear()
       this.#overwrittenCount = 0
       return
     }
 
     for (const change of removed) {
-      const last = this.#last.get(change.channel)
-      if (last?.get(change.key) === change) last.delete(change.key)
+      const latest = this.#latestByChannel.get(change.channel)
+      if (latest?.get(change.key) === change) latest.delete(change.key)
     }
   }
 }

@@ -1,27 +1,39 @@
 /** The feed of this node: it commits changes, compacts itself, and signs its heads. */
-import type { Written } from '../../model/crdt/version.ts'
+import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
-import { entryTupleOf, parseEntry } from './entry.ts'
+import { toEntryTuple, parseEntry } from './entry.ts'
 import { descriptionKey, Feed } from './feed.ts'
 import { Head, type Message } from './messages.ts'
-import { Budget, Outbox } from './outbox.ts'
-import { chain, emptyHash, Segment, withdrawn, type Change, type Key } from './segment.ts'
+import { CommitBudget, Outbox } from './outbox.ts'
+import {
+  extendHashChain,
+  emptyHash,
+  Segment,
+  withdrawnMarker,
+  type KeyChange,
+  type ChannelKey,
+} from './segment.ts'
 
 /** What a head tells beside the state of the feed. */
-export type Presence = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
+export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
 
 /**
  * A commit writes this many changes at most, and stops after this many characters. The next commit
  * writes the others, so that no step takes long and no update is large. A value has up to 4096
  * characters, which take up to 12 kB.
  */
-export const commitMax = { changes: 2000, characters: 64 * 1024 }
+export const commitLimits = { changes: 2000, characters: 64 * 1024 }
 
 /** How many entries a commit copies at least during a compaction, with and without changes. */
 const copiesPerCommit = { busy: 32, idle: 1000 }
 
 /** The head of a node that has not joined yet. */
-const absent: Presence = { nextMs: 0, connections: 0, suspects: [], goodbye: undefined }
+const notJoinedLiveness: LivenessFields = {
+  nextMs: 0,
+  connections: 0,
+  suspects: [],
+  goodbye: undefined,
+}
 
 export class OwnFeed extends Feed {
   readonly isComplete = true
@@ -33,7 +45,7 @@ export class OwnFeed extends Feed {
    *
    * Invariant: the heartbeat of `head` is not lower, or other nodes would skip the next message.
    */
-  continuedAfter = 0
+  continuedAfterHeartbeat = 0
   /**
    * Invariant: for each channel, it is the number of keys that have a value, committed or not.
    * Tombstones and the description are not counted.
@@ -46,14 +58,14 @@ export class OwnFeed extends Feed {
    * Invariant: it is defined exactly while `old` is. Without it a compaction would never end, and
    * after a compaction it would keep the old segment in memory.
    */
-  #uncopied: Iterator<Key> | undefined
+  #uncopiedKeys: Iterator<ChannelKey> | undefined
 
   constructor(readonly identity: Identity) {
     super(identity.peerId)
   }
 
   /** How many changes wait for a commit. */
-  get waitingCount(): number {
+  get pendingChangeCount(): number {
     return this.#outbox.size
   }
 
@@ -66,59 +78,60 @@ export class OwnFeed extends Feed {
   }
 
   hasValue(channel: string, key: string): boolean {
-    return isValue(this.#newestText(channel, key) ?? withdrawn)
+    return isLiveValue(this.#newestJsonOf(channel, key) ?? withdrawnMarker)
   }
 
-  override get(channel: string, key: string): Written | undefined {
-    return parseEntry(this.#newestText(channel, key))
+  override get(channel: string, key: string): WrittenEntry | undefined {
+    return parseEntry(this.#newestJsonOf(channel, key))
   }
 
-  override *keys(): Generator<Key | undefined> {
+  override *keys(): Generator<ChannelKey | undefined> {
     yield* this.#outbox.keys()
     for (const key of super.keys()) {
-      const isWaiting = key !== undefined && this.#outbox.textOf(key.channel, key.key) !== undefined
-      yield isWaiting ? undefined : key
+      const isPending = key !== undefined && this.#outbox.jsonOf(key.channel, key.key) !== undefined
+      yield isPending ? undefined : key
     }
   }
 
   /** Sets an entry, or withdraws it. Other nodes see that after the next commit. */
-  set(channel: string, key: string, entry: Written | undefined): void {
-    const text = entry === undefined ? withdrawn : JSON.stringify(entryTupleOf(entry))
+  set(channel: string, key: string, entry: WrittenEntry | undefined): void {
+    const json = entry === undefined ? withdrawnMarker : JSON.stringify(toEntryTuple(entry))
     const hadEntry = this.hasValue(channel, key)
-    const hasEntry = isValue(text)
+    const hasEntry = isLiveValue(json)
     if (hasEntry !== hadEntry && channel !== descriptionKey.channel) {
-      const added = hasEntry ? 1 : -1
-      this.#entryCounts.set(channel, this.entryCountOf(channel) + added)
-      this.entryCount += added
+      const countDelta = hasEntry ? 1 : -1
+      this.#entryCounts.set(channel, this.entryCountOf(channel) + countDelta)
+      this.entryCount += countDelta
     }
 
     // Other nodes announce a member as soon as they read its first description, so that one must
     // contain everything that the application has set before the start.
     const isFirstDescription = channel === descriptionKey.channel && this.length === 0
-    if (isFirstDescription) this.#outbox.replace(channel, key, text)
-    else this.#outbox.add(channel, key, text)
+    if (isFirstDescription) this.#outbox.replace(channel, key, json)
+    else this.#outbox.add(channel, key, json)
   }
 
   /** Writes waiting changes, and returns the message that publishes them. */
-  commit(presence: Presence = absent): Message {
+  commit(liveness: LivenessFields = notJoinedLiveness): Message {
     const first = this.length
-    const transactions = this.#outbox.take(new Budget(commitMax))
-    const isCompactionDue = this.old === undefined && this.current.needsCompaction
+    const transactions = this.#outbox.takeTransactions(new CommitBudget(commitLimits))
+    const isCompactionDue = this.oldSegment === undefined && this.currentSegment.needsCompaction
     if (transactions.length > 0 && isCompactionDue) this.#beginCompaction()
 
-    const updates = transactions.map((changes) => this.current.write(changes))
+    const updates = transactions.map((changes) => this.currentSegment.write(changes))
 
-    const written = transactions.reduce((count, changes) => count + changes.length, 0)
-    const copyCount = written === 0 ? copiesPerCommit.idle : copiesPerCommit.busy + written
-    const copies = this.#takeCopies(copyCount)
-    if (copies.length > 0) updates.push(this.current.write(copies))
+    const writtenCount = transactions.reduce((count, changes) => count + changes.length, 0)
+    const copyCount =
+      writtenCount === 0 ? copiesPerCommit.idle : copiesPerCommit.busy + writtenCount
+    const copies = this.#takeEntriesToCopy(copyCount)
+    if (copies.length > 0) updates.push(this.currentSegment.write(copies))
 
-    return { ...this.signHead(presence), first, updates }
+    return { ...this.signHead(liveness), first, updates }
   }
 
   /** Returns a heartbeat. Each head is signed, so that any copy can be passed on at any time. */
-  signHead({ nextMs, connections, suspects, goodbye }: Presence): Message {
-    const { start, length } = this.current
+  signHead({ nextMs, connections, suspects, goodbye }: LivenessFields): Message {
+    const { start, length } = this.currentSegment
     const head: Head = {
       peer: this.peer,
       heartbeat: (this.head?.heartbeat ?? 0) + 1,
@@ -126,8 +139,8 @@ export class OwnFeed extends Feed {
       entries: this.entryCount,
       length,
       start,
-      oldStart: this.old?.start ?? start,
-      hash: chain(this.old?.hash ?? emptyHash, this.current.hash),
+      oldStart: this.oldSegment?.start ?? start,
+      hash: extendHashChain(this.oldSegment?.hash ?? emptyHash, this.currentSegment.hash),
       connections,
       suspects,
       goodbye,
@@ -144,7 +157,7 @@ export class OwnFeed extends Feed {
    * continues after theirs, with all entries in a new segment, which replaces what they have.
    */
   continueAfter(heartbeat: number, length: number): void {
-    this.continuedAfter = heartbeat
+    this.continuedAfterHeartbeat = heartbeat
     if (this.head !== undefined) {
       this.head = { ...this.head, heartbeat: Math.max(this.head.heartbeat, heartbeat) }
     }
@@ -153,12 +166,12 @@ export class OwnFeed extends Feed {
     const keys = [...super.keys()].filter((key) => key !== undefined)
     const entries = keys.map((key) => ({
       ...key,
-      text: this.textOf(key.channel, key.key) ?? withdrawn,
+      json: this.jsonOf(key.channel, key.key) ?? withdrawnMarker,
     }))
     this.#dropOldSegment()
-    this.current = new Segment(length + 1)
+    this.currentSegment = new Segment(length + 1)
     for (let first = 0; first < entries.length; first += copiesPerCommit.busy) {
-      this.current.write(entries.slice(first, first + copiesPerCommit.busy))
+      this.currentSegment.write(entries.slice(first, first + copiesPerCommit.busy))
     }
   }
 
@@ -166,14 +179,15 @@ export class OwnFeed extends Feed {
     yield* super.invariantViolations()
 
     const { head } = this
-    const hasContinued = this.continuedAfter > 0 && (head?.length ?? 0) < this.current.start
-    if (head !== undefined && !hasContinued && !this.matches(head)) {
+    const hasContinued =
+      this.continuedAfterHeartbeat > 0 && (head?.length ?? 0) < this.currentSegment.start
+    if (head !== undefined && !hasContinued && !this.matchesHead(head)) {
       yield 'the head does not match the segments'
     }
-    if (head !== undefined && head.heartbeat < this.continuedAfter) {
-      yield `the heartbeat is ${head.heartbeat}, and others have seen ${this.continuedAfter}`
+    if (head !== undefined && head.heartbeat < this.continuedAfterHeartbeat) {
+      yield `the heartbeat is ${head.heartbeat}, and others have seen ${this.continuedAfterHeartbeat}`
     }
-    if ((this.old === undefined) !== (this.#uncopied === undefined)) {
+    if ((this.oldSegment === undefined) !== (this.#uncopiedKeys === undefined)) {
       yield 'only one of the old segment and the iterator of its keys exists'
     }
 
@@ -191,49 +205,49 @@ export class OwnFeed extends Feed {
     }
   }
 
-  #newestText(channel: string, key: string): string | undefined {
-    return this.#outbox.textOf(channel, key) ?? this.textOf(channel, key)
+  #newestJsonOf(channel: string, key: string): string | undefined {
+    return this.#outbox.jsonOf(channel, key) ?? this.jsonOf(channel, key)
   }
 
   #beginCompaction(): void {
-    this.old = this.current
-    this.current = this.old.next()
-    this.#uncopied = this.old.keys()
+    this.oldSegment = this.currentSegment
+    this.currentSegment = this.oldSegment.createNext()
+    this.#uncopiedKeys = this.oldSegment.keys()
   }
 
   #dropOldSegment(): void {
-    this.old = undefined
+    this.oldSegment = undefined
     // A generator keeps its object in memory, also after its last value.
-    this.#uncopied = undefined
+    this.#uncopiedKeys = undefined
   }
 
   /** Takes up to `count` entries out of the old segment, and drops it after the last one. */
-  #takeCopies(count: number): Change[] {
-    const { old } = this
-    const uncopied = this.#uncopied
-    if (old === undefined || uncopied === undefined) return []
+  #takeEntriesToCopy(count: number): KeyChange[] {
+    const { oldSegment } = this
+    const uncopiedKeys = this.#uncopiedKeys
+    if (oldSegment === undefined || uncopiedKeys === undefined) return []
 
-    const copies: Change[] = []
-    const budget = new Budget({ ...commitMax, changes: count })
-    while (budget.isLeft) {
-      const next = uncopied.next()
+    const copies: KeyChange[] = []
+    const budget = new CommitBudget({ ...commitLimits, changes: count })
+    while (budget.hasRemaining) {
+      const next = uncopiedKeys.next()
       if (next.done === true) {
         this.#dropOldSegment()
         break
       }
 
       const { channel, key } = next.value
-      const copy = { channel, key, text: old.textOf(channel, key) ?? withdrawn }
+      const copy = { channel, key, json: oldSegment.jsonOf(channel, key) ?? withdrawnMarker }
       budget.spend(copy)
-      if (this.current.textOf(channel, key) === undefined) copies.push(copy)
+      if (this.currentSegment.jsonOf(channel, key) === undefined) copies.push(copy)
     }
     return copies
   }
 }
 
 /** A tombstone does not count against the limit of entries, since deleting must never exceed it. */
-function isValue(text: string): boolean {
+function isLiveValue(json: string): boolean {
   // After the value null, the only string in an own entry is the writer of its stamp.
-  const isTombstone = text.startsWith('[null,') && text.includes('"')
-  return text !== withdrawn && !isTombstone
+  const isTombstone = json.startsWith('[null,') && json.includes('"')
+  return json !== withdrawnMarker && !isTombstone
 }

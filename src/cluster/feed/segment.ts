@@ -8,44 +8,44 @@ import * as encoding from 'lib0/encoding'
 import * as Y from 'yjs'
 import { Withdrawals } from './compat-0.2.ts'
 
-export interface Key {
+export interface ChannelKey {
   readonly channel: string
   readonly key: string
 }
 
-export const idOf = ({ channel, key }: Key): string => `${channel}\0${key}`
+export const channelKeyIdOf = ({ channel, key }: ChannelKey): string => `${channel}\0${key}`
 
 /** The new JSON text of a key. */
-export interface Change extends Key {
-  readonly text: string
+export interface KeyChange extends ChannelKey {
+  readonly json: string
 }
 
 /** The text of a withdrawn key. It hides the value that an older segment can still hold. */
-export const withdrawn = ''
+export const withdrawnMarker = ''
 
 /**
  * Updates are stored in blocks of at least this size, so that reading the newest ones does not
  * touch the older ones.
  */
-const blockBytes = 65_536
+const minBlockBytes = 65_536
 
 export const emptyHash: Uint8Array = new Uint8Array(32)
 
 /** Extends a hash chain by one update. */
-export const chain = (hash: Uint8Array, update: Uint8Array): Uint8Array =>
+export const extendHashChain = (hash: Uint8Array, update: Uint8Array): Uint8Array =>
   digest('sha256', Buffer.concat([hash, update]), 'buffer')
 
 /** What an update has written. */
-interface Applied {
-  readonly keys: readonly Key[]
+interface AppliedUpdate {
+  readonly keys: readonly ChannelKey[]
   /** Whether the segment had none of these keys before. */
-  readonly areNew: boolean
+  readonly areKeysNew: boolean
 }
 
 /** The keys that were written in one channel, in order, and the number of the update of each. */
-interface Writes {
+interface ChannelWrites {
   readonly keys: string[]
-  readonly numbers: number[]
+  readonly updateNumbers: number[]
 }
 
 export class Segment {
@@ -58,7 +58,7 @@ export class Segment {
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
   #newestUpdates = encoding.createEncoder()
   /** An update of Yjs does not name a key that it overwrites, so the segment lists them. */
-  readonly #writes = new Map<string, Writes>()
+  readonly #writesByChannel = new Map<string, ChannelWrites>()
   #updateCount = 0
   #liveCount = 0
   #writeCount = 0
@@ -82,31 +82,31 @@ export class Segment {
   }
 
   /** The empty segment into which the author compacts this one. */
-  next(): Segment {
+  createNext(): Segment {
     return new Segment(this.length, new Withdrawals(this.withdrawals))
   }
 
   /** The stored text of a key. Undefined for a key that this segment does not have. */
-  textOf(channel: string, key: string): string | undefined {
+  jsonOf(channel: string, key: string): string | undefined {
     return this.#mapOf(channel).get(key)
   }
 
-  *keys(): Generator<Key> {
+  *keys(): Generator<ChannelKey> {
     for (const channel of this.#document.share.keys()) {
-      for (const [key, text] of this.#mapOf(channel).entries()) {
-        if (text !== withdrawn) yield { channel, key }
+      for (const [key, json] of this.#mapOf(channel).entries()) {
+        if (json !== withdrawnMarker) yield { channel, key }
       }
     }
   }
 
   /** The keys of a channel that the updates from the number `first` on have written. */
   keysSince(first: number, channel: string): string[] {
-    const { keys = [], numbers = [] } = this.#writes.get(channel) ?? {}
-    return keys.slice(numbers.findLastIndex((number) => number < first) + 1)
+    const { keys = [], updateNumbers = [] } = this.#writesByChannel.get(channel) ?? {}
+    return keys.slice(updateNumbers.findLastIndex((updateNumber) => updateNumber < first) + 1)
   }
 
   /** Writes one or more changes in one Yjs transaction, and returns its update. */
-  write(changes: readonly Change[]): Uint8Array {
+  write(changes: readonly KeyChange[]): Uint8Array {
     // Only the author writes, so its document can always have the same short ID.
     this.#document.clientID = 1
 
@@ -115,22 +115,22 @@ export class Segment {
       update = bytes
     })
     this.#document.transact(() => {
-      for (const change of changes) this.#set(change)
+      for (const change of changes) this.#applyChange(change)
     })
 
-    this.#append(update, changes)
+    this.#appendUpdate(update, changes)
     return update
   }
 
   /** Applies an update of the author. Returns undefined when it is malformed. */
-  apply(update: Uint8Array): Applied | undefined {
-    const keys: Key[] = []
-    let areNew = true
+  apply(update: Uint8Array): AppliedUpdate | undefined {
+    const keys: ChannelKey[] = []
+    let areKeysNew = true
     this.#document.once('afterTransaction', (transaction: Y.Transaction) => {
-      areNew = transaction.deleteSet.clients.size === 0
-      for (const [map, names] of transaction.changed) {
+      areKeysNew = transaction.deleteSet.clients.size === 0
+      for (const [map, changedKeys] of transaction.changed) {
         const channel = Y.findRootTypeKey(map)
-        for (const key of names) if (key !== null) keys.push({ channel, key })
+        for (const key of changedKeys) if (key !== null) keys.push({ channel, key })
       }
     })
 
@@ -139,46 +139,46 @@ export class Segment {
     } catch {
       return undefined
     }
-    this.#append(update, keys)
-    return { keys, areNew }
+    this.#appendUpdate(update, keys)
+    return { keys, areKeysNew }
   }
 
   /** The updates from the number `first` on, as of now. */
   *updates(first: number): Generator<Uint8Array> {
     const newest = { end: this.length, bytes: encoding.toUint8Array(this.#newestUpdates) }
-    let number = this.start
+    let updateNumber = this.start
     for (const { end, bytes } of [...this.#blocks, newest]) {
       if (end > first) {
-        const from = decoding.createDecoder(bytes)
-        for (; number < end; number += 1) {
-          const update = decoding.readVarUint8Array(from)
-          if (number >= first) yield update
+        const decoder = decoding.createDecoder(bytes)
+        for (; updateNumber < end; updateNumber += 1) {
+          const update = decoding.readVarUint8Array(decoder)
+          if (updateNumber >= first) yield update
         }
       }
-      number = end
+      updateNumber = end
     }
   }
 
-  #set(change: Change): void {
-    const { key, text } = change
+  #applyChange(change: KeyChange): void {
+    const { key, json } = change
     const map = this.#mapOf(change.channel)
-    const before = map.get(key)
-    const wasLive = before !== undefined && before !== withdrawn
-    const isLive = text !== withdrawn
+    const previousJson = map.get(key)
+    const wasLive = previousJson !== undefined && previousJson !== withdrawnMarker
+    const isLive = json !== withdrawnMarker
 
     this.#writeCount += 1
     if (isLive && !wasLive) this.#liveCount += 1
     if (wasLive && !isLive) this.#liveCount -= 1
 
-    if (wasLive && !isLive && this.withdrawals.wouldBeOverlooked(idOf(change))) {
+    if (wasLive && !isLive && this.withdrawals.wouldBeOverlooked(channelKeyIdOf(change))) {
       map.delete(key)
       return
     }
-    if (!isLive) this.withdrawals.add(idOf(change))
-    else if (before === withdrawn) this.withdrawals.delete(idOf(change))
+    if (!isLive) this.withdrawals.add(channelKeyIdOf(change))
+    else if (previousJson === withdrawnMarker) this.withdrawals.delete(channelKeyIdOf(change))
 
     // Yjs reserves much memory for each array and object that it reads. A string takes little.
-    map.set(key, text)
+    map.set(key, json)
   }
 
   #mapOf(channel: string): Y.Map<string> {
@@ -190,23 +190,23 @@ export class Segment {
     return map
   }
 
-  #recordWrite({ channel, key }: Key): void {
-    let writes = this.#writes.get(channel)
+  #recordWrite({ channel, key }: ChannelKey): void {
+    let writes = this.#writesByChannel.get(channel)
     if (writes === undefined) {
-      writes = { keys: [], numbers: [] }
-      this.#writes.set(channel, writes)
+      writes = { keys: [], updateNumbers: [] }
+      this.#writesByChannel.set(channel, writes)
     }
     writes.keys.push(key)
-    writes.numbers.push(this.length)
+    writes.updateNumbers.push(this.length)
   }
 
-  #append(update: Uint8Array, keys: readonly Key[]): void {
+  #appendUpdate(update: Uint8Array, keys: readonly ChannelKey[]): void {
     for (const key of keys) this.#recordWrite(key)
 
     encoding.writeVarUint8Array(this.#newestUpdates, update)
     this.#updateCount += 1
-    this.hash = chain(this.hash, update)
-    if (encoding.length(this.#newestUpdates) < blockBytes) return
+    this.hash = extendHashChain(this.hash, update)
+    if (encoding.length(this.#newestUpdates) < minBlockBytes) return
 
     this.#blocks.push({ end: this.length, bytes: encoding.toUint8Array(this.#newestUpdates) })
     this.#newestUpdates = encoding.createEncoder()

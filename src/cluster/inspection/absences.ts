@@ -1,11 +1,15 @@
 /** The rules for the conditions in which this node lacks the states of other servers. */
 import type { Symptom } from '../../model/condition.ts'
-import { shellWord } from '../../model/name.ts'
+import { shellQuote } from '../../model/name.ts'
 import type { Description } from '../membership/description.ts'
-import type { Inspected } from './inspected.ts'
-import { reasonOf } from './members.ts'
+import type { InspectedNode } from './inspected.ts'
+import { statusReasonOf } from './members.ts'
 
-export function* absencesOf({ memberlist, roster, readiness }: Inspected): Generator<Symptom> {
+export function* absenceSymptomsOf({
+  memberlist,
+  knownServers,
+  readiness,
+}: InspectedNode): Generator<Symptom> {
   const { waitingFor } = readiness
   if (waitingFor !== undefined) {
     const message = `This node has not finished its initial sync: it is waiting for ${waitingFor}.`
@@ -14,23 +18,25 @@ export function* absencesOf({ memberlist, roster, readiness }: Inspected): Gener
 
   const others = memberlist.servers().filter((member) => member !== memberlist.self)
   for (const member of others) {
-    if (member.status === 'dead') yield deadServer(member.description, reasonOf(member))
+    if (member.status === 'dead') {
+      yield deadServerSymptom(member.description, statusReasonOf(member))
+    }
   }
 
   // After a power failure of the whole site, they may still be booting.
-  const missing = roster.missing()
-  for (const server of missing) yield { ...deadServer(server), severity: 'pending' }
+  const missing = knownServers.missing()
+  for (const server of missing) yield { ...deadServerSymptom(server), severity: 'pending' }
 
   if (missing.length > 0 || others.some(({ status }) => status !== 'left')) return
-  const left = [...others.map(({ description }) => description), ...roster.left()]
-  const names = [...new Set(left.map(({ name }) => name))]
+  const departed = [...others.map(({ description }) => description), ...knownServers.departed()]
+  const names = [...new Set(departed.map(({ name }) => name))]
   if (names.length > 0) {
     const message = `${names.join(', ')} ${names.length === 1 ? 'has' : 'have'} left the cluster.`
     yield { kind: 'server-left', message }
   }
 }
 
-function deadServer(
+function deadServerSymptom(
   { entity, name }: Pick<Description, 'entity' | 'name'>,
   reason?: string,
 ): Symptom {
@@ -43,6 +49,6 @@ function deadServer(
     message: `${name} has crashed or is behind a network partition${evidence}.`,
     remedy:
       'Start its node, or repair the network. ' +
-      `If it was decommissioned, run "lampfield forget ${shellWord(name)}".`,
+      `If it was decommissioned, run "lampfield forget ${shellQuote(name)}".`,
   }
 }

@@ -1,24 +1,29 @@
 /** The rules for the conditions that the library reports as alarms. Each finds one kind. */
-import { sentenceOf } from '../../model/condition.ts'
+import { formatCondition } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
-import { conflictsOf } from '../membership/election/conflicts.ts'
+import { findEntityConflicts } from '../membership/election/conflicts.ts'
 import { missingPartnerOf } from '../membership/election/pair.ts'
-import { clockOffsetOf, isDescribed, placeOf, type DescribedMember } from '../membership/member.ts'
+import {
+  clockOffsetOf,
+  isDescribed,
+  formatMember,
+  type DescribedMember,
+} from '../membership/member.ts'
 import { hostOf } from '../network/address.ts'
-import { isPrivate } from '../network/admission.ts'
+import { isPrivateAddress } from '../network/admission.ts'
 import type { Alarm } from '../views.ts'
 import { connectivityAlarms, type AlarmSymptom } from './connectivity-alarms.ts'
-import type { Inspected } from './inspected.ts'
+import type { InspectedNode } from './inspected.ts'
 
 /** On a busy machine, the delay of a message can look like a smaller difference of clocks. */
-const clockMaxMs = 5000
+const maxClockOffsetMs = 5000
 
-const rules: readonly ((node: Inspected) => Iterable<AlarmSymptom>)[] = [
+const rules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] = [
   entityConflicts,
   connectivityAlarms,
   missingPartners,
   openCluster,
-  diskFaults,
+  storageProblems,
   fullServers,
   fullChannels,
   refusedValues,
@@ -28,35 +33,35 @@ const rules: readonly ((node: Inspected) => Iterable<AlarmSymptom>)[] = [
   differingChannels,
 ]
 
-export const alarmSymptomsOf = (node: Inspected): AlarmSymptom[] =>
+export const alarmSymptomsOf = (node: InspectedNode): AlarmSymptom[] =>
   rules.flatMap((rule) => [...rule(node)])
 
-export const alarmsOf = (node: Inspected): Alarm[] => alarmSymptomsOf(node).map(alarmOf)
+export const alarmsOf = (node: InspectedNode): Alarm[] => alarmSymptomsOf(node).map(toAlarm)
 
-export function alarmOf(symptom: AlarmSymptom): Alarm {
+export function toAlarm(symptom: AlarmSymptom): Alarm {
   const { kind, subject, cause, entity } = symptom
   return {
     kind,
     subject,
     ...(cause !== undefined && { cause }),
     entity,
-    sentence: sentenceOf(symptom),
+    sentence: formatCondition(symptom),
   }
 }
 
-function* entityConflicts({ memberlist, settings }: Inspected): Generator<AlarmSymptom> {
-  const conflicts = conflictsOf(memberlist.all(), memberlist.self, settings.clock.now())
+function* entityConflicts({ memberlist, settings }: InspectedNode): Generator<AlarmSymptom> {
+  const conflicts = findEntityConflicts(memberlist.all(), memberlist.self, settings.clock.now())
   for (const { winner, losers } of conflicts) {
     const { entity } = winner.feed
-    const places = [winner, ...losers].map(placeOf).join(' and ')
+    const labels = [winner, ...losers].map(formatMember).join(' and ')
     const message =
-      `Several running servers have the entity ID ${entity}: ${places}. Only the states of ` +
-      `${placeOf(winner)} are used, because it started last.`
+      `Several running servers have the entity ID ${entity}: ${labels}. Only the states of ` +
+      `${formatMember(winner)} are used, because it started last.`
     yield { kind: 'entity-conflict', subject: entity, entity, message }
   }
 }
 
-function* missingPartners({ memberlist, readiness }: Inspected): Generator<AlarmSymptom> {
+function* missingPartners({ memberlist, readiness }: InspectedNode): Generator<AlarmSymptom> {
   if (!readiness.hasJoined) return
 
   for (const member of memberlist.live()) {
@@ -64,47 +69,57 @@ function* missingPartners({ memberlist, readiness }: Inspected): Generator<Alarm
     if (partner === undefined) continue
 
     const message =
-      `${partner.name}, the other server of the standby pair with ${placeOf(member)}, has crashed ` +
+      `${partner.name}, the other server of the standby pair with ${formatMember(member)}, has crashed ` +
       'or is unreachable, and cannot take over.'
     yield { kind: 'partner-missing', subject: partner.name, entity: member.feed.entity, message }
   }
 }
 
-function* openCluster({ memberlist: { self }, settings }: Inspected): Generator<AlarmSymptom> {
+function* openCluster({ memberlist: { self }, settings }: InspectedNode): Generator<AlarmSymptom> {
   if (settings.clusterKeys.length > 0 || settings.admit === 'known') return
 
   const addresses = self.description?.addresses ?? []
-  const exposed = addresses.find((address) => address.startsWith('/ip') && !isPrivate(address))
-  if (exposed === undefined) return
+  const publicAddress = addresses.find(
+    (address) => address.startsWith('/ip') && !isPrivateAddress(address),
+  )
+  if (publicAddress === undefined) return
 
-  const host = hostOf(exposed)
+  const host = hostOf(publicAddress)
   const message =
     `This server has no cluster key, and listens on the public address ${host}: everyone who ` +
     'reaches it can read and change all states.'
   yield { kind: 'open', subject: host, entity: self.feed.entity, message }
 }
 
-function* diskFaults({ memberlist: { self }, store }: Inspected): Generator<AlarmSymptom> {
+function* storageProblems({ memberlist: { self }, store }: InspectedNode): Generator<AlarmSymptom> {
   const { entity } = self.feed
-  for (const subject of ['refusal', 'loss'] as const) {
-    const message = store[subject]
+  const messagesBySubject = { refusal: store.writeErrorMessage, loss: store.loss }
+  for (const [subject, message] of Object.entries(messagesBySubject)) {
     if (message !== undefined) yield { kind: 'not-kept', subject, entity, message, remedy: '' }
   }
 }
 
-function* fullServers({ memberlist, entryLimit, settings }: Inspected): Generator<AlarmSymptom> {
+function* fullServers({
+  memberlist,
+  entryLimit,
+  settings,
+}: InspectedNode): Generator<AlarmSymptom> {
   for (const member of entryLimit.fullMembers()) {
     const key = member === memberlist.self ? entryLimit.firstRefusedKey : undefined
     const example = key === undefined ? '' : `, such as ${key}`
     const message =
-      `${placeOf(member)} publishes more than its share of the ${settings.entriesMax} entries ` +
+      `${formatMember(member)} publishes more than its share of the ${settings.entriesMax} entries ` +
       `that the cluster can have. It cannot add keys${example}; existing ones stay.`
     const { entity } = member.feed
     yield { kind: 'entry-limit', subject: entity, entity, message }
   }
 }
 
-function* fullChannels({ memberlist, entryLimit, settings }: Inspected): Generator<AlarmSymptom> {
+function* fullChannels({
+  memberlist,
+  entryLimit,
+  settings,
+}: InspectedNode): Generator<AlarmSymptom> {
   for (const channel of entryLimit.fullChannels()) {
     const message =
       `The cluster has reached its limit of ${settings.entriesMax} keys, so no server can add ` +
@@ -113,10 +128,10 @@ function* fullChannels({ memberlist, entryLimit, settings }: Inspected): Generat
   }
 }
 
-function* ignoredServers({ memberlist, settings }: Inspected): Generator<AlarmSymptom> {
+function* ignoredServers({ memberlist, settings }: InspectedNode): Generator<AlarmSymptom> {
   for (const member of memberlist.live().filter(({ feed }) => feed.isIgnored)) {
     const message =
-      `The states of ${placeOf(member)} are ignored: it publishes ${member.feed.entryCount} ` +
+      `The states of ${formatMember(member)} are ignored: it publishes ${member.feed.entryCount} ` +
       `entries, and entries_max of this server is ${settings.entriesMax}.`
     const remedy = 'Raise entries_max to the same value on all servers.'
     const entity = member.description?.entity ?? memberlist.self.feed.entity
@@ -125,50 +140,50 @@ function* ignoredServers({ memberlist, settings }: Inspected): Generator<AlarmSy
 }
 
 /** One alarm for each channel and server. It gives the first key as an example. */
-function* refusedValues({ memberlist, replica }: Inspected): Generator<AlarmSymptom> {
-  for (const [channel, { refusals }] of replica.states) {
+function* refusedValues({ memberlist, replica }: InspectedNode): Generator<AlarmSymptom> {
+  for (const [channel, { rejectedValues }] of replica.states) {
     const reported = new Set<EntityId>()
-    for (const { key, entity, reason } of refusals.all()) {
+    for (const { key, entity, reason } of rejectedValues.all()) {
       if (reported.has(entity)) continue
       reported.add(entity)
 
       const [member] = memberlist.serversOf(entity)
       const message =
-        `A value of ${member === undefined ? entity : placeOf(member)} in the channel ${channel} ` +
+        `A value of ${member === undefined ? entity : formatMember(member)} in the channel ${channel} ` +
         `is ignored here, for the key "${key}": ${reason}.`
       yield { kind: 'value-refused', subject: `${channel} ${entity}`, entity, message }
     }
   }
 }
 
-function* differingClocks(node: Inspected): Generator<AlarmSymptom> {
+function* differingClocks(node: InspectedNode): Generator<AlarmSymptom> {
   for (const member of liveServersOf(node)) {
     const clockOffsetMs = clockOffsetOf(member, node.settings.clock)
-    if (Math.abs(clockOffsetMs) <= clockMaxMs) continue
+    if (Math.abs(clockOffsetMs) <= maxClockOffsetMs) continue
 
-    const difference = `${durationOf(clockOffsetMs)} ${clockOffsetMs > 0 ? 'ahead of' : 'behind'}`
+    const difference = `${formatDuration(clockOffsetMs)} ${clockOffsetMs > 0 ? 'ahead of' : 'behind'}`
     const message =
-      `The clock of ${placeOf(member)} is ${difference} that of this server. ` +
+      `The clock of ${formatMember(member)} is ${difference} that of this server. ` +
       'Of two concurrent changes, the wrong one can win.'
     const { entity, name } = member.description
     yield { kind: 'clock-differs', subject: `${name} ${entity}`, entity, message }
   }
 }
 
-function* differingHeartbeats(node: Inspected): Generator<AlarmSymptom> {
-  const ownMs = node.settings.heartbeatMs
+function* differingHeartbeats(node: InspectedNode): Generator<AlarmSymptom> {
+  const ownHeartbeatMs = node.settings.heartbeatMs
   for (const member of liveServersOf(node)) {
-    const { entity, name, heartbeatMs = ownMs } = member.description
-    if (heartbeatMs === ownMs) continue
+    const { entity, name, heartbeatMs = ownHeartbeatMs } = member.description
+    if (heartbeatMs === ownHeartbeatMs) continue
 
     const message =
-      `heartbeat_ms is ${heartbeatMs} on ${placeOf(member)}, and ${ownMs} on this server. ` +
+      `heartbeat_ms is ${heartbeatMs} on ${formatMember(member)}, and ${ownHeartbeatMs} on this server. ` +
       'Each one derives its timeouts from its own value.'
     yield { kind: 'heartbeat-differs', subject: `${name} ${entity}`, entity, message }
   }
 }
 
-function* differingChannels(node: Inspected): Generator<AlarmSymptom> {
+function* differingChannels(node: InspectedNode): Generator<AlarmSymptom> {
   for (const member of liveServersOf(node)) {
     const { entity, name, channels } = member.description
     for (const { channel, rule } of channels) {
@@ -176,7 +191,7 @@ function* differingChannels(node: Inspected): Generator<AlarmSymptom> {
       if (isSameRule(ownRule, rule)) continue
 
       const message =
-        `${placeOf(member)} combines the entries of ${channel} differently (${rule}) than this ` +
+        `${formatMember(member)} combines the entries of ${channel} differently (${rule}) than this ` +
         `server (${ownRule}).`
       yield { kind: 'channel-differs', subject: `${channel} ${name} ${entity}`, entity, message }
     }
@@ -190,11 +205,11 @@ function isSameRule(a: string, b: string): boolean {
   return distinctParts(a) === distinctParts(b)
 }
 
-const liveServersOf = ({ memberlist }: Inspected): DescribedMember[] =>
+const liveServersOf = ({ memberlist }: InspectedNode): DescribedMember[] =>
   memberlist.live().filter(isDescribed)
 
 /** In a unit that people read at a glance. */
-function durationOf(ms: number): string {
+function formatDuration(ms: number): string {
   const seconds = Math.round(Math.abs(ms) / 1000)
   if (seconds < 120) return `${seconds} s`
   if (seconds < 7200) return `${Math.round(seconds / 60)} minutes`

@@ -1,15 +1,15 @@
 /** Compares this node with every other server. */
-import { conditionKinds, sentencesOf } from '../../model/condition.ts'
+import { conditionKinds, formatConditions } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
-import { pause } from '../environment.ts'
-import { isStandby, placeOf, type DescribedMember, type Member } from '../membership/member.ts'
+import { sleep } from '../environment.ts'
+import { isStandby, formatMember, type DescribedMember, type Member } from '../membership/member.ts'
 import { limits } from '../network/limits.ts'
-import { lengthIn } from '../replication/sync/client.ts'
+import { feedLengthIn } from '../replication/sync/client.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
-import { absencesOf } from './absences.ts'
+import { absenceSymptomsOf } from './absences.ts'
 import { alarmSymptomsOf } from './alarms.ts'
-import { isHarmless, isOfShownState, describeFinding, type Finding } from './findings.ts'
-import type { Inspected } from './inspected.ts'
+import { isHarmless, isClusterStateDifference, describeFinding, type Finding } from './findings.ts'
+import type { InspectedNode } from './inspected.ts'
 import { ReplicaComparison } from './replica-comparison.ts'
 import { StateComparison } from './state-comparison.ts'
 
@@ -17,22 +17,22 @@ import { StateComparison } from './state-comparison.ts'
  * Two nodes differ while a change is on its way, and a connection can just be replaced. So a check
  * looks again before it reports either. Missing updates get `lateMs` to arrive.
  */
-const looks = { count: 4, pauseMs: 250, lateMs: 3000 }
+const sampling = { count: 4, intervalMs: 250, lateUpdateGraceMs: 3000 }
 
 /** A check waits for a node that has just started, and polls its readiness at this interval. */
-const joinPauseMs = 50
+const joinPollIntervalMs = 50
 
-interface Outcome {
+interface CheckOutcome {
   readonly verdict: CheckedMember['verdict']
   readonly findings: readonly Finding[]
 }
 
-interface Checked extends Outcome {
+interface MemberCheckResult extends CheckOutcome {
   readonly entity: EntityId
   readonly name: string
 }
 
-export interface Comparison {
+export interface ClusterCheckResult {
   readonly report: CheckReport
   /**
    * Whether all reachable members have the same feeds and registers, whatever they show, as far as
@@ -41,8 +41,11 @@ export interface Comparison {
   readonly isReplicated: boolean
 }
 
-export async function check(node: Inspected, signal: AbortSignal | undefined): Promise<Comparison> {
-  const { memberlist, roster } = node
+export async function checkCluster(
+  node: InspectedNode,
+  signal: AbortSignal | undefined,
+): Promise<ClusterCheckResult> {
+  const { memberlist, knownServers } = node
   const hasJoined = await waitForJoin(node, signal)
 
   const others = memberlist
@@ -51,128 +54,148 @@ export async function check(node: Inspected, signal: AbortSignal | undefined): P
   const compared = await Promise.all(others.map((member) => checkMember(node, member, signal)))
 
   const alarms = alarmSymptomsOf(node)
-  const isQuiet = hasJoined && alarms.every(({ kind }) => conditionKinds[kind].severity === 'note')
+  const isHealthy =
+    hasJoined && alarms.every(({ kind }) => conditionKinds[kind].severity === 'note')
   const isAlone = memberlist.live().length === 1
-  const found = isQuiet && isAlone ? memberlist.others().filter(isOnlyFound) : []
+  const onlyDiscovered = isHealthy && isAlone ? memberlist.others().filter(isOnlyDiscovered) : []
 
-  const checked: Checked[] = [
+  const checked: MemberCheckResult[] = [
     ...compared,
-    ...found.map((member) => ({
+    ...onlyDiscovered.map((member) => ({
       entity: member.feed.entity,
-      name: placeOf(member),
-      ...unreachable({ kind: 'only-found' }),
+      name: formatMember(member),
+      ...unreachableOutcome({ kind: 'only-found' }),
     })),
-    ...roster
+    ...knownServers
       .missing()
-      .map(({ entity, name }) => ({ entity, name, ...unreachable({ kind: 'gone' }) })),
+      .map(({ entity, name }) => ({ entity, name, ...unreachableOutcome({ kind: 'gone' }) })),
   ]
-  const findings = checked.flatMap((each) => each.findings)
+  const findings = checked.flatMap((result) => result.findings)
 
-  const joining = [...absencesOf(node)].filter(({ kind }) => kind === 'joining')
+  const joining = [...absenceSymptomsOf(node)].filter(({ kind }) => kind === 'joining')
   const report = {
-    agreed: isQuiet && findings.every(isHarmless),
-    members: checked.map((each) => ({ ...each, findings: each.findings.map(describeFinding) })),
-    alarms: sentencesOf([...alarms, ...joining]),
+    agreed: isHealthy && findings.every(isHarmless),
+    members: checked.map((result) => ({
+      ...result,
+      findings: result.findings.map(describeFinding),
+    })),
+    alarms: formatConditions([...alarms, ...joining]),
   }
   const differing = compared.filter(({ verdict }) => verdict === 'differs')
-  return { report, isReplicated: differing.every((each) => isPermanent(node, each.findings)) }
+  return { report, isReplicated: differing.every((result) => isPermanent(node, result.findings)) }
 }
 
 /** Whether waiting cannot resolve the differences with a member. */
-function isPermanent({ memberlist }: Inspected, findings: readonly Finding[]): boolean {
+function isPermanent({ memberlist }: InspectedNode, findings: readonly Finding[]): boolean {
   if (findings.some(({ kind }) => kind === 'over-limit')) return true
 
-  const ignoresFeed = memberlist.live().some(({ feed }) => feed.isIgnored)
-  const isOfIgnoredFeed = ({ kind }: Finding): boolean =>
-    ignoresFeed && ['unknown-servers', 'inactive-here', 'lasting-values'].includes(kind)
-  return findings.every((finding) => isOfShownState(finding) || isOfIgnoredFeed(finding))
+  const hasIgnoredFeed = memberlist.live().some(({ feed }) => feed.isIgnored)
+  const isCausedByIgnoredFeed = ({ kind }: Finding): boolean =>
+    hasIgnoredFeed && ['unknown-servers', 'inactive-here', 'lasting-values'].includes(kind)
+  return findings.every(
+    (finding) => isClusterStateDifference(finding) || isCausedByIgnoredFeed(finding),
+  )
 }
 
 async function waitForJoin(
-  { readiness, settings: { clock } }: Inspected,
+  { readiness, settings: { clock } }: InspectedNode,
   signal?: AbortSignal,
 ): Promise<boolean> {
-  const endsAt = clock.now() + limits.aloneMs + looks.pauseMs
-  while (!readiness.hasJoined && clock.now() < endsAt && signal?.aborted !== true) {
-    await pause(clock, joinPauseMs, signal)
+  const deadline = clock.now() + limits.discoveryTimeoutMs + sampling.intervalMs
+  while (!readiness.hasJoined && clock.now() < deadline && signal?.aborted !== true) {
+    await sleep(clock, joinPollIntervalMs, signal)
   }
   return readiness.hasJoined
 }
 
 async function checkMember(
-  node: Inspected,
+  node: InspectedNode,
   member: DescribedMember,
   signal?: AbortSignal,
-): Promise<Checked> {
+): Promise<MemberCheckResult> {
   const { entity, name } = member.description
-  const over = new AbortController()
-  const states = new StateComparison(node.replica.states, over.signal)
+  const abortController = new AbortController()
+  const stateComparison = new StateComparison(node.replica.states, abortController.signal)
   try {
-    return { entity, name, ...(await lookRepeatedly(node, member, states, signal)) }
+    return { entity, name, ...(await compareUntilDecided(node, member, stateComparison, signal)) }
   } finally {
-    over.abort()
+    abortController.abort()
   }
 }
 
-async function lookRepeatedly(
-  node: Inspected,
+async function compareUntilDecided(
+  node: InspectedNode,
   member: Member,
-  states: StateComparison,
+  stateComparison: StateComparison,
   signal?: AbortSignal,
-): Promise<Outcome> {
+): Promise<CheckOutcome> {
   const { clock } = node.settings
-  const replicas = new ReplicaComparison(node)
-  const lateAt = clock.now() + looks.lateMs
+  const replicaComparison = new ReplicaComparison(node)
+  const lateUpdateDeadline = clock.now() + sampling.lateUpdateGraceMs
 
-  for (let look = 1; ; look += 1) {
-    const absence = absenceOf(member)
-    if (absence !== undefined) return unreachable(absence)
+  for (let sampleNumber = 1; ; sampleNumber += 1) {
+    const unreachableReason = findUnreachableReason(member)
+    if (unreachableReason !== undefined) return unreachableOutcome(unreachableReason)
 
-    const hasLookedEnough = look >= looks.count
-    const inquiry = states.inquiry({ withValues: look >= looks.count - 1 })
-    const claimedLength = node.server.claimedLengthOf(member)
-    const result = await node.client.sync(member.peer, 'check', inquiry)
+    const hasEnoughSamples = sampleNumber >= sampling.count
+    const stateQuery = stateComparison.createQuery({
+      withValues: sampleNumber >= sampling.count - 1,
+    })
+    const claimedLength = node.syncServer.claimedLengthOf(member)
+    const result = await node.syncClient.sync(member.peer, 'check', stateQuery)
 
     if (result.kind === 'completed') {
-      const lacking = replicas.take(result.header)
-      const findings = [...lacking, ...states.take(inquiry, result.header.shown ?? [])]
+      const replicaFindings = replicaComparison.addSample(result.header)
+      const findings = [
+        ...replicaFindings,
+        ...stateComparison.addSample(stateQuery, result.header.shown ?? []),
+      ]
 
       // A member that is still fetching this node's feed has no copy either, but never claimed one.
-      const hasNoCopy = lengthIn(result.header, node.memberlist.self.peer) === 0
-      const isInactive = lacking.some(({ kind }) => kind === 'inactive-there')
+      const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
+      const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')
       if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
 
-      const areEqual = lacking.length === 0 && !replicas.differs && !states.differs
+      const areEqual =
+        replicaFindings.length === 0 && !replicaComparison.differs && !stateComparison.differs
       // The sync itself would have brought an unknown server.
-      const isLate = lacking.length > 0 && lacking.every(({ kind }) => kind !== 'unknown-servers')
-      const canArrive = isLate && clock.now() < lateAt && signal?.aborted !== true
-      const needsProof = findings.length === 0 && states.hasSuspects && look === looks.count
-      const isDecided = areEqual || (hasLookedEnough && !canArrive && !needsProof)
+      const isLate =
+        replicaFindings.length > 0 &&
+        replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
+      const canArrive = isLate && clock.now() < lateUpdateDeadline && signal?.aborted !== true
+      const needsConfirmation =
+        findings.length === 0 && stateComparison.hasSuspectKeys && sampleNumber === sampling.count
+      const isDecided = areEqual || (hasEnoughSamples && !canArrive && !needsConfirmation)
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     }
 
     // After a failure, the pause lets a goodbye arrive.
-    const isFinal = member.isConnected || hasLookedEnough
-    await pause(clock, looks.pauseMs, signal)
+    const isFinal = member.isConnected || hasEnoughSamples
+    await sleep(clock, sampling.intervalMs, signal)
     if (result.kind === 'failed' && isFinal) {
-      return unreachable(absenceOf(member) ?? { kind: 'no-answer', error: result.reason })
+      return unreachableOutcome(
+        findUnreachableReason(member) ?? { kind: 'no-answer', error: result.reason },
+      )
     }
   }
 }
 
 /** Why a member cannot be asked. */
-function absenceOf(member: Member): Finding | undefined {
+function findUnreachableReason(member: Member): Finding | undefined {
   if (member.status === 'dead') return { kind: 'gone' }
   if (member.status === 'left') return { kind: 'left' }
   if (member.health.verdict.reason === 'restarts') return { kind: 'restarts' }
   return isRelayed(member) ? { kind: 'relayed' } : undefined
 }
 
-const unreachable = (finding: Finding): Outcome => ({ verdict: 'unreachable', findings: [finding] })
+const unreachableOutcome = (finding: Finding): CheckOutcome => ({
+  verdict: 'unreachable',
+  findings: [finding],
+})
 
 const isRelayed = (member: Member): boolean =>
   member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
 
 /** Discovery or a handshake has shown that it exists, and no message of it has arrived. */
-const isOnlyFound = ({ status, contact }: Member): boolean =>
+const isOnlyDiscovered = ({ status, contact }: Member): boolean =>
   status === 'unheard' && contact.addresses.length > 0

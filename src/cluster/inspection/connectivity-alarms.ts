@@ -1,29 +1,32 @@
 /** The alarms for what the diagnosis has found, each with its remedy. */
 import type { Condition, Symptom } from '../../model/condition.ts'
-import type { Cause } from '../membership/connectivity/diagnosis.ts'
-import { placeOf } from '../membership/member.ts'
-import { peerText, portOf } from '../network/address.ts'
+import type { IsolationCause } from '../membership/connectivity/diagnosis.ts'
+import { formatMember } from '../membership/member.ts'
+import { formatPeerAddress, portOf } from '../network/address.ts'
 import type { Alarm } from '../views.ts'
-import type { Inspected } from './inspected.ts'
+import type { InspectedNode } from './inspected.ts'
 
 export type AlarmSymptom = Symptom & Omit<Alarm, 'sentence'>
 
 type Advice = Pick<Condition, 'message' | 'remedy'>
 
 /** The system does not list an interface without a link, just as one without an address. */
-const offline: Advice = {
+const offlineAdvice: Advice = {
   message: 'Other servers cannot reach this one: it has only a loopback address.',
   remedy:
     'Check the cable, the setting listen, and that a network interface is up and has an IP ' +
     'address; a link-local one (fe80:…) is not enough.',
 }
 
-export function* connectivityAlarms({ memberlist, diagnosis }: Inspected): Generator<AlarmSymptom> {
+export function* connectivityAlarms({
+  memberlist,
+  diagnosis,
+}: InspectedNode): Generator<AlarmSymptom> {
   const { entity } = memberlist.self.feed
 
-  for (const member of diagnosis.stalled()) {
+  for (const member of diagnosis.stalledMembers()) {
     const message =
-      `The connection with ${placeOf(member)} opens, but its states do not arrive. Probably a ` +
+      `The connection with ${formatMember(member)} opens, but its states do not arrive. Probably a ` +
       'tunnel or a router on the way drops large packets.'
     yield { kind: 'stalled', subject: member.peer, entity, message }
   }
@@ -31,7 +34,7 @@ export function* connectivityAlarms({ memberlist, diagnosis }: Inspected): Gener
   const isolation = diagnosis.isolation()
   if (isolation.kind === 'unheard') {
     const message = 'No other server was discovered on this network.'
-    if (isolation.isOffline) yield { kind: 'unheard', subject: 'offline', entity, ...offline }
+    if (isolation.isOffline) yield { kind: 'unheard', subject: 'offline', entity, ...offlineAdvice }
     else yield { kind: 'unheard', subject: 'network', entity, message }
   }
   if (isolation.kind === 'alone') {
@@ -45,23 +48,23 @@ export function* connectivityAlarms({ memberlist, diagnosis }: Inspected): Gener
   }
 }
 
-function subjectOf(cause: Cause): string {
-  if ('address' in cause) return `${cause.kind} ${peerText(cause.address)}`
+function subjectOf(cause: IsolationCause): string {
+  if ('address' in cause) return `${cause.kind} ${formatPeerAddress(cause.address)}`
   return 'host' in cause ? `${cause.kind} ${cause.host}`.trimEnd() : cause.kind
 }
 
-function adviceFor(cause: Cause): Advice {
+function adviceFor(cause: IsolationCause): Advice {
   switch (cause.kind) {
     case 'offline':
-      return offline
+      return offlineAdvice
     case 'firewall':
       return {
-        message: `${peerText(cause.address)} was discovered but cannot be reached.`,
+        message: `${formatPeerAddress(cause.address)} was discovered but cannot be reached.`,
         remedy: `Its firewall must let TCP port ${portOf(cause.address)} through.`,
       }
     case 'unanswered':
       return {
-        message: `No server answers at the peer address ${peerText(cause.address)}.`,
+        message: `No server answers at the peer address ${formatPeerAddress(cause.address)}.`,
         remedy:
           'Check that the address is right, its node runs, the WAN link is up and the port is open.',
       }

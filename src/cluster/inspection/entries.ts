@@ -1,29 +1,29 @@
 /** What each server publishes for a key, and why the key has its cluster state. */
-import { isLasting, keyFaultOf, reducerOf } from '../../model/channel.ts'
+import { isLasting, keyErrorMessage, reducerOf } from '../../model/channel.ts'
 import type { ClusterState } from '../../model/cluster-state.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { messageOf } from '../../model/error.ts'
-import { isSome } from '../../model/reducer.ts'
-import { copyOf, refusalOf } from '../../model/value.ts'
-import { isWrittenAs, type Value } from '../../model/crdt/version.ts'
+import { isNonEmpty } from '../../model/reducer.ts'
+import { deepCopy, valueErrorMessage } from '../../model/value.ts'
+import { matchesEntry, type ValueVersion } from '../../model/crdt/version.ts'
 import type { Feed } from '../feed/feed.ts'
 import type { DescribedMember } from '../membership/member.ts'
 import type { EntryView, Explanation } from '../views.ts'
-import type { Inspected } from './inspected.ts'
-import { speakerOf, statusOf } from './members.ts'
+import type { InspectedNode } from './inspected.ts'
+import { activeIncarnationOf, statusOf } from './members.ts'
 
 type ExpiryView = Pick<EntryView, 'expiresAt'>
 
-export interface EntrySearch {
+export interface EntryFilter {
   readonly matches: (key: string) => boolean
   /** A name or an entity ID. Default: the servers whose entries the reducer uses. */
   readonly server?: string | undefined
 }
 
 export function* entriesOf(
-  node: Inspected,
+  node: InspectedNode,
   state: ClusterState,
-  { matches, server }: EntrySearch,
+  { matches, server }: EntryFilter,
 ): Generator<EntryView> {
   const channel = state.channel.name
   const servers = node.memberlist
@@ -32,54 +32,54 @@ export function* entriesOf(
 
   if (server === undefined) {
     for (const key of state.keys()) {
-      if (matches(key)) yield* retainedEntry(node, servers, channel, key)
+      if (matches(key)) yield* retainedEntryViews(node, servers, channel, key)
     }
   }
 
   for (const member of servers) {
-    for (const found of member.feed.keys()) {
-      if (found?.channel === channel && matches(found.key)) {
-        yield* publishedEntry(node, member, state, found.key)
+    for (const channelKey of member.feed.keys()) {
+      if (channelKey?.channel === channel && matches(channelKey.key)) {
+        yield* publishedEntryViews(node, member, state, channelKey.key)
       }
     }
   }
 }
 
-export function explain(node: Inspected, state: ClusterState, key: string): Explanation {
+export function explain(node: InspectedNode, state: ClusterState, key: string): Explanation {
   const channel = state.channel.name
   const servers = node.memberlist.servers()
-  const published = servers.flatMap((member) => publishedEntry(node, member, state, key))
+  const published = servers.flatMap((member) => publishedEntryViews(node, member, state, key))
   const setBy = node.lasting.winnerOf(channel, key)?.entity
 
   return {
     channel,
     key,
-    value: copyOf(state.get(key)),
-    entries: [...published, ...retainedEntry(node, servers, channel, key)],
-    rule: ruleOf(node, state, key),
+    value: deepCopy(state.get(key)),
+    entries: [...published, ...retainedEntryViews(node, servers, channel, key)],
+    rule: describeRule(node, state, key),
     ...(setBy !== undefined && { setBy }),
     ...expiryOf(node, state, key),
   }
 }
 
 /** When the value of a key expires, if this node knows that it does. */
-export function expiryOf(node: Inspected, state: ClusterState, key: string): ExpiryView {
+export function expiryOf(node: InspectedNode, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
   if (isLasting(state.channel, key)) {
     // A value is shown until its timer has run, which can be a moment after its expiry.
     const winner = node.lasting.winnerOf(channel, key)
-    const isShown = winner?.kind === 'value' && state.get(key) !== undefined
-    return lastingExpiry(node, isShown ? winner : undefined)
+    const isVisible = winner?.kind === 'value' && state.get(key) !== undefined
+    return lastingExpiryOf(node, isVisible ? winner : undefined)
   }
 
   const [first, ...others] = state.publishersOf(key)
   const isOnlyOwn = first === node.memberlist.self.feed && others.length === 0
-  return isOnlyOwn ? ownExpiry(node, channel, key) : {}
+  return isOnlyOwn ? ownExpiryOf(node, channel, key) : {}
 }
 
 /** The keys whose value one of these entities has set, and that no live feed has. */
-export function keysOnlyOf(
-  node: Inspected,
+export function orphanedKeysOf(
+  node: InspectedNode,
   state: ClusterState,
   entities: readonly EntityId[],
 ): string[] {
@@ -94,58 +94,59 @@ export function keysOnlyOf(
   })
 }
 
-function ruleOf(node: Inspected, state: ClusterState, key: string): string {
+function describeRule(node: InspectedNode, state: ClusterState, key: string): string {
   const winner = node.lasting.valueOf(state.channel.name, key)
   if (winner !== undefined) {
-    const name = nameOf(node, winner.entity)
+    const name = serverNameOf(node, winner.entity)
     return `${name} set it last. It stays until it is changed, even if that server is down.`
   }
 
-  const used = isLasting(state.channel, key) ? [] : state.entries(key)
-  if (!isSome(used)) return 'No live server reports it.'
+  const usedEntries = isLasting(state.channel, key) ? [] : state.entries(key)
+  if (!isNonEmpty(usedEntries)) return 'No live server reports it.'
 
   try {
     const reducer = reducerOf(state.channel, key)
     return (
-      reducer.explain?.(used) ?? `The reducer "${reducer.name}" combines ${used.length} entries.`
+      reducer.explain?.(usedEntries) ??
+      `The reducer "${reducer.name}" combines ${usedEntries.length} entries.`
     )
   } catch (error) {
     return `The reducer throws "${messageOf(error)}".`
   }
 }
 
-function publishedEntry(
-  node: Inspected,
+function publishedEntryViews(
+  node: InspectedNode,
   member: DescribedMember,
   { channel }: ClusterState,
   key: string,
 ): EntryView[] {
   const { feed, description } = member
   const entry = feed.get(channel.name, key)
-  if (entry === undefined || refusalOf(channel, entry.value) !== undefined) return []
-  if (keyFaultOf(channel, key) !== undefined) return []
+  if (entry === undefined || valueErrorMessage(channel, entry.value) !== undefined) return []
+  if (keyErrorMessage(channel, key) !== undefined) return []
 
   const view = {
     key,
     entity: feed.entity,
     name: description.name,
-    value: copyOf(entry.value),
+    value: deepCopy(entry.value),
     time: entry.time,
     status: statusOf(member, node.memberlist),
   }
   if (!isLasting(channel, key)) {
-    const expiry = member === node.memberlist.self ? ownExpiry(node, channel.name, key) : {}
+    const expiry = member === node.memberlist.self ? ownExpiryOf(node, channel.name, key) : {}
     return [{ ...view, counted: feed.isActive, ...expiry }]
   }
 
   const winner = node.lasting.valueOf(channel.name, key)
   const isWinner = winner !== undefined && hasVersion(feed, channel.name, key, winner)
-  return [{ ...view, counted: isWinner, ...(isWinner && lastingExpiry(node, winner)) }]
+  return [{ ...view, counted: isWinner, ...(isWinner && lastingExpiryOf(node, winner)) }]
 }
 
 /** The value of a lasting key, if none of these servers has it in its feed. */
-function retainedEntry(
-  node: Inspected,
+function retainedEntryViews(
+  node: InspectedNode,
   servers: readonly DescribedMember[],
   channel: string,
   key: string,
@@ -156,27 +157,35 @@ function retainedEntry(
   }
 
   const { entity, value, time } = winner
-  const speaker = speakerOf(node.memberlist, entity)
-  const status = speaker === undefined ? 'dead' : statusOf(speaker, node.memberlist)
-  const view = { key, entity, name: nameOf(node, entity), value: copyOf(value), time, status }
-  return [{ ...view, counted: true, ...lastingExpiry(node, winner) }]
+  const activeIncarnation = activeIncarnationOf(node.memberlist, entity)
+  const status =
+    activeIncarnation === undefined ? 'dead' : statusOf(activeIncarnation, node.memberlist)
+  const view = {
+    key,
+    entity,
+    name: serverNameOf(node, entity),
+    value: deepCopy(value),
+    time,
+    status,
+  }
+  return [{ ...view, counted: true, ...lastingExpiryOf(node, winner) }]
 }
 
-const hasVersion = (feed: Feed, channel: string, key: string, version: Value): boolean =>
-  feed.entity === version.entity && isWrittenAs(version, feed.get(channel, key))
+const hasVersion = (feed: Feed, channel: string, key: string, version: ValueVersion): boolean =>
+  feed.entity === version.entity && matchesEntry(version, feed.get(channel, key))
 
-function lastingExpiry({ lasting }: Inspected, value: Value | undefined): ExpiryView {
+function lastingExpiryOf({ lasting }: InspectedNode, value: ValueVersion | undefined): ExpiryView {
   return value?.expiry === undefined
     ? {}
     : { expiresAt: lasting.expiryClock.wallMsOf(value.expiry) }
 }
 
-function ownExpiry({ author }: Inspected, channel: string, key: string): ExpiryView {
-  const expiresAt = author.expiresAt({ channel, key })
+function ownExpiryOf({ localWriter }: InspectedNode, channel: string, key: string): ExpiryView {
+  const expiresAt = localWriter.expiresAt({ channel, key })
   return expiresAt === undefined ? {} : { expiresAt }
 }
 
-const nameOf = ({ memberlist }: Inspected, entity: EntityId): string =>
+const serverNameOf = ({ memberlist }: InspectedNode, entity: EntityId): string =>
   memberlist.serversOf(entity)[0]?.description.name ?? entity
 
 const isNamed = ({ description: { name, entity } }: DescribedMember, server: string): boolean =>

@@ -35,7 +35,7 @@ export const isHarmless = ({ kind }: Finding): boolean =>
   kind === 'relayed' || kind === 'restarts' || kind === 'left'
 
 /** Validators and reducers can make two nodes show different states for the same entries. */
-export const isOfShownState = ({ kind }: Finding): boolean =>
+export const isClusterStateDifference = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
 
 /** "It" is the other server. */
@@ -60,28 +60,28 @@ export function describeFinding(finding: Finding): string {
     case 'inactive-here':
       return `it uses the states of ${finding.server}, and this node does not`
     case 'behind-there':
-      return `it lacks ${countedUpdates(finding.updates)} of ${finding.server}`
+      return `it lacks ${formatUpdateCount(finding.updates)} of ${finding.server}`
     case 'behind-here':
-      return `this node lacks ${countedUpdates(finding.updates)} of ${finding.server}`
+      return `this node lacks ${formatUpdateCount(finding.updates)} of ${finding.server}`
     case 'unknown-servers':
       return `it uses the states of servers that this node does not know (${finding.count})`
     case 'lasting-values':
       return `it has other lasting values in ${finding.channel} than this node`
     case 'shows-other':
-      return `it shows a different value from this node for ${oneOf(finding.keys)} in ${finding.channel}`
+      return `it shows a different value from this node for ${formatKeyAlternatives(finding.keys)} in ${finding.channel}`
     case 'shows': {
       const { channel, key, here, there } = finding
-      return `it shows ${quoted(there)} for ${quoted(key)} in ${channel}, and this node ${quoted(here)}`
+      return `it shows ${quoteValue(there)} for ${quoteValue(key)} in ${channel}, and this node ${quoteValue(here)}`
     }
   }
 }
 
-const countedUpdates = (count: number): string => (count === 1 ? '1 update' : `${count} updates`)
+const formatUpdateCount = (count: number): string => (count === 1 ? '1 update' : `${count} updates`)
 
-const quoted = (text: string | undefined): string =>
+const quoteValue = (text: string | undefined): string =>
   text === undefined ? 'nothing' : JSON.stringify(text)
 
-function oneOf(keys: readonly string[]): string {
-  const listed = keys.slice(0, 5).map(quoted).join(' or ')
+function formatKeyAlternatives(keys: readonly string[]): string {
+  const listed = keys.slice(0, 5).map(quoteValue).join(' or ')
   return keys.length > 5 ? `${listed} or another key with a long value` : listed
 }

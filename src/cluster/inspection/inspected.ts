@@ -1,10 +1,10 @@
 /** The parts of a running node that this folder reads. It changes none of them. */
-import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
+import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
-import type { Roster } from '../membership/roster.ts'
+import type { KnownServers } from '../membership/roster.ts'
 import type { Settings } from '../options.ts'
-import type { Author } from '../replication/author.ts'
+import type { LocalWriter } from '../replication/author.ts'
 import type { EntryLimit } from '../replication/entry-limit.ts'
 import type { LastingValues } from '../replication/lasting/lasting-values.ts'
 import type { Replica } from '../replication/replica.ts'
@@ -13,20 +13,20 @@ import type { SyncServer } from '../replication/sync/server.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { Telemetry } from '../telemetry.ts'
 
-export interface Inspected {
+export interface InspectedNode {
   readonly settings: Settings
   readonly telemetry: Pick<Telemetry, 'debug'>
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
-  readonly diagnosis: Pick<Diagnosis, 'stalled' | 'isolation'>
-  readonly roster: Pick<Roster, 'missing' | 'left'>
+  readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers' | 'isolation'>
+  readonly knownServers: Pick<KnownServers, 'missing' | 'departed'>
   readonly replica: Pick<Replica, 'states'>
   readonly lasting: Pick<LastingValues, 'winnerOf' | 'valueOf' | 'registers' | 'expiryClock'>
-  readonly author: Pick<Author, 'expiresAt'>
+  readonly localWriter: Pick<LocalWriter, 'expiresAt'>
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
-  readonly store: Pick<NodeStore, 'refusal' | 'loss' | 'keepsLastingValues'>
+  readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss' | 'persistsLastingValues'>
   /** A check and a measurement ask the neighbours with ordinary syncs. */
-  readonly client: Pick<SyncClient, 'sync'>
-  readonly server: Pick<SyncServer, 'claimedLengthOf'>
+  readonly syncClient: Pick<SyncClient, 'sync'>
+  readonly syncServer: Pick<SyncServer, 'claimedLengthOf'>
 }

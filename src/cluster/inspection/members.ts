@@ -2,15 +2,15 @@
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Registers } from '../../model/crdt/registers.ts'
 import { leaderOf } from '../membership/election/leader.ts'
-import type { Standing } from '../membership/liveness/health.ts'
+import type { HealthVerdict } from '../membership/liveness/health.ts'
 import { isStandby, type DescribedMember, type Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Alarm, ChannelView, MemberStatus, MemberView } from '../views.ts'
 import { alarmsOf } from './alarms.ts'
-import type { Inspected } from './inspected.ts'
+import type { InspectedNode } from './inspected.ts'
 
 /** Each phrase continues "pbx2 is suspect:" or "pbx2 is dead:". */
-const reasons: Readonly<Record<Standing['reason'], string | undefined>> = {
+const statusReasonPhrases: Readonly<Record<HealthVerdict['reason'], string | undefined>> = {
   unheard: undefined,
   heard: undefined,
   restarts: 'it restarts as planned',
@@ -26,9 +26,9 @@ const reasons: Readonly<Record<Standing['reason'], string | undefined>> = {
 }
 
 /** This node comes first, and then the others by name. */
-export function membersOf(node: Inspected): MemberView[] {
+export function membersOf(node: InspectedNode): MemberView[] {
   const alarms = alarmsOf(node)
-  const views = node.memberlist.servers().map((member) => viewOf(node, member, alarms))
+  const views = node.memberlist.servers().map((member) => toMemberView(node, member, alarms))
 
   const self = views.filter(({ status }) => status === 'self')
   const others = views.filter(({ status }) => status !== 'self')
@@ -36,17 +36,22 @@ export function membersOf(node: Inspected): MemberView[] {
 }
 
 export function leaderViewOf(
-  node: Inspected,
+  node: InspectedNode,
   channel: string,
   serverCount: number,
 ): MemberView | undefined {
   if (!node.readiness.hasJoined) return undefined
 
   const leader = leaderOf(node.memberlist.servers(), channel, serverCount)
-  return leader === undefined ? undefined : viewOf(node, leader, alarmsOf(node))
+  return leader === undefined ? undefined : toMemberView(node, leader, alarmsOf(node))
 }
 
-export function channelsOf({ settings, memberlist, replica, lasting }: Inspected): ChannelView[] {
+export function channelsOf({
+  settings,
+  memberlist,
+  replica,
+  lasting,
+}: InspectedNode): ChannelView[] {
   const roles = memberlist.live().flatMap(({ description }) => description?.channels ?? [])
 
   return [...settings.channels].map(([channel, { publish, subscribe }]) => ({
@@ -64,24 +69,24 @@ export function channelsOf({ settings, memberlist, replica, lasting }: Inspected
 function lastingCountsOf(
   registers: Registers | undefined,
 ): Pick<ChannelView, 'lastingValues' | 'deletions'> {
-  if (registers === undefined || registers.buckets.keyCount === 0) return {}
+  if (registers === undefined || registers.merkleTree.keyCount === 0) return {}
 
-  return { lastingValues: registers.valueCount, deletions: registers.deletionCount }
+  return { lastingValues: registers.valueCount, deletions: registers.tombstoneCount }
 }
 
 /** The run whose status is that of an entity, or of one server of a pair. */
-export function speakerOf(
+export function activeIncarnationOf(
   memberlist: Memberlist,
   entity: EntityId,
   name?: string,
 ): DescribedMember | undefined {
-  const runs = memberlist
+  const incarnations = memberlist
     .serversOf(entity)
     .filter(({ description }) => name === undefined || description.name === name)
   return (
-    runs.find(({ feed }) => feed.isActive) ??
-    runs.find(({ status }) => status === 'alive') ??
-    runs[0]
+    incarnations.find(({ feed }) => feed.isActive) ??
+    incarnations.find(({ status }) => status === 'alive') ??
+    incarnations[0]
   )
 }
 
@@ -91,16 +96,21 @@ export function statusOf(member: Member, { self }: Memberlist): MemberStatus {
 }
 
 /** Why a member is suspect or dead. */
-export const reasonOf = ({ health }: Member): string | undefined => reasons[health.verdict.reason]
+export const statusReasonOf = ({ health }: Member): string | undefined =>
+  statusReasonPhrases[health.verdict.reason]
 
-function viewOf(node: Inspected, member: DescribedMember, alarms: readonly Alarm[]): MemberView {
+function toMemberView(
+  node: InspectedNode,
+  member: DescribedMember,
+  alarms: readonly Alarm[],
+): MemberView {
   const { memberlist, detector, settings } = node
   const { description, health, feed } = member
   const { entity, name, incarnation, addresses, channels, facts = {} } = description
   const now = settings.clock.now()
   const isSelf = member === memberlist.self
-  const reason = reasonOf(member)
-  const own = alarms.filter((alarm) => alarm.entity === entity)
+  const reason = statusReasonOf(member)
+  const memberAlarms = alarms.filter((alarm) => alarm.entity === entity)
 
   return {
     entity,
@@ -113,15 +123,15 @@ function viewOf(node: Inspected, member: DescribedMember, alarms: readonly Alarm
     addresses: [...addresses],
     channels: channels.map(({ channel, publish, subscribe }) => ({ channel, publish, subscribe })),
     incarnation,
-    statusForMs: Math.round(now - health.statusAt),
-    heardAgoMs: isSelf ? 0 : Math.round(now - health.heardAt),
+    statusForMs: Math.round(now - health.statusChangedAt),
+    heardAgoMs: isSelf ? 0 : Math.round(now - health.lastSeenAt),
     roundTripMs: member.sync.roundTripMs,
     distance: detector.distanceOf(health).kind,
-    silenceMaxMs: Math.round(detector.timeoutsOf(health).silenceMs),
+    silenceMaxMs: Math.round(detector.timeoutsOf(health).deadAfterMs),
     complete: feed.isComplete,
     entries: feed.entryCount,
-    alarms: own.map(({ sentence }) => sentence),
-    alarmDetails: own,
+    alarms: memberAlarms.map(({ sentence }) => sentence),
+    alarmDetails: memberAlarms,
     facts: { ...facts },
   }
 }

@@ -2,50 +2,50 @@
 import type { Member } from '../membership/member.ts'
 import { hasCaughtUp } from '../replication/sync/client.ts'
 import type { RoundTripReport } from '../views.ts'
-import type { Inspected } from './inspected.ts'
+import type { InspectedNode } from './inspected.ts'
 
 /** A change that a member has not confirmed after this time is left out of the measurement. */
-const confirmMs = 2000
+const ackTimeoutMs = 2000
 
-export interface Measurement {
+export interface RoundTripMeasurement {
   readonly changes: number
   /** Makes the change with this number. */
-  readonly change: (number: number) => void
+  readonly makeChange: (index: number) => void
   readonly signal: AbortSignal
 }
 
-export async function roundTrips(
-  node: Inspected,
-  { changes, change, signal }: Measurement,
+export async function measureRoundTrips(
+  node: InspectedNode,
+  { changes, makeChange, signal }: RoundTripMeasurement,
 ): Promise<RoundTripReport> {
   const { clock } = node.settings
   const neighbours = node.memberlist.servers().filter(({ isConnected }) => isConnected)
-  const timed = neighbours.map((member) => ({
+  const timings = neighbours.map((member) => ({
     member,
     questionMs: [] as number[],
     changeMs: [] as number[],
   }))
 
-  for (let number = 0; number < changes && !signal.aborted; number += 1) {
-    const syncs = timed.map(async ({ member, questionMs }) => {
-      const askedAt = clock.now()
-      await node.client.sync(member.peer, 'round trip')
-      questionMs.push(clock.now() - askedAt)
+  for (let index = 0; index < changes && !signal.aborted; index += 1) {
+    const syncs = timings.map(async ({ member, questionMs }) => {
+      const requestedAt = clock.now()
+      await node.syncClient.sync(member.peer, 'round trip')
+      questionMs.push(clock.now() - requestedAt)
     })
     await Promise.all(syncs)
     if (signal.aborted) break
 
     const changedAt = clock.now()
-    change(number)
-    const confirmations = timed.map(async ({ member, changeMs }) => {
-      if (await confirms(node, member, changedAt + confirmMs)) {
+    makeChange(index)
+    const acks = timings.map(async ({ member, changeMs }) => {
+      if (await waitForAck(node, member, changedAt + ackTimeoutMs)) {
         changeMs.push(clock.now() - changedAt)
       }
     })
-    await Promise.all(confirmations)
+    await Promise.all(acks)
   }
 
-  const members = timed.map(({ member: { description }, ...times }) => ({
+  const members = timings.map(({ member: { description }, ...times }) => ({
     entity: description.entity,
     name: description.name,
     ...times,
@@ -54,12 +54,12 @@ export async function roundTrips(
 }
 
 /** Whether a member has all updates of this node before a deadline. */
-async function confirms(node: Inspected, member: Member, deadline: number): Promise<boolean> {
-  const own = node.memberlist.self.feed
+async function waitForAck(node: InspectedNode, member: Member, deadline: number): Promise<boolean> {
+  const ownFeed = node.memberlist.self.feed
   while (member.isConnected && node.settings.clock.now() < deadline) {
-    const result = await node.client.sync(member.peer, 'round trip')
+    const result = await node.syncClient.sync(member.peer, 'round trip')
     if (result.kind === 'failed') return false
-    if (hasCaughtUp(result.header, own)) return true
+    if (hasCaughtUp(result.header, ownFeed)) return true
   }
   return false
 }

@@ -3,25 +3,25 @@
  * on their way make other keys differ each time, and a fault the same ones.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
-import { Differences } from '../../model/crdt/differences.ts'
-import { slotOf } from '../../model/state-digest.ts'
+import { ChecksumDifferences } from '../../model/crdt/differences.ts'
+import { digestSlotOf } from '../../model/state-digest.ts'
 import {
-  answerInquiry,
-  slotsMax,
-  textMaxLength,
-  type Inquiry,
-  type Shown,
+  runStateQuery,
+  maxQuerySlots,
+  maxQueryValueLength,
+  type StateQuery,
+  type StateQueryResult,
 } from '../replication/sync/state-inquiry.ts'
 import type { Finding } from './findings.ts'
 
 /** The maximum number of keys reported per channel. */
-const keysMax = 5
+const maxReportedKeys = 5
 
 export class StateComparison {
   /** The keys of each channel that have changed here during the comparison. */
-  readonly #changed: ReadonlyMap<string, ReadonlySet<string>>
+  readonly #changedKeys: ReadonlyMap<string, ReadonlySet<string>>
   /** The slots of each channel. */
-  readonly #slots = new Map<string, Differences>()
+  readonly #slotDifferences = new Map<string, ChecksumDifferences>()
   /** The differing keys of the last look, as JSON. */
   #lastFindings: ReadonlySet<string> = new Set()
 
@@ -30,41 +30,43 @@ export class StateComparison {
     private readonly states: ReadonlyMap<string, ClusterState>,
     signal: AbortSignal,
   ) {
-    this.#changed = new Map(
+    this.#changedKeys = new Map(
       [...states].map(([channel, state]) => [channel, state.recordChanges(signal)]),
     )
   }
 
   /** Whether some slot has differed in all looks so far. */
   get differs(): boolean {
-    return [...this.#slots.values()].some(({ open }) => open.length > 0)
+    return [...this.#slotDifferences.values()].some(
+      ({ differingIndexes }) => differingIndexes.length > 0,
+    )
   }
 
   /** Whether some key at rest differed in the last look. */
-  get hasSuspects(): boolean {
+  get hasSuspectKeys(): boolean {
     return this.#lastFindings.size > 0
   }
 
   /** The inquiry for the next look. To list values, both nodes must read all their keys. */
-  inquiry({ withValues }: { readonly withValues: boolean }): Inquiry {
+  createQuery({ withValues }: { readonly withValues: boolean }): StateQuery {
     return [...this.states.keys()].map((channel) => {
-      const slots = withValues ? (this.#slots.get(channel)?.open ?? []) : []
-      return { channel, slots: slots.slice(0, slotsMax) }
+      const slots = withValues ? (this.#slotDifferences.get(channel)?.differingIndexes ?? []) : []
+      return { channel, slots: slots.slice(0, maxQuerySlots) }
     })
   }
 
   /** Takes the answer to an inquiry. Returns the keys that differ as they did in the last look. */
-  take(inquiry: Inquiry, theirs: Shown): Finding[] {
-    const findings = answerInquiry(this.states, inquiry).flatMap((ours) => {
-      const other = theirs.find(({ channel }) => channel === ours.channel)
-      if (other === undefined) return []
+  addSample(query: StateQuery, remoteResult: StateQueryResult): Finding[] {
+    const findings = runStateQuery(this.states, query).flatMap((local) => {
+      const remote = remoteResult.find(({ channel }) => channel === local.channel)
+      if (remote === undefined) return []
 
-      const slots = this.#slots.get(ours.channel) ?? new Differences()
-      this.#slots.set(ours.channel, slots)
-      slots.take(ours.sums, other.sums)
+      const differences = this.#slotDifferences.get(local.channel) ?? new ChecksumDifferences()
+      this.#slotDifferences.set(local.channel, differences)
+      differences.addSample(local.sums, remote.sums)
 
-      const ofKeys = this.#differingKeys(ours, other).slice(0, keysMax)
-      return ofKeys.length > 0 ? ofKeys : this.#differingLongValues(ours)
+      const keyFindings = this.#differingKeys(local, remote).slice(0, maxReportedKeys)
+      return keyFindings.length > 0 ? keyFindings : this.#differingLongValues(local)
     })
 
     const confirmed = findings.filter((finding) => this.#lastFindings.has(JSON.stringify(finding)))
@@ -73,22 +75,37 @@ export class StateComparison {
   }
 
   /** An inquiry cuts long values, so only the checksum of their slot shows a difference at the end. */
-  #differingLongValues({ channel, values }: Shown[number]): Finding[] {
+  #differingLongValues({ channel, values }: StateQueryResult[number]): Finding[] {
     const isSuspect = (key: string): boolean =>
-      this.#slots.get(channel)?.isSteady(slotOf(key)) === true &&
-      !this.#changed.get(channel)?.has(key)
-    const cut = values.filter(({ key, text }) => text.length === textMaxLength && isSuspect(key))
+      this.#slotDifferences.get(channel)?.isSteady(digestSlotOf(key)) === true &&
+      !this.#changedKeys.get(channel)?.has(key)
+    const truncated = values.filter(
+      ({ key, text }) => text.length === maxQueryValueLength && isSuspect(key),
+    )
 
-    const keys = cut.map(({ key }) => key)
+    const keys = truncated.map(({ key }) => key)
     return keys.length === 0 ? [] : [{ kind: 'shows-other', channel, keys }]
   }
 
-  #differingKeys({ channel, values }: Shown[number], other: Shown[number]): Finding[] {
-    const here = new Map(values.map(({ key, text }) => [key, text]))
-    const there = new Map(other.values.map(({ key, text }) => [key, text]))
+  #differingKeys(
+    { channel, values }: StateQueryResult[number],
+    remote: StateQueryResult[number],
+  ): Finding[] {
+    const localValues = new Map(values.map(({ key, text }) => [key, text]))
+    const remoteValues = new Map(remote.values.map(({ key, text }) => [key, text]))
 
-    return [...new Set([...here.keys(), ...there.keys()])]
-      .filter((key) => here.get(key) !== there.get(key) && !this.#changed.get(channel)?.has(key))
-      .map((key) => ({ kind: 'shows', channel, key, here: here.get(key), there: there.get(key) }))
+    return [...new Set([...localValues.keys(), ...remoteValues.keys()])]
+      .filter(
+        (key) =>
+          localValues.get(key) !== remoteValues.get(key) &&
+          !this.#changedKeys.get(channel)?.has(key),
+      )
+      .map((key) => ({
+        kind: 'shows',
+        channel,
+        key,
+        here: localValues.get(key),
+        there: remoteValues.get(key),
+      }))
   }
 }

@@ -2,10 +2,10 @@
  * Takes members off the list: when they are replaced, long gone, or forgotten by an administrator.
  */
 import type { EntityId } from '../../model/entity-id.ts'
-import { invalid } from '../../model/error.ts'
+import { invalidArgument } from '../../model/error.ts'
 import type { Clock } from '../environment.ts'
 import type { FailureDetector } from './liveness/failure-detector.ts'
-import { hasEnded, isLive } from './liveness/health.ts'
+import { isDeadOrLeft, isLive } from './liveness/health.ts'
 import { isDescribed, type DescribedMember, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 
@@ -13,13 +13,13 @@ import type { Memberlist } from './memberlist.ts'
  * A member that has ended stays listed for a day, so that an administrator sees what is missing.
  * One that cannot return, or was never heard, only takes memory.
  */
-const listedMs = { ended: 86_400_000, brief: 60_000 }
+const retentionMs = { stopped: 86_400_000, transient: 60_000 }
 
 /** The description of this node lists this many forgotten runs. */
-const forgetsMax = 100
+const maxForgottenPeers = 100
 
 /** A run of a server. */
-interface Run {
+interface IncarnationRef {
   readonly entity: EntityId
   readonly name: string
   readonly peer: string
@@ -27,7 +27,7 @@ interface Run {
 
 export class Departures {
   /** The runs that an administrator has forgotten on this node, and that are not back. */
-  readonly #forgottenHere = new Set<string>()
+  readonly #locallyForgotten = new Set<string>()
 
   constructor(
     private readonly memberlist: Memberlist,
@@ -36,12 +36,12 @@ export class Departures {
   ) {}
 
   /** For the description of this node, where the other nodes read them. */
-  get forgets(): string[] {
-    return [...this.#forgottenHere].slice(-forgetsMax)
+  get locallyForgottenPeers(): string[] {
+    return [...this.#locallyForgotten].slice(-maxForgottenPeers)
   }
 
   /** The runs that an administrator has forgotten on any live node. */
-  forgotten(): Set<string> {
+  forgottenPeers(): Set<string> {
     return new Set(this.memberlist.live().flatMap(({ description }) => description?.forgets ?? []))
   }
 
@@ -49,44 +49,46 @@ export class Departures {
    * Forgets the servers with this name or entity ID that do not run. Returns their entities, but
    * for those of which another node runs, or undefined if no such server is known.
    */
-  forget(server: string, remembered: readonly Run[]): EntityId[] | undefined {
+  forget(server: string, knownServers: readonly IncarnationRef[]): EntityId[] | undefined {
     const described = this.memberlist.all().filter(isDescribed)
     const live = described.filter(isLive).map(({ description }) => description)
     const partners = live.flatMap(({ entity, partner }) => (partner ? { entity, ...partner } : []))
 
-    const isMeant = (label: string): boolean =>
+    const matchesServer = (label: string): boolean =>
       label !== '' && label.toLowerCase() === server.toLowerCase()
-    const known = [...described.map(runOf), ...partners, ...remembered]
-    const meant = known.filter(({ entity, name }) => isMeant(entity) || isMeant(name))
-    if (meant.length === 0) return undefined
+    const known = [...described.map(toIncarnationRef), ...partners, ...knownServers]
+    const matching = known.filter(
+      ({ entity, name }) => matchesServer(entity) || matchesServer(name),
+    )
+    if (matching.length === 0) return undefined
 
-    const isRunning = ({ entity, name }: Run): boolean =>
-      live.some((each) => each.entity === entity && each.name === name)
-    const gone = meant.filter((run) => !isRunning(run))
-    if (gone.length === 0) throw invalid(`${server} is alive: stop its node first`)
+    const isRunning = ({ entity, name }: IncarnationRef): boolean =>
+      live.some((description) => description.entity === entity && description.name === name)
+    const stopped = matching.filter((incarnation) => !isRunning(incarnation))
+    if (stopped.length === 0) throw invalidArgument(`${server} is alive: stop its node first`)
 
-    for (const { peer } of gone) this.#forgottenHere.add(peer)
-    const entities = gone.map(({ entity }) => entity)
-    return entities.filter((entity) => !live.some((each) => each.entity === entity))
+    for (const { peer } of stopped) this.#locallyForgotten.add(peer)
+    const entities = stopped.map(({ entity }) => entity)
+    return entities.filter((entity) => !live.some((description) => description.entity === entity))
   }
 
   removeReplacedBy(winners: readonly Member[]): void {
-    for (const member of this.memberlist.replacedBy(winners)) this.#remove(member)
+    for (const member of this.memberlist.findReplacedBy(winners)) this.#remove(member)
   }
 
   /** Removes the members that have been gone for long, or that were forgotten on any node. */
   sweep(): void {
     const now = this.clock.now()
-    const forgotten = this.forgotten()
+    const forgottenPeers = this.forgottenPeers()
 
     for (const member of this.memberlist.others()) {
       if (isLive(member)) {
-        this.#forgottenHere.delete(member.peer)
+        this.#locallyForgotten.delete(member.peer)
         continue
       }
 
-      const isForgotten = forgotten.has(member.peer)
-      const isDue = now >= listedUntil(member) || (isForgotten && hasEnded(member))
+      const isForgotten = forgottenPeers.has(member.peer)
+      const isDue = now >= retainedUntil(member) || (isForgotten && isDeadOrLeft(member))
       if (isForgotten) this.detector.onLeft(member, 'forgotten')
       if (isDue && !member.isConnected) this.#remove(member)
     }
@@ -98,16 +100,22 @@ export class Departures {
   }
 }
 
-const runOf = ({ peer, description: { entity, name } }: DescribedMember): Run => ({
+const toIncarnationRef = ({
+  peer,
+  description: { entity, name },
+}: DescribedMember): IncarnationRef => ({
   entity,
   name,
   peer,
 })
 
 /** For a member that is not live. */
-function listedUntil({ status, description, health, contact }: Member): number {
+function retainedUntil({ status, description, health, contact }: Member): number {
   if (status === 'unheard') {
-    return Math.max(contact.foundAt, contact.disconnectedAt) + listedMs.brief
+    return Math.max(contact.lastFoundAt, contact.disconnectedAt) + retentionMs.transient
   }
-  return health.statusAt + (description?.isTemporary === true ? listedMs.brief : listedMs.ended)
+  return (
+    health.statusChangedAt +
+    (description?.isTemporary === true ? retentionMs.transient : retentionMs.stopped)
+  )
 }

@@ -1,9 +1,9 @@
 /** What a node tells about itself, as an entry of its own feed. */
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
-import { nameFault } from '../../model/name.ts'
+import { nameErrorMessage } from '../../model/name.ts'
 
-export type Facts = Readonly<Record<string, string>>
+export type MemberMetadata = Readonly<Record<string, string>>
 
 /** Earlier releases lack the optional fields. */
 export interface Description {
@@ -22,7 +22,7 @@ export interface Description {
   readonly isStandby?: boolean
   readonly partner?: Partner
   /** What the application around the node tells about itself. */
-  readonly facts?: Facts
+  readonly facts?: MemberMetadata
   /** The last runs of decommissioned servers. Every node drops them from its list. */
   readonly forgets?: readonly string[]
   /** The heartbeat interval of the node, which should be equal on all nodes. */
@@ -46,30 +46,30 @@ export interface Partner {
   readonly hasLeft?: boolean
 }
 
-type Check = (value: any) => boolean
+type Validator = (value: any) => boolean
 
-const isString: Check = (value) => typeof value === 'string'
-const isBoolean: Check = (value) => typeof value === 'boolean'
-const isObject: Check = (value) => typeof value === 'object' && value !== null
+const isString: Validator = (value) => typeof value === 'string'
+const isBoolean: Validator = (value) => typeof value === 'boolean'
+const isObject: Validator = (value) => typeof value === 'object' && value !== null
 const optional =
-  (check: Check): Check =>
+  (validator: Validator): Validator =>
   (value) =>
-    value === undefined || check(value)
+    value === undefined || validator(value)
 const listOf =
-  (check: Check): Check =>
+  (validator: Validator): Validator =>
   (value) =>
-    Array.isArray(value) && value.every(check)
+    Array.isArray(value) && value.every(validator)
 
-const isChannel: Check = (value) =>
+const isChannel: Validator = (value) =>
   isObject(value) &&
-  nameFault(value.channel) === undefined &&
+  nameErrorMessage(value.channel) === undefined &&
   [value.publish, value.subscribe].every(isBoolean) &&
   isString(value.rule)
 
 /** A field without a check does not compile. */
-const checks: Readonly<Record<keyof Description, Check>> = {
+const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   entity: (value) => isString(value) && /^[0-9a-f:]{17}$/.test(value),
-  name: (value) => nameFault(value) === undefined,
+  name: (value) => nameErrorMessage(value) === undefined,
   incarnation: Number.isSafeInteger,
   channels: listOf(isChannel),
   addresses: listOf(isString),
@@ -88,15 +88,17 @@ export function readDescription(value: unknown): Description | undefined {
   if (!isObject(value)) return undefined
 
   const fields = value as Readonly<Record<string, unknown>>
-  const isValid = Object.entries(checks).every(([name, check]) => check(fields[name]))
+  const isValid = Object.entries(fieldValidators).every(([name, validator]) =>
+    validator(fields[name]),
+  )
   return isValid ? (value as Description) : undefined
 }
 
 /**
  * Makes facts of what JavaScript can pass. Numbers and booleans become strings, and the rest goes.
  */
-export function factsOf(given: unknown): Facts {
-  const fields = isObject(given) ? Object.entries(given as object) : []
+export function toMemberMetadata(input: unknown): MemberMetadata {
+  const fields = isObject(input) ? Object.entries(input as object) : []
   const printable = fields.filter(([, value]) =>
     ['string', 'number', 'boolean'].includes(typeof value),
   )

@@ -7,21 +7,24 @@ import type { KnownServer, NodeStore } from '../storage/node-store.ts'
 import type { Description, Partner } from './description.ts'
 import { partnerOf } from './election/pair.ts'
 import { isLive } from './liveness/health.ts'
-import { isDescribed, serverOf, type DescribedMember, type Member } from './member.ts'
+import { isDescribed, serverIdOf, type DescribedMember, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 
 /** A longer roster first drops the servers that have left, then those heard longest ago. */
-const serversMax = 256
+const maxKnownServers = 256
 
-type RosterStore = Pick<NodeStore, 'servers' | 'keepServers' | 'partner' | 'keepPartner'>
+type KnownServersStore = Pick<
+  NodeStore,
+  'servers' | 'persistServers' | 'partner' | 'persistPartner'
+>
 
-export class Roster {
+export class KnownServers {
   #servers: readonly KnownServer[]
   #partner: Partner | undefined
 
   constructor(
     private readonly memberlist: Memberlist,
-    private readonly store: RosterStore,
+    private readonly store: KnownServersStore,
   ) {
     this.#servers = store.servers
     this.#partner = store.partner
@@ -45,49 +48,50 @@ export class Roster {
     const isExpected = (server: KnownServer): boolean =>
       !hasLeft(server) && server.isTemporary === false
     return this.#servers.filter(
-      (server) => isExpected(server) && !listed.some((each) => isSameServer(each, server)),
+      (server) =>
+        isExpected(server) && !listed.some((description) => isSameServer(description, server)),
     )
   }
 
   /** The servers that have said goodbye, and can return. */
-  left(): KnownServer[] {
+  departed(): KnownServer[] {
     return this.#servers.filter((server) => hasLeft(server) && server.isTemporary === false)
   }
 
   /** Takes over what the memberlist knows now. Returns whether the servers have changed. */
-  update(forgotten: ReadonlySet<string>): boolean {
-    const hasChanged = this.#updateServers(forgotten)
-    this.#updatePartner(forgotten)
+  update(forgottenPeers: ReadonlySet<string>): boolean {
+    const hasChanged = this.#updateServers(forgottenPeers)
+    this.#updatePartner(forgottenPeers)
     return hasChanged
   }
 
-  #updateServers(forgotten: ReadonlySet<string>): boolean {
+  #updateServers(forgottenPeers: ReadonlySet<string>): boolean {
     const { self } = this.memberlist
     const others: Member[] = this.memberlist
       .others()
-      .filter((member) => serverOf(member) !== serverOf(self))
+      .filter((member) => serverIdOf(member) !== serverIdOf(self))
     const live = others
       .filter(isDescribed)
       .filter(isLive)
-      .map((member) => this.#recordOf(member))
+      .map((member) => this.#toKnownServer(member))
     const leftPeers = new Set(
       others.filter(({ status }) => status === 'left').map(({ peer }) => peer),
     )
 
-    const absent = absentOf([...this.#unrecorded(), ...this.#servers], live)
-      .filter(({ peer }) => !forgotten.has(peer))
+    const absent = findAbsentServers([...this.#findUnrecordedServers(), ...this.#servers], live)
+      .filter(({ peer }) => !forgottenPeers.has(peer))
       .map((server) => (leftPeers.has(server.peer) ? { ...server, addresses: [] } : server))
     const expected = absent.filter((server) => !hasLeft(server))
-    const servers = [...live, ...expected, ...absent.filter(hasLeft)].slice(0, serversMax)
+    const servers = [...live, ...expected, ...absent.filter(hasLeft)].slice(0, maxKnownServers)
     if (JSON.stringify(servers) === JSON.stringify(this.#servers)) return false
 
     this.#servers = servers
-    this.store.keepServers(servers)
+    this.store.persistServers(servers)
     return true
   }
 
   /** The servers that have joined and died since the last update. */
-  #unrecorded(): KnownServer[] {
+  #findUnrecordedServers(): KnownServer[] {
     const isRecorded = ({ description }: DescribedMember): boolean =>
       this.#servers.some(
         ({ entity, name }) => entity === description.entity && name === description.name,
@@ -95,16 +99,16 @@ export class Roster {
     const { self } = this.memberlist
     const dead = this.memberlist
       .servers()
-      .filter((member) => member.status === 'dead' && serverOf(member) !== serverOf(self))
-    return dead.filter((member) => !isRecorded(member)).map((member) => this.#recordOf(member))
+      .filter((member) => member.status === 'dead' && serverIdOf(member) !== serverIdOf(self))
+    return dead.filter((member) => !isRecorded(member)).map((member) => this.#toKnownServer(member))
   }
 
-  #recordOf({ peer, status, description }: DescribedMember): KnownServer {
+  #toKnownServer({ peer, status, description }: DescribedMember): KnownServer {
     const { entity, name, addresses, isTemporary } = description
-    const wasShared = this.#servers.some(
+    const wasNameShared = this.#servers.some(
       (known) => known.entity === entity && known.name === name && known.isNameShared === true,
     )
-    const isShared = this.memberlist.all().some((other) => {
+    const isNameSharedNow = this.memberlist.all().some((other) => {
       const isNamesake = other.description?.name === name && other.feed.entity !== entity
       return isNamesake && other.status === 'alive' && status === 'alive'
     })
@@ -114,46 +118,49 @@ export class Roster {
       peer,
       addresses,
       isTemporary,
-      ...((wasShared || isShared) && { isNameShared: true }),
+      ...((wasNameShared || isNameSharedNow) && { isNameShared: true }),
     }
   }
 
-  #updatePartner(forgotten: ReadonlySet<string>): void {
-    const isGone =
+  #updatePartner(forgottenPeers: ReadonlySet<string>): void {
+    const isPartnerGone =
       this.#partner !== undefined &&
-      (forgotten.has(this.#partner.peer) || this.#hasOwnEntityId(this.#partner))
-    const known = isGone ? undefined : this.#partner
-    const partner = partnerOf(this.memberlist.self, this.memberlist.others(), known)
+      (forgottenPeers.has(this.#partner.peer) || this.#hasDistinctEntityId(this.#partner))
+    const knownPartner = isPartnerGone ? undefined : this.#partner
+    const partner = partnerOf(this.memberlist.self, this.memberlist.others(), knownPartner)
     if (JSON.stringify(partner) === JSON.stringify(this.#partner)) return
 
     this.#partner = partner
-    this.store.keepPartner(partner)
+    this.store.persistPartner(partner)
   }
 
   /** A clone whose Asterisk starts late looks like a standby, until it gets its own entity ID. */
-  #hasOwnEntityId({ name, peer }: Partner): boolean {
+  #hasDistinctEntityId({ name, peer }: Partner): boolean {
     const { entity } = this.memberlist.self.feed
     const isNameShared = this.#servers.some(
-      (each) => each.peer === peer && each.isNameShared === true,
+      (server) => server.peer === peer && server.isNameShared === true,
     )
-    const isThatServer = (member: DescribedMember): boolean =>
+    const isPartnerServer = (member: DescribedMember): boolean =>
       member.peer === peer || (member.description.name === name && !isNameShared)
     return this.memberlist
       .live()
       .filter(isDescribed)
-      .some((member) => member.feed.entity !== entity && isThatServer(member))
+      .some((member) => member.feed.entity !== entity && isPartnerServer(member))
   }
 }
 
 /** The known servers that are not among the live ones. */
-function absentOf(known: readonly KnownServer[], live: readonly KnownServer[]): KnownServer[] {
-  const idOf = ({ entity, name }: KnownServer): string => `${entity} ${name}`
-  const liveIds = new Set(live.map(idOf))
+function findAbsentServers(
+  known: readonly KnownServer[],
+  live: readonly KnownServer[],
+): KnownServer[] {
+  const knownServerIdOf = ({ entity, name }: KnownServer): string => `${entity} ${name}`
+  const liveIds = new Set(live.map(knownServerIdOf))
   const livePeers = new Set(live.map(({ peer }) => peer))
   const liveAddresses = new Set(live.flatMap(({ addresses }) => addresses))
 
   return known.filter((server) => {
-    if (liveIds.has(idOf(server)) || livePeers.has(server.peer)) return false
+    if (liveIds.has(knownServerIdOf(server)) || livePeers.has(server.peer)) return false
     // Different sites can use the same private address. So only an address without a name yields
     // to the server that has it.
     return server.name !== '' || !server.addresses.some((address) => liveAddresses.has(address))

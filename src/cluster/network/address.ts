@@ -3,45 +3,47 @@ import { hash } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
-import { invalid } from '../../model/error.ts'
+import { invalidArgument } from '../../model/error.ts'
 
 /** The port of a node whose user chose none. */
 const defaultPort = 4001
-const addressMaxLength = 400
+const maxAddressLength = 400
 /** A data directory gets one of these ports. Linux uses none of them for outgoing connections. */
-const directoryPorts = { first: 24_000, count: 8000 }
+const dataDirectoryPortRange = { first: 24_000, count: 8000 }
 
 /** Reads an address to listen on. The port can be missing. */
-export function parseListen(text: string): string {
-  return isIP(text) > 0 ? parsePeer(text) : parseAddress(text)
+export function parseListenAddress(input: string): string {
+  return isIP(input) > 0 ? parsePeerAddress(input) : parseAddress(input)
 }
 
 /**
  * Reads the address of another node. Its port can be missing: `pbx2.example.com`, `10.0.0.7` or
  * `fd00::7`.
  */
-export function parsePeer(text: string): string {
-  if (isIP(text) === 6) return parseAddress(`[${text}]:${defaultPort}`)
+export function parsePeerAddress(input: string): string {
+  if (isIP(input) === 6) return parseAddress(`[${input}]:${defaultPort}`)
 
-  const lacksPort = /^(?!\d+$)[\w.-]+$/.test(text)
-  return parseAddress(lacksPort ? `${text}:${defaultPort}` : text)
+  const lacksPort = /^(?!\d+$)[\w.-]+$/.test(input)
+  return parseAddress(lacksPort ? `${input}:${defaultPort}` : input)
 }
 
 /**
  * Reads `10.0.0.7:4001`, `pbx2.example.com:4001`, `[fd00::7]:4001` or a multiaddress, and returns
  * the multiaddress. A peer ID at its end is dropped, because nodes have a new one after each start.
  */
-export function parseAddress(text: string): string {
-  const address = fromHostAndPort(text) ?? text
-  if (text.length <= addressMaxLength && isTcp(address)) return address.replace(/\/p2p\/[^/]+$/, '')
+export function parseAddress(input: string): string {
+  const address = hostAndPortToMultiaddr(input) ?? input
+  if (input.length <= maxAddressLength && isTcpMultiaddr(address)) {
+    return address.replace(/\/p2p\/[^/]+$/, '')
+  }
 
-  throw invalid(
-    `"${text.slice(0, 60)}" is not an address: write 10.0.0.7:4001, pbx2.example.com:4001, [fd00::7]:4001 or /ip4/10.0.0.7/tcp/4001`,
+  throw invalidArgument(
+    `"${input.slice(0, 60)}" is not an address: write 10.0.0.7:4001, pbx2.example.com:4001, [fd00::7]:4001 or /ip4/10.0.0.7/tcp/4001`,
   )
 }
 
-function fromHostAndPort(text: string): string | undefined {
-  const [, ip6, host = '', port] = /^(?:\[([^\]]+)\]|([^:[\]/\s]+)):(\d{1,5})$/.exec(text) ?? []
+function hostAndPortToMultiaddr(input: string): string | undefined {
+  const [, ip6, host = '', port] = /^(?:\[([^\]]+)\]|([^:[\]/\s]+)):(\d{1,5})$/.exec(input) ?? []
   if (port === undefined) return undefined
 
   const tcp = `tcp/${Number(port)}`
@@ -49,7 +51,7 @@ function fromHostAndPort(text: string): string | undefined {
   return `/${isIP(host) === 4 ? 'ip4' : 'dns4'}/${host}/${tcp}`
 }
 
-function isTcp(address: string): boolean {
+function isTcpMultiaddr(address: string): boolean {
   try {
     const [, , , transport, port] = multiaddr(address).toString().split('/')
     return transport === 'tcp' && Number(port) <= 65_535
@@ -59,7 +61,7 @@ function isTcp(address: string): boolean {
 }
 
 /** A multiaddress as people write it. */
-export function peerText(address: string): string {
+export function formatPeerAddress(address: string): string {
   const [, kind, host, , port] = address.split('/')
   if (kind === 'ip6') return `[${host}]:${port}`
   return kind === 'ip4' || kind === 'dns4' ? `${host}:${port}` : address
@@ -70,7 +72,7 @@ export const hostOf = (address: string): string => address.split('/')[2] ?? ''
 
 export const portOf = (address: string): number => Number(address.split('/')[4])
 
-export const isName = (address: string): boolean => /^\/dns[46]?\//.test(address)
+export const isDnsAddress = (address: string): boolean => /^\/dns[46]?\//.test(address)
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 
@@ -78,20 +80,23 @@ export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/
  * The addresses without peer IDs. The loopback addresses of another host are those of this one, so
  * they are kept only if there are no others.
  */
-export function reachable(addresses: readonly { toString(): string }[]): string[] {
-  const all = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
-  const outside = all.filter((address) => !isLoopback(address))
-  return outside.length > 0 ? outside : all
+export function reachableAddresses(addresses: readonly { toString(): string }[]): string[] {
+  const withoutPeerIds = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
+  const nonLoopback = withoutPeerIds.filter((address) => !isLoopback(address))
+  return nonLoopback.length > 0 ? nonLoopback : withoutPeerIds
 }
 
 /**
  * Puts last the addresses of another node that lead to this host. Every host has loopback, and many
  * have the same bridge of Docker.
  */
-export function elsewhereFirst(addresses: readonly string[], own: readonly string[]): string[] {
-  const isHere = (address: string): boolean =>
-    isLoopback(address) || own.some((each) => hostOf(each) === hostOf(address))
-  return addresses.toSorted((a, b) => Number(isHere(a)) - Number(isHere(b)))
+export function sortRemoteFirst(
+  addresses: readonly string[],
+  ownAddresses: readonly string[],
+): string[] {
+  const isLocal = (address: string): boolean =>
+    isLoopback(address) || ownAddresses.some((ownAddress) => hostOf(ownAddress) === hostOf(address))
+  return addresses.toSorted((a, b) => Number(isLocal(a)) - Number(isLocal(b)))
 }
 
 interface ListenOptions {
@@ -105,27 +110,41 @@ interface ListenOptions {
  * earlier ones. Port 0 becomes a port that belongs to the data directory, so that other nodes find
  * this one again after a restart.
  */
-export function listenChoices({ listen, dataDirectory, hasSecondPort }: ListenOptions): string[][] {
+export function listenCandidates({
+  listen,
+  dataDirectory,
+  hasSecondPort,
+}: ListenOptions): string[][] {
   if (!dataDirectory) {
-    return listen.length > 0 ? [[...listen]] : [everywhere(defaultPort), everywhere(0)]
+    return listen.length > 0
+      ? [[...listen]]
+      : [wildcardAddresses(defaultPort), wildcardAddresses(0)]
   }
 
-  const ownPort = portOfDirectory(dataDirectory)
+  const directoryPort = portOfDirectory(dataDirectory)
   if (listen.length > 0) {
-    const withOwnPort = listen.map((address) => address.replace(/\/tcp\/0$/, `/tcp/${ownPort}`))
-    return [withOwnPort, [...listen]]
+    const withDirectoryPort = listen.map((address) =>
+      address.replace(/\/tcp\/0$/, `/tcp/${directoryPort}`),
+    )
+    return [withDirectoryPort, [...listen]]
   }
 
-  const choices = [everywhere(defaultPort), everywhere(ownPort), everywhere(0)]
+  const candidates = [
+    wildcardAddresses(defaultPort),
+    wildcardAddresses(directoryPort),
+    wildcardAddresses(0),
+  ]
   // Release 0.2 had only the port of the directory, and firewalls may let only that one through.
-  return hasSecondPort === true ? [everywhere(defaultPort, ownPort), ...choices] : choices
+  return hasSecondPort === true
+    ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
+    : candidates
 }
 
 function portOfDirectory(directory: string): number {
   const digest = hash('sha256', resolve(directory), 'buffer')
-  return directoryPorts.first + (digest.readUInt32LE() % directoryPorts.count)
+  return dataDirectoryPortRange.first + (digest.readUInt32LE() % dataDirectoryPortRange.count)
 }
 
-function everywhere(...ports: readonly number[]): string[] {
+function wildcardAddresses(...ports: readonly number[]): string[] {
   return ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
 }

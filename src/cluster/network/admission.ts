@@ -7,10 +7,10 @@ import { hostOf } from './address.ts'
 import { resolveName } from './resolver.ts'
 
 /** The result of a lookup is reused for this time, so that refused hosts cannot flood the DNS. */
-const lookupReuseMs = 5000
+const lookupCacheMs = 5000
 /** A refused host is logged once in this time. */
-const logPeriodMs = 3_600_000
-const loggedHostsMax = 100
+const refusalLogIntervalMs = 3_600_000
+const maxLoggedHosts = 100
 
 const familyOf = (host: string): 'ipv4' | 'ipv6' => (isIP(host) === 6 ? 'ipv6' : 'ipv4')
 
@@ -28,27 +28,27 @@ const privateRanges = [
 ]
 const privateNetworks = new BlockList()
 for (const range of privateRanges) {
-  const [base = '', bits] = range.split('/')
-  privateNetworks.addSubnet(base, Number(bits), familyOf(base))
+  const [base = '', prefixLength] = range.split('/')
+  privateNetworks.addSubnet(base, Number(prefixLength), familyOf(base))
 }
 
 /** Whether a multiaddress has an IP address that the Internet does not reach. */
-export const isPrivate = (address: string): boolean =>
+export const isPrivateAddress = (address: string): boolean =>
   privateNetworks.check(hostOf(address), familyOf(hostOf(address)))
 
 export class Admission {
-  readonly #refused = new Set<string>()
-  #refusedSince = Number.NEGATIVE_INFINITY
+  readonly #loggedHosts = new Set<string>()
+  #logPeriodStartedAt = Number.NEGATIVE_INFINITY
   /** The last lookup of the names among the known addresses. */
-  #lookup = Promise.resolve<string[]>([])
+  #resolvedHosts = Promise.resolve<string[]>([])
   /** Infinite while the lookup runs. */
-  #lookupExpiresAt = Number.NEGATIVE_INFINITY
+  #resolvedHostsExpireAt = Number.NEGATIVE_INFINITY
 
   constructor(
     /**
      * The multiaddresses of configured peers, of members, and of discovered servers.
      */
-    readonly known: () => readonly string[],
+    readonly knownAddresses: () => readonly string[],
     readonly clock: Clock,
     readonly log: Log,
     /** Cancels the lookups. */
@@ -57,23 +57,25 @@ export class Admission {
 
   /** Whether the host at this multiaddress may begin a handshake. */
   async admits(address: string): Promise<boolean> {
-    if (isPrivate(address)) return true
+    if (isPrivateAddress(address)) return true
 
     const host = hostOf(address)
-    const knownHosts = this.known().map(hostOf)
-    if (includes(knownHosts, host)) return true
+    const knownHosts = this.knownAddresses().map(hostOf)
+    if (includesHost(knownHosts, host)) return true
 
-    if (this.clock.now() >= this.#lookupExpiresAt) {
-      this.#lookup = this.#lookUp(knownHosts.filter((each) => isIP(each) === 0))
+    if (this.clock.now() >= this.#resolvedHostsExpireAt) {
+      this.#resolvedHosts = this.#resolveNames(
+        knownHosts.filter((knownHost) => isIP(knownHost) === 0),
+      )
     }
-    if (includes(await this.#lookup, host)) return true
+    if (includesHost(await this.#resolvedHosts, host)) return true
 
     this.#logRefusal(host)
     return false
   }
 
-  async #lookUp(names: readonly string[]): Promise<string[]> {
-    this.#lookupExpiresAt = Number.POSITIVE_INFINITY
+  async #resolveNames(names: readonly string[]): Promise<string[]> {
+    this.#resolvedHostsExpireAt = Number.POSITIVE_INFINITY
     const lookups = [...new Set(names)].map((name) =>
       resolveName(name, this.signal).catch((error: Error) => {
         this.log.debug(`the DNS lookup of ${name} failed: ${error.message}`)
@@ -82,19 +84,19 @@ export class Admission {
     )
     const hosts = await Promise.all(lookups)
 
-    this.#lookupExpiresAt = this.clock.now() + lookupReuseMs
+    this.#resolvedHostsExpireAt = this.clock.now() + lookupCacheMs
     return hosts.flat()
   }
 
   #logRefusal(host: string): void {
     const now = this.clock.now()
-    if (now >= this.#refusedSince + logPeriodMs) {
-      this.#refused.clear()
-      this.#refusedSince = now
+    if (now >= this.#logPeriodStartedAt + refusalLogIntervalMs) {
+      this.#loggedHosts.clear()
+      this.#logPeriodStartedAt = now
     }
-    if (this.#refused.has(host) || this.#refused.size >= loggedHostsMax) return
+    if (this.#loggedHosts.has(host) || this.#loggedHosts.size >= maxLoggedHosts) return
 
-    this.#refused.add(host)
+    this.#loggedHosts.add(host)
     this.log.warn(
       `${host} was refused: without a cluster key, only servers of private and local networks and configured peers are admitted. ` +
         'If it is a server of yours, run "lampfield invite" here and "lampfield join" there.',
@@ -103,8 +105,10 @@ export class Admission {
 }
 
 /** An IPv6 address can be written in several ways. */
-function includes(hosts: readonly string[], host: string): boolean {
+function includesHost(hosts: readonly string[], host: string): boolean {
   const list = new BlockList()
-  for (const each of hosts) if (isIP(each) > 0) list.addAddress(each, familyOf(each))
+  for (const knownHost of hosts) {
+    if (isIP(knownHost) > 0) list.addAddress(knownHost, familyOf(knownHost))
+  }
   return list.check(host, familyOf(host))
 }

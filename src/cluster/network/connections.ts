@@ -5,19 +5,19 @@ import { peerIdFromString } from '@libp2p/peer-id'
 import type { Telemetry } from '../telemetry.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
-import { Pings } from './pings.ts'
+import { Pinger } from './pings.ts'
 
 /** The record of a peer without a connection is deleted after this time. */
-const forgetMs = 10_000
+const peerRecordRetentionMs = 10_000
 
-interface Opened {
+interface ConnectionState {
   readonly handshakeMs: number
-  readonly pings: Pings
+  readonly pinger: Pinger
 }
 
 export class Connections {
-  readonly #opened = new WeakMap<Connection, Opened>()
-  readonly #closed = new WeakSet<Connection>()
+  readonly #states = new WeakMap<Connection, ConnectionState>()
+  readonly #closedConnections = new WeakSet<Connection>()
   /** The IDs of the connected peers, which each ping would otherwise decode. */
   readonly #peerIds = new Map<string, PeerId>()
 
@@ -32,46 +32,50 @@ export class Connections {
       const peer = connection.remotePeer.toString()
       this.#peerIds.set(peer, connection.remotePeer)
 
-      const pings = new Pings(connection, pingProtocol, telemetry, (roundTripMs) =>
+      const pinger = new Pinger(connection, pingProtocol, telemetry, (roundTripMs) =>
         onAck(peer, roundTripMs),
       )
-      this.#opened.set(connection, { handshakeMs: Date.now() - connection.timeline.open, pings })
+      this.#states.set(connection, { handshakeMs: Date.now() - connection.timeline.open, pinger })
     })
     node.addEventListener('connection:close', ({ detail: connection }) => {
-      this.#closed.add(connection)
-      this.#closeUnusable(connection)
+      this.#closedConnections.add(connection)
+      this.#closeUnusableSiblings(connection)
     })
     node.addEventListener('peer:disconnect', ({ detail: peerId }) => {
       this.#peerIds.delete(peerId.toString())
-      this.#forgetLater(peerId)
+      this.#schedulePeerRecordDeletion(peerId)
     })
-    node.addEventListener('peer:discovery', ({ detail: { id } }) => this.#forgetLater(id))
+    node.addEventListener('peer:discovery', ({ detail: { id } }) =>
+      this.#schedulePeerRecordDeletion(id),
+    )
   }
 
   /** The first connection with a peer. */
-  to(peer: string): Connection | undefined {
+  findByPeer(peer: string): Connection | undefined {
     const peerId = this.#peerIds.get(peer) ?? peerIdFromString(peer)
     return this.node.getConnections(peerId)[0]
   }
 
   /** The connection with whichever peer has this address. */
-  at(address: string): Connection | undefined {
-    const all = this.node.getConnections()
-    return all.find(({ remoteAddr }) => remoteAddr.toString().startsWith(`${address}/`))
+  findByAddress(address: string): Connection | undefined {
+    const connections = this.node.getConnections()
+    return connections.find(({ remoteAddr }) => remoteAddr.toString().startsWith(`${address}/`))
   }
 
   handshakeMsOf(connection: Connection): number {
-    return this.#opened.get(connection)?.handshakeMs ?? 0
+    return this.#states.get(connection)?.handshakeMs ?? 0
   }
 
   ping(peer: string): void {
-    const connection = this.to(peer)
-    if (connection !== undefined) void this.#opened.get(connection)?.pings.send()
+    const connection = this.findByPeer(peer)
+    if (connection !== undefined) void this.#states.get(connection)?.pinger.send()
   }
 
   /** libp2p's `hangUp` would wait for the peer. */
   closeAll(peer: string): void {
-    for (const each of this.node.getConnections(peerIdFromString(peer))) this.close(each)
+    for (const connection of this.node.getConnections(peerIdFromString(peer))) {
+      this.close(connection)
+    }
   }
 
   /**
@@ -79,16 +83,16 @@ export class Connections {
    * that is silent, but heartbeats on the second connection hide that the first one has stalled.
    */
   closeStalled(stalled: Connection): void {
-    const all = this.node.getConnections(stalled.remotePeer)
-    const isHidden = all.length > 1 && all.includes(stalled)
-    if (isHidden) for (const each of all) this.close(each)
+    const connections = this.node.getConnections(stalled.remotePeer)
+    const isStallMasked = connections.length > 1 && connections.includes(stalled)
+    if (isStallMasked) for (const connection of connections) this.close(connection)
   }
 
   close(connection: Connection): void {
     // Trap: `abort` reports the close before libp2p removes the connection from its list, so a
     // second call would recurse.
-    if (this.#closed.has(connection)) return
-    this.#closed.add(connection)
+    if (this.#closedConnections.has(connection)) return
+    this.#closedConnections.add(connection)
     connection.abort(new Error('replaced or dead'))
   }
 
@@ -98,10 +102,10 @@ export class Connections {
    */
   async flush(returnMs: number): Promise<void> {
     const acks = this.node.getConnections().map(async (connection) => {
-      const pings = this.#opened.get(connection)?.pings
-      if (pings === undefined) return
-      const limitMs = limits.flushMs(pings.roundTripMs ?? 0, returnMs)
-      await Promise.race([pings.send(), sleep(limitMs, undefined, { ref: false })])
+      const pinger = this.#states.get(connection)?.pinger
+      if (pinger === undefined) return
+      const timeoutMs = limits.flushTimeoutMs(pinger.roundTripMs ?? 0, returnMs)
+      await Promise.race([pinger.send(), sleep(timeoutMs, undefined, { ref: false })])
     })
     await Promise.all(acks)
   }
@@ -111,30 +115,32 @@ export class Connections {
    * that connection closes. So all connections of a peer close together with the first one. But two
    * handshakes can finish in either order, and TCP closes the unused connection after two minutes.
    */
-  #closeUnusable(closed: Connection): void {
-    const others = this.node.getConnections(closed.remotePeer).filter((each) => each !== closed)
+  #closeUnusableSiblings(closed: Connection): void {
+    const siblings = this.node
+      .getConnections(closed.remotePeer)
+      .filter((candidate) => candidate !== closed)
 
-    const streams = others.flatMap((other) => other.streams)
-    const gossip = streams.filter(({ protocol }) => protocol?.startsWith('/meshsub/'))
-    const hasBothDirections = new Set(gossip.map(({ direction }) => direction)).size === 2
-    const wasFirst = others.every(({ timeline }) => timeline.open >= closed.timeline.open)
+    const streams = siblings.flatMap((sibling) => sibling.streams)
+    const gossipStreams = streams.filter(({ protocol }) => protocol?.startsWith('/meshsub/'))
+    const hasBothDirections = new Set(gossipStreams.map(({ direction }) => direction)).size === 2
+    const wasFirst = siblings.every(({ timeline }) => timeline.open >= closed.timeline.open)
 
-    if (wasFirst && !hasBothDirections) for (const other of others) this.close(other)
+    if (wasFirst && !hasBothDirections) for (const sibling of siblings) this.close(sibling)
   }
 
   /**
    * Trap: libp2p remembers every peer, and each start of a node is a new one. Its services still
    * need the record at the moment when a connection closes.
    */
-  #forgetLater(peerId: PeerId): void {
-    const forget = (): void => {
-      const isKept = peerId.equals(this.node.peerId) || this.node.getConnections(peerId).length > 0
-      if (isKept) return
+  #schedulePeerRecordDeletion(peerId: PeerId): void {
+    const deleteIfUnused = (): void => {
+      const isInUse = peerId.equals(this.node.peerId) || this.node.getConnections(peerId).length > 0
+      if (isInUse) return
 
       this.node.peerStore.delete(peerId).catch((error: unknown) => {
         this.telemetry.onFailure(`forgetting ${peerId.toString()}`, error)
       })
     }
-    setTimeout(forget, forgetMs).unref()
+    setTimeout(deleteIfUnused, peerRecordRetentionMs).unref()
   }
 }

@@ -9,15 +9,15 @@ import type { GossipTopic } from './gossip-topic.ts'
 import { respondedEvent, type Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import type { NetworkHandlers } from './network.ts'
-import type { Openings } from './openings.ts'
+import type { PendingConnections } from './openings.ts'
 import { probePort } from './port-probe.ts'
-import { clusterOf, type Protocols } from './protocols.ts'
+import { clusterNameOf, type Protocols } from './protocols.ts'
 
 export interface ConnectorOptions {
   readonly node: Libp2pNode
   readonly protocols: Protocols
   readonly connections: Connections
-  readonly openings: Openings
+  readonly pendingConnections: PendingConnections
   readonly topic: GossipTopic
   readonly handlers: Pick<NetworkHandlers, 'onObstacle' | 'onUnused'>
   readonly telemetry: Telemetry
@@ -26,7 +26,7 @@ export interface ConnectorOptions {
 }
 
 export class Connector {
-  readonly #ofOtherClusters = new WeakSet<Connection>()
+  readonly #otherClusterConnections = new WeakSet<Connection>()
 
   /** Create it before the node starts. */
   constructor(private readonly options: ConnectorOptions) {
@@ -39,13 +39,13 @@ export class Connector {
   async dial(
     addresses: readonly string[],
     peer: string | undefined,
-    responseMs: number,
+    responseTimeoutMs: number,
     onResponse: () => void,
   ): Promise<string | undefined> {
     // Trap: given all addresses, libp2p waits its whole time for each one that does not respond.
     for (const address of addresses) {
       try {
-        const connection = await this.#connect(address, peer, responseMs, onResponse)
+        const connection = await this.#connect(address, peer, responseTimeoutMs, onResponse)
         this.#closeIfUnused(connection)
         return connection.remotePeer.toString()
       } catch (error) {
@@ -61,15 +61,15 @@ export class Connector {
   async #connect(
     address: string,
     peer: string | undefined,
-    responseMs: number,
+    responseTimeoutMs: number,
     onResponse: () => void,
   ): Promise<Connection> {
     const { node, connections } = this.options
 
     // Trap: without a peer ID, libp2p makes a whole handshake before it notices that it has this
     // connection already.
-    const open = peer === undefined ? connections.at(address) : undefined
-    if (open !== undefined) return open
+    const existing = peer === undefined ? connections.findByAddress(address) : undefined
+    if (existing !== undefined) return existing
 
     let respondedAt: number | undefined
     const onProgress = ({ type }: { readonly type: string }): void => {
@@ -84,17 +84,21 @@ export class Connector {
       await setImmediate()
       if (respondedAt === undefined) timeout.abort()
     }
-    const timer = setTimeout(() => void abortIfSilent(), responseMs)
+    const timer = setTimeout(() => void abortIfSilent(), responseTimeoutMs)
 
     try {
       const target = multiaddr(peer === undefined ? address : `${address}/p2p/${peer}`)
       return await node.dial(target, { signal: timeout.signal, onProgress })
     } catch (error) {
       if (respondedAt !== undefined && isClosedByPeer(error)) {
-        void this.#explainClose(address, responseMs, performance.now() - respondedAt)
+        void this.#diagnoseHandshakeClose(
+          address,
+          responseTimeoutMs,
+          performance.now() - respondedAt,
+        )
       }
       if (!timeout.signal.aborted) throw error
-      throw new Error(`no response within ${Math.round(responseMs)} ms`, { cause: error })
+      throw new Error(`no response within ${Math.round(responseTimeoutMs)} ms`, { cause: error })
     } finally {
       clearTimeout(timer)
     }
@@ -104,36 +108,40 @@ export class Connector {
    * If the messages of an old connection do not arrive, it is dead, or gossipsub does not use it.
    */
   #closeIfUnused(connection: Connection): void {
-    const { connections, openings, topic, handlers } = this.options
+    const { connections, pendingConnections, topic, handlers } = this.options
     const peer = connection.remotePeer.toString()
-    const silenceMaxMs = limits.unusedMs(connections.handshakeMsOf(connection))
-    if (topic.isNeighbour(peer) || openings.isProgressing(peer, silenceMaxMs)) return
+    const maxSilenceMs = limits.unusedTimeoutMs(connections.handshakeMsOf(connection))
+    if (topic.isNeighbour(peer) || pendingConnections.isProgressing(peer, maxSilenceMs)) return
 
     connections.close(connection)
-    if (!this.#ofOtherClusters.has(connection)) handlers.onUnused?.(peer)
+    if (!this.#otherClusterConnections.has(connection)) handlers.onUnused?.(peer)
   }
 
   /**
    * The other side closed the handshake after `afterMs`. A node with another key does so when it
    * has read the first bytes, and not before.
    */
-  async #explainClose(address: string, responseMs: number, afterMs: number): Promise<void> {
+  async #diagnoseHandshakeClose(
+    address: string,
+    responseTimeoutMs: number,
+    closedAfterMs: number,
+  ): Promise<void> {
     const { handlers, signal } = this.options
-    const holdMs = afterMs + limits.responseMs(0) / 2
-    const answer = await probePort(address, responseMs, holdMs, signal)
+    const holdMs = closedAfterMs + limits.responseTimeoutMs(0) / 2
+    const probeResult = await probePort(address, responseTimeoutMs, holdMs, signal)
 
     const host = hostOf(address)
-    if (answer === 'open') handlers.onObstacle?.({ kind: 'cluster-key', host })
-    if (answer === 'closed') handlers.onObstacle?.({ kind: 'no-node', host })
+    if (probeResult === 'open') handlers.onObstacle?.({ kind: 'cluster-key', host })
+    if (probeResult === 'closed') handlers.onObstacle?.({ kind: 'no-node', host })
   }
 
   /** A node of another cluster can connect, and then sends nothing. */
-  #checkCluster(connection: Connection, supported: readonly string[]): void {
+  #checkCluster(connection: Connection, supportedProtocols: readonly string[]): void {
     const { protocols, handlers } = this.options
-    const cluster = clusterOf(supported)
-    if (cluster === undefined || supported.includes(protocols.sync)) return
+    const cluster = clusterNameOf(supportedProtocols)
+    if (cluster === undefined || supportedProtocols.includes(protocols.sync)) return
 
-    this.#ofOtherClusters.add(connection)
+    this.#otherClusterConnections.add(connection)
     const host = hostOf(connection.remoteAddr.toString())
     handlers.onObstacle?.({ kind: 'cluster-name', host, cluster })
   }

@@ -8,14 +8,14 @@ import { GossipStreams } from './workarounds/gossip-streams.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
 import type { NetworkHandlers } from './network.ts'
 
-const publishMaxBytes = 1_000_000
+const maxPublishBytes = 1_000_000
 
 export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
   /** The host of each neighbour. */
-  readonly #hosts = new Map<string, string>()
+  readonly #hostsByNeighbour = new Map<string, string>()
   /** The score of each neighbour that must be in the mesh. */
-  readonly #grafted = new Map<string, number>()
+  readonly #graftScores = new Map<string, number>()
 
   constructor(
     private readonly name: string,
@@ -23,8 +23,8 @@ export class GossipTopic {
   ) {}
 
   /** The service for libp2p. */
-  service(): ReturnType<typeof gossipsub> {
-    const create = gossipsub({
+  createService(): ReturnType<typeof gossipsub> {
+    const createGossipsub = gossipsub({
       // The messages contain their own signature.
       globalSignaturePolicy: 'StrictNoSign',
       msgIdFn: ({ data }) => hash('sha1', data, 'buffer'),
@@ -39,8 +39,8 @@ export class GossipTopic {
       // Otherwise gossipsub remembers 1,000 topics for each peer that names them.
       allowedTopics: [this.name],
       // Trap: this buffer is unlimited by default.
-      maxOutboundBufferSize: 4 * publishMaxBytes,
-      maxInboundDataLength: 2 * publishMaxBytes,
+      maxOutboundBufferSize: 4 * maxPublishBytes,
+      maxInboundDataLength: 2 * maxPublishBytes,
 
       // A call of `graft` takes effect with the next heartbeat.
       heartbeatInterval: 250,
@@ -66,7 +66,7 @@ export class GossipTopic {
         behaviourPenaltyWeight: 0,
         // No part of the score decays, so this timer need not wake an idle process each second.
         decayInterval: 5000,
-        appSpecificScore: (peer) => this.#grafted.get(peer) ?? 0,
+        appSpecificScore: (peer) => this.#graftScores.get(peer) ?? 0,
       },
       // Each heartbeat grafts the peers that score above the median of the mesh. Trap:
       // `directPeers` is fixed at the start.
@@ -76,7 +76,7 @@ export class GossipTopic {
 
     return (components) => {
       const registrar = new GossipStreams(this.telemetry).registrar(components.registrar)
-      return create(decorate(components, { registrar }))
+      return createGossipsub(decorate(components, { registrar }))
     }
   }
 
@@ -92,18 +92,18 @@ export class GossipTopic {
       const [connection] = node.getConnections(detail.peerId)
       // Trap: the event also comes for a node of another cluster, with an empty list. This node
       // would wait for its states for ever.
-      const isOfCluster = detail.subscriptions.length > 0
-      if (connection === undefined || this.#hosts.has(peer) || !isOfCluster) return
+      const isSameCluster = detail.subscriptions.length > 0
+      if (connection === undefined || this.#hostsByNeighbour.has(peer) || !isSameCluster) return
 
-      this.#hosts.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
+      this.#hostsByNeighbour.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
       handlers.onConnect(peer, Date.now() - connection.timeline.open)
     })
 
     node.addEventListener('peer:disconnect', ({ detail }) => {
       const peer = detail.toString()
-      const host = this.#hosts.get(peer)
-      this.#hosts.delete(peer)
-      this.#grafted.delete(peer)
+      const host = this.#hostsByNeighbour.get(peer)
+      this.#hostsByNeighbour.delete(peer)
+      this.#graftScores.delete(peer)
       if (host !== undefined) handlers.onDisconnect(peer, host)
     })
 
@@ -111,27 +111,27 @@ export class GossipTopic {
     pubsub.topicValidators.set(this.name, (neighbour: PeerId, { data }: Message) => {
       this.counts.messagesIn += 1
       this.counts.bytesIn += data.length
-      const isForwarded = handlers.onMessage(data, neighbour.toString())
-      return isForwarded ? TopicValidatorResult.Accept : TopicValidatorResult.Ignore
+      const shouldForward = handlers.onMessage(data, neighbour.toString())
+      return shouldForward ? TopicValidatorResult.Accept : TopicValidatorResult.Ignore
     })
   }
 
   get neighbourCount(): number {
-    return this.#hosts.size
+    return this.#hostsByNeighbour.size
   }
 
   isNeighbour(peer: string): boolean {
-    return this.#hosts.has(peer)
+    return this.#hostsByNeighbour.has(peer)
   }
 
   publish(node: Libp2pNode, data: Uint8Array): void {
     // Trap: a message above the receiver's limit closes gossipsub's stream for good.
-    if (data.length > publishMaxBytes) {
+    if (data.length > maxPublishBytes) {
       throw new RangeError(`a message of ${data.length} bytes is too large`)
     }
 
     this.counts.messagesOut += 1
-    this.counts.bytesOut += data.length * this.#hosts.size
+    this.counts.bytesOut += data.length * this.#hostsByNeighbour.size
     // Publishing fails while the node stops.
     node.services.pubsub.publish(this.name, data).catch((error: unknown) => {
       this.telemetry.onFailure('publishing', error)
@@ -139,7 +139,7 @@ export class GossipTopic {
   }
 
   graft(peer: string): void {
-    if (!this.#hosts.has(peer)) return
-    this.#grafted.set(peer, 1 + Math.max(0, ...this.#grafted.values()))
+    if (!this.#hostsByNeighbour.has(peer)) return
+    this.#graftScores.set(peer, 1 + Math.max(0, ...this.#graftScores.values()))
   }
 }

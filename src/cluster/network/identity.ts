@@ -12,7 +12,7 @@ import {
 } from 'node:crypto'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
-import { interfaceTable } from './interfaces.ts'
+import { readInterfaceTable } from './interfaces.ts'
 
 /**
  * The key of a running node. Its peer ID contains the public key, so that every node can check a
@@ -28,7 +28,7 @@ export interface Identity {
 }
 
 /** The cache needs a bound: each restart brings a new key, and a message can carry any. */
-const publicKeysMax = 1000
+const maxCachedPublicKeys = 1000
 
 /**
  * Signs with node:crypto, which takes a fraction of the time of libp2p's own functions and gives
@@ -42,8 +42,8 @@ export function createIdentity(): Identity {
   // Creating a key object takes longer than verifying a signature.
   const publicKeys = new Map<string, KeyObject>()
   const publicKeyOf = (peerId: string): KeyObject => {
-    const publicKey = publicKeys.get(peerId) ?? publicKeyIn(peerId)
-    if (publicKeys.size >= publicKeysMax) publicKeys.clear()
+    const publicKey = publicKeys.get(peerId) ?? extractPublicKey(peerId)
+    if (publicKeys.size >= maxCachedPublicKeys) publicKeys.clear()
     publicKeys.set(peerId, publicKey)
     return publicKey
   }
@@ -75,7 +75,7 @@ export function generatePrivateKey(): KeyObject {
   return createPrivateKey({ key: privateKey, type: 'pkcs8', format: 'der' })
 }
 
-function publicKeyIn(peerId: string): KeyObject {
+function extractPublicKey(peerId: string): KeyObject {
   const raw = peerIdFromString(peerId).publicKey?.raw ?? new Uint8Array()
   const x = Buffer.from(raw).toString('base64url')
   return createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' })
@@ -85,21 +85,25 @@ function publicKeyIn(peerId: string): KeyObject {
  * The address of the first network interface that has one of its own, as Asterisk chooses its
  * entity ID, or undefined.
  */
-export function interfaceEntityId(interfaces = interfaceTable()): string | undefined {
-  const shared = new Set(['00:00:00:00:00:00', 'ff:ff:ff:ff:ff:ff', ...dockerAddresses(interfaces)])
+export function entityIdFromInterfaces(interfaces = readInterfaceTable()): string | undefined {
+  const nonUniqueMacs = new Set([
+    '00:00:00:00:00:00',
+    'ff:ff:ff:ff:ff:ff',
+    ...dockerMacAddresses(interfaces),
+  ])
   return Object.values(interfaces)
     .flatMap((infos = []) => infos.map(({ mac }) => mac))
-    .find((mac) => !shared.has(mac))
+    .find((mac) => !nonUniqueMacs.has(mac))
 }
 
 /**
  * The hardware addresses that Docker made from the IPv4 addresses of this container. A container on
  * another host has the same ones.
  */
-export function dockerAddresses(interfaces = interfaceTable()): string[] {
-  const hex = (part: string): string => Number(part).toString(16).padStart(2, '0')
-  const infos = Object.values(interfaces).flatMap((each) => each ?? [])
+export function dockerMacAddresses(interfaces = readInterfaceTable()): string[] {
+  const toHexByte = (octet: string): string => Number(octet).toString(16).padStart(2, '0')
+  const infos = Object.values(interfaces).flatMap((interfaceInfos) => interfaceInfos ?? [])
   return infos
-    .filter(({ mac, address }) => mac === `02:42:${address.split('.').map(hex).join(':')}`)
+    .filter(({ mac, address }) => mac === `02:42:${address.split('.').map(toHexByte).join(':')}`)
     .map(({ mac }) => mac)
 }

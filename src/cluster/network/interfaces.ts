@@ -10,24 +10,24 @@ export interface NetworkInterface {
   readonly infos: readonly NetworkInterfaceInfo[]
 }
 
-let known: InterfaceTable = {}
+let cachedTable: InterfaceTable = {}
 
 /**
  * The interfaces that have a link and an address. To list them takes a file descriptor: while none
  * is free, the last list is returned.
  */
-export function interfaceTable(): InterfaceTable {
+export function readInterfaceTable(): InterfaceTable {
   try {
-    known = networkInterfaces()
+    cachedTable = networkInterfaces()
   } catch (error) {
     // Interfaces seldom change, and `OwnAddresses` logs the same failure.
     if (isBug(error)) throw error
   }
-  return known
+  return cachedTable
 }
 
 export function listInterfaces(): NetworkInterface[] {
-  return Object.entries(interfaceTable()).map(([name, infos = []]) => ({ name, infos }))
+  return Object.entries(readInterfaceTable()).map(([name, infos = []]) => ({ name, infos }))
 }
 
 /** Whether an IP address is in a subnet of this interface, or has it as its IPv6 zone. */
@@ -37,9 +37,9 @@ export function isOnNetworkOf({ name, infos }: NetworkInterface, host: string): 
 
   const subnets = new BlockList()
   for (const { cidr, family } of infos) {
-    const [base, bits] = cidr?.split('/') ?? []
+    const [base, prefixLength] = cidr?.split('/') ?? []
     if (base !== undefined) {
-      subnets.addSubnet(base, Number(bits), family === 'IPv4' ? 'ipv4' : 'ipv6')
+      subnets.addSubnet(base, Number(prefixLength), family === 'IPv4' ? 'ipv4' : 'ipv6')
     }
   }
   return subnets.check(address, address.includes(':') ? 'ipv6' : 'ipv4')

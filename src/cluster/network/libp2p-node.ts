@@ -15,15 +15,15 @@ import type { ConnectionGater, ConnectionProtector, Libp2p } from '@libp2p/inter
 import { tcp } from '@libp2p/tcp'
 import { createLibp2p } from 'libp2p'
 import type { Telemetry } from '../telemetry.ts'
-import { reachable } from './address.ts'
-import { joinedWrites, withFewerWrites } from './workarounds/fewer-writes.ts'
+import { reachableAddresses } from './address.ts'
+import { withJoinedWrites, withFewerWrites } from './workarounds/fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import { limits } from './limits.ts'
 import type { Mdns } from './discovery/mdns.ts'
 
 export type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub; addresses: OwnAddresses }>
 
-type Components = Parameters<ReturnType<typeof identify>>[0]
+type Libp2pComponents = Parameters<ReturnType<typeof identify>>[0]
 
 export interface Libp2pNodeOptions {
   readonly identity: Identity
@@ -37,7 +37,7 @@ export interface Libp2pNodeOptions {
 }
 
 /** A node has one connection with each of up to 200 servers, and some more while they restart. */
-const connectionsMax = 300
+const maxConnections = 300
 
 /** The progress event of a dial whose address has responded. */
 export const respondedEvent = 'lampfield:responded'
@@ -72,74 +72,75 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
       for (const type of ['transport:listening', 'transport:close'] as const) {
         events.addEventListener(type, (event) => event.stopImmediatePropagation())
       }
-      return protectorOf(privateNetwork)
+      return createProtector(privateNetwork)
     },
     connectionManager: {
       // Trap: by default libp2p resets the sixth connection per second from one address.
       inboundConnectionThreshold: 1000,
       // Trap: libp2p resets the connections above these limits, and the peer takes that for another
       // cluster key or a missing node. After a restart, all peers dial at once.
-      maxConnections: connectionsMax,
-      maxIncomingPendingConnections: connectionsMax,
+      maxConnections: maxConnections,
+      maxIncomingPendingConnections: maxConnections,
       // Trap: this timeout covers the whole handshake, also in a dial that has a signal.
-      addressDialTimeout: limits.stepMs,
-      inboundUpgradeTimeout: limits.stepMs,
-      inboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
+      addressDialTimeout: limits.stepTimeoutMs,
+      inboundUpgradeTimeout: limits.stepTimeoutMs,
+      inboundStreamProtocolNegotiationTimeout: limits.exchangeTimeoutMs,
     },
     // Trap: the monitor takes a stall of this process for the death of all peers.
     connectionMonitor: { enabled: false },
     services: {
       // Trap: if identify fails, gossipsub never uses the connection.
-      identify: identify({ timeout: limits.stepMs }),
+      identify: identify({ timeout: limits.stepTimeoutMs }),
       pubsub,
       ...(mdns && { mdns: () => mdns }),
-      addresses: (components: Components) => new OwnAddresses(components.addressManager, telemetry),
+      addresses: (components: Libp2pComponents) =>
+        new OwnAddresses(components.addressManager, telemetry),
     },
   })
 }
 
-function protectorOf(privateNetwork: Libp2pNodeOptions['privateNetwork']): ConnectionProtector {
+function createProtector(privateNetwork: Libp2pNodeOptions['privateNetwork']): ConnectionProtector {
   return {
     async protect(connection, options) {
       // Trap: libp2p's own first progress event comes after the cluster key, a round trip later.
       const { onProgress } = (options ?? {}) as { onProgress?: (event: Event) => void }
       onProgress?.(new Event(respondedEvent))
 
-      return privateNetwork?.protect(connection) ?? joinedWrites(connection)
+      return privateNetwork?.protect(connection) ?? withJoinedWrites(connection)
     },
   }
 }
 
 /** The addresses that this node listens on. It is a service, since only those get the manager. */
 class OwnAddresses {
-  #lastKnown: readonly string[] = []
+  #cachedAddresses: readonly string[] = []
   /** The interfaces behind `#lastKnown`, as JSON. Even an idle node asks three times a second. */
-  #interfaces: string | undefined
+  #interfacesJson: string | undefined
 
   constructor(
-    private readonly manager: Components['addressManager'],
+    private readonly manager: Libp2pComponents['addressManager'],
     private readonly telemetry: Telemetry,
   ) {}
 
   /** Call it when the listeners have opened. */
   invalidate(): void {
-    this.#interfaces = undefined
+    this.#interfacesJson = undefined
   }
 
   list(): string[] {
     try {
-      const interfaces = JSON.stringify(networkInterfaces())
-      if (interfaces === this.#interfaces) return [...this.#lastKnown]
+      const interfacesJson = JSON.stringify(networkInterfaces())
+      if (interfacesJson === this.#interfacesJson) return [...this.#cachedAddresses]
 
       // Trap: `getMultiaddrs` leaves public addresses out until another peer has confirmed them.
-      const all = this.manager.getAddressesWithMetadata()
-      const listening = all.filter(({ type }) => type === 'transport')
-      this.#lastKnown = reachable(listening.map(({ multiaddr }) => multiaddr))
-      this.#interfaces = interfaces
+      const allAddresses = this.manager.getAddressesWithMetadata()
+      const listening = allAddresses.filter(({ type }) => type === 'transport')
+      this.#cachedAddresses = reachableAddresses(listening.map(({ multiaddr }) => multiaddr))
+      this.#interfacesJson = interfacesJson
     } catch (error) {
       // Trap: listing the network interfaces fails while no file descriptor is free.
       this.telemetry.onFailure('listing the network interfaces', error)
     }
-    return [...this.#lastKnown]
+    return [...this.#cachedAddresses]
   }
 }

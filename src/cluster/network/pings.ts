@@ -7,13 +7,13 @@ import type { Telemetry } from '../telemetry.ts'
 import { limits } from './limits.ts'
 
 /** The pings to one peer. */
-export class Pings {
+export class Pinger {
   /** The round-trip time of the last ping. */
   roundTripMs: number | undefined
   /** The stream is kept, since opening one takes as long as twenty pings. */
   #stream: Promise<Stream | undefined> | undefined
   /** Pings without an ack, the oldest first. */
-  readonly #sent: { readonly at: number; readonly resolve: () => void }[] = []
+  readonly #unackedPings: { readonly sentAt: number; readonly resolve: () => void }[] = []
 
   constructor(
     readonly connection: Connection,
@@ -24,7 +24,7 @@ export class Pings {
 
   /** Resolves with the ack, or when the ping cannot be sent. */
   async send(): Promise<void> {
-    this.#stream ??= this.#open()
+    this.#stream ??= this.#openStream()
     const stream = await this.#stream
     if (stream === undefined) {
       this.#stream = undefined
@@ -32,28 +32,28 @@ export class Pings {
     }
 
     const ack = new Promise<void>((resolve) => {
-      this.#sent.push({ at: performance.now(), resolve })
+      this.#unackedPings.push({ sentAt: performance.now(), resolve })
       stream.send(new Uint8Array(1))
     })
     // Sending fails while the connection closes.
     await ack.catch((error: unknown) => this.#reportFailure(error))
   }
 
-  async #open(): Promise<Stream | undefined> {
+  async #openStream(): Promise<Stream | undefined> {
     const openedAt = performance.now()
     try {
-      const signal = AbortSignal.timeout(limits.stepMs)
+      const signal = AbortSignal.timeout(limits.stepTimeoutMs)
       const stream = await this.connection.newStream(this.protocol, { signal })
 
       stream.addEventListener('message', ({ data }) => {
-        for (const { at, resolve } of this.#sent.splice(0, data.byteLength)) {
-          this.#recordAck(at)
+        for (const { sentAt, resolve } of this.#unackedPings.splice(0, data.byteLength)) {
+          this.#recordAck(sentAt)
           resolve()
         }
       })
       stream.addEventListener('close', () => {
         this.#stream = undefined
-        for (const { resolve } of this.#sent.splice(0)) resolve()
+        for (const { resolve } of this.#unackedPings.splice(0)) resolve()
       })
       return stream
     } catch (error) {

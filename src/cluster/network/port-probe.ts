@@ -6,7 +6,7 @@ import { connect } from 'node:net'
 import { onAbort } from '../environment.ts'
 import { hostOf, portOf } from './address.ts'
 
-export type PortAnswer = 'refused' | 'unreachable' | 'closed' | 'open'
+export type PortProbeResult = 'refused' | 'unreachable' | 'closed' | 'open'
 
 /**
  * The port has `responseMs` to accept. It is `open` if it then holds the connection for `holdMs`,
@@ -14,17 +14,21 @@ export type PortAnswer = 'refused' | 'unreachable' | 'closed' | 'open'
  */
 export function probePort(
   address: string,
-  responseMs: number,
+  responseTimeoutMs: number,
   holdMs: number,
   signal: AbortSignal,
-): Promise<PortAnswer> {
+): Promise<PortProbeResult> {
   return new Promise((resolve) => {
-    const socket = connect({ host: hostOf(address), port: portOf(address), timeout: responseMs })
+    const socket = connect({
+      host: hostOf(address),
+      port: portOf(address),
+      timeout: responseTimeoutMs,
+    })
     const settled = new AbortController()
     let isAccepted = false
 
-    const settle = (answer: PortAnswer): void => {
-      resolve(answer)
+    const settle = (result: PortProbeResult): void => {
+      resolve(result)
       settled.abort()
       socket.destroy()
     }

@@ -5,15 +5,15 @@ import { preSharedKey } from '@libp2p/pnet'
 import { byteStream } from '@libp2p/utils'
 import type { Log } from '../environment.ts'
 import { hostOf } from './address.ts'
-import { joinedWrites } from './workarounds/fewer-writes.ts'
+import { withJoinedWrites } from './workarounds/fewer-writes.ts'
 import { limits } from './limits.ts'
 
 /** A connection begins with the ID of its key: a hash, which tells nothing about the key. */
 const keyIdBytes = 16
 /** Up to this many hosts with a wrong key are remembered, so that each is logged only once. */
-const loggedHostsMax = 1000
+const maxLoggedHosts = 1000
 
-interface Key {
+interface DerivedKey {
   readonly id: Buffer
   readonly protector: ConnectionProtector
 }
@@ -22,7 +22,7 @@ interface Key {
  * A libp2p private network that accepts several keys, so that the cluster key can be replaced while
  * the cluster runs. The dialling side uses its first key. Returns undefined if there is no key.
  */
-export function privateNetwork(
+export function createPrivateNetwork(
   clusterKeys: readonly Uint8Array[],
   log: Log,
   onWrongKey: (host: string) => void,
@@ -37,19 +37,19 @@ export function privateNetwork(
     if (loggedHosts.has(host)) return
 
     log.warn(`${host} tried to connect without the cluster key or with another one`)
-    if (loggedHosts.size < loggedHostsMax) loggedHosts.add(host)
+    if (loggedHosts.size < maxLoggedHosts) loggedHosts.add(host)
   }
 
   return {
     async protect(connection) {
-      const socket = joinedWrites(connection as MultiaddrConnection)
+      const socket = withJoinedWrites(connection as MultiaddrConnection)
       if (socket.direction === 'outbound') {
         await writeKeyId(socket, firstKey.id)
         return firstKey.protector.protect(socket)
       }
 
       const id = await readKeyId(socket)
-      const key = keys.find((each) => each.id.equals(id))
+      const key = keys.find((candidate) => candidate.id.equals(id))
       if (key !== undefined) return key.protector.protect(socket)
 
       reportWrongKey(hostOf(socket.remoteAddr.toString()))
@@ -58,24 +58,27 @@ export function privateNetwork(
   }
 }
 
-function deriveKey(clusterKey: Uint8Array): Key {
+function deriveKey(clusterKey: Uint8Array): DerivedKey {
   const digest = hash('sha256', clusterKey)
   const psk = Buffer.from(`/key/swarm/psk/1.0.0/\n/base16/\n${digest}`)
   return {
     id: hash('sha256', digest, 'buffer').subarray(0, keyIdBytes),
-    protector: preSharedKey({ psk, timeout: limits.exchangeMs })(),
+    protector: preSharedKey({ psk, timeout: limits.exchangeTimeoutMs })(),
   }
 }
 
 async function writeKeyId(socket: MessageStream, id: Uint8Array): Promise<void> {
   const bytes = byteStream(socket)
-  await bytes.write(id, { signal: AbortSignal.timeout(limits.exchangeMs) })
+  await bytes.write(id, { signal: AbortSignal.timeout(limits.exchangeTimeoutMs) })
   bytes.unwrap()
 }
 
 async function readKeyId(socket: MessageStream): Promise<Uint8Array> {
   const bytes = byteStream(socket)
-  const id = await bytes.read({ bytes: keyIdBytes, signal: AbortSignal.timeout(limits.exchangeMs) })
+  const id = await bytes.read({
+    bytes: keyIdBytes,
+    signal: AbortSignal.timeout(limits.exchangeTimeoutMs),
+  })
   bytes.unwrap()
   return id.subarray()
 }

@@ -21,7 +21,7 @@ export function protocolsOf(cluster: string): Protocols {
 }
 
 /** The cluster of a peer that supports these protocols. Undefined if it is no Lampfield. */
-export function clusterOf(protocols: readonly string[]): string | undefined {
+export function clusterNameOf(protocols: readonly string[]): string | undefined {
   for (const protocol of protocols) {
     const [, escaped] = /^\/lampfield\/([^/]+)\/question\//.exec(protocol) ?? []
     if (escaped !== undefined) return unescape(escaped)

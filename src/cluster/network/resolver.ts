@@ -11,10 +11,10 @@ import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 /** `getent` exits with this status if the name has no address. */
-const notFoundStatus = 2
+const notFoundExitCode = 2
 
 /** Resolves in the turn of the event loop in which the latest lookup starts. */
-let lastTurn = Promise.resolve()
+let lastSpawnTurn = Promise.resolve()
 
 /**
  * The IP addresses of a name. Rejects if it has none. The resolver has its own timeouts, such as 5
@@ -29,17 +29,17 @@ export async function resolveName(name: string, signal: AbortSignal): Promise<st
   try {
     return await runGetent(name, signal)
   } catch (error) {
-    const isNotFound = (error as { code?: unknown }).code === notFoundStatus
+    const isNotFound = (error as { code?: unknown }).code === notFoundExitCode
     if (isNotFound || signal.aborted) throw error
 
     // `getent` is missing, lacks `ahosts`, or is forbidden by the permission model of Node.js.
-    const found = await lookup(name, { all: true })
-    return found.map(({ address }) => address)
+    const records = await lookup(name, { all: true })
+    return records.map(({ address }) => address)
   }
 }
 
 /** All addresses of a name: those of the family that the multiaddress names, or else the others. */
-export async function lookUp(address: string, signal: AbortSignal): Promise<string[]> {
+export async function resolveDnsAddress(address: string, signal: AbortSignal): Promise<string[]> {
   const [, kind, name = '', ...rest] = address.split('/')
   const all = await resolveName(name, signal)
   const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
@@ -49,8 +49,8 @@ export async function lookUp(address: string, signal: AbortSignal): Promise<stri
 
 async function runGetent(name: string, signal: AbortSignal): Promise<string[]> {
   // The start of a process blocks the event loop for milliseconds, so each gets a turn of its own.
-  lastTurn = lastTurn.then(() => setImmediate())
-  await lastTurn
+  lastSpawnTurn = lastSpawnTurn.then(() => setImmediate())
+  await lastSpawnTurn
   signal.throwIfAborted()
 
   const options = { signal, killSignal: 'SIGKILL' } as const

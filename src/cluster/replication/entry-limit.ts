@@ -7,21 +7,21 @@
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { LampfieldError } from '../../model/error.ts'
-import { hasEnded } from '../membership/liveness/health.ts'
+import { isDeadOrLeft } from '../membership/liveness/health.ts'
 import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { LastingValues } from './lasting/lasting-values.ts'
 
 /** From this part of the limit on, a server that has its share cannot add keys. */
-export const fullPart = 0.9
+export const fullRatio = 0.9
 
 /**
  * Servers below their share still add keys then, and so do both sides of a partition. Either stays
  * below this multiple of the limit.
  */
-const overdraft = 2
+const overdraftFactor = 2
 
-export interface EntryLimitParts {
+export interface EntryLimitDependencies {
   readonly memberlist: Memberlist
   readonly states: ReadonlyMap<string, ClusterState>
   readonly lasting: Pick<LastingValues, 'registers' | 'valueOf'>
@@ -31,8 +31,8 @@ export class EntryLimit {
   #firstRefusedKey: string | undefined
 
   constructor(
-    private readonly parts: EntryLimitParts,
-    readonly entriesMax: number,
+    private readonly deps: EntryLimitDependencies,
+    readonly maxEntries: number,
   ) {}
 
   get firstRefusedKey(): string | undefined {
@@ -41,16 +41,16 @@ export class EntryLimit {
 
   /** Whether all can add keys, even if dead members return. It is quicker than `fullMembers`. */
   get isFarFromFull(): boolean {
-    return totalOf(this.parts.memberlist.all()) < fullPart * this.entriesMax
+    return totalEntriesOf(this.deps.memberlist.all()) < fullRatio * this.maxEntries
   }
 
   /** The live members that cannot add keys. */
   fullMembers(): Member[] {
-    const stored = this.parts.memberlist.live().filter(({ feed }) => !feed.isIgnored)
-    const room = fullPart * this.entriesMax
-    if (totalOf(stored) < room) return []
+    const stored = this.deps.memberlist.live().filter(({ feed }) => !feed.isIgnored)
+    const fullThreshold = fullRatio * this.maxEntries
+    if (totalEntriesOf(stored) < fullThreshold) return []
 
-    return stored.filter(({ feed }) => feed.entryCount >= room / stored.length)
+    return stored.filter(({ feed }) => feed.entryCount >= fullThreshold / stored.length)
   }
 
   /**
@@ -58,12 +58,12 @@ export class EntryLimit {
    * phone book does not keep a new mailbox dark.
    */
   fullChannels(): string[] {
-    const { states, lasting } = this.parts
+    const { states, lasting } = this.deps
     let keyCount = 0
     for (const { size } of states.values()) keyCount += size
-    if (keyCount < this.entriesMax) return []
+    if (keyCount < this.maxEntries) return []
 
-    const share = this.entriesMax / states.size
+    const share = this.maxEntries / states.size
     return [...states.keys()].filter(
       (name) => (lasting.registers.get(name)?.valueCount ?? 0) >= share,
     )
@@ -72,13 +72,13 @@ export class EntryLimit {
   /** Whether a member has too many entries to be stored beside the others. The largest give way. */
   isTooLarge(member: Member): boolean {
     const { entryCount } = member.feed
-    if (entryCount > this.entriesMax) return true
+    if (entryCount > this.maxEntries) return true
 
-    const isStored = (other: Member): boolean => !other.feed.isIgnored && !hasEnded(other)
-    const preferred = this.parts.memberlist
+    const isStored = (other: Member): boolean => !other.feed.isIgnored && !isDeadOrLeft(other)
+    const smallerMembers = this.deps.memberlist
       .others()
       .filter((other) => other !== member && isStored(other) && other.feed.entryCount <= entryCount)
-    return entryCount + totalOf(preferred) > overdraft * this.entriesMax
+    return entryCount + totalEntriesOf(smallerMembers) > overdraftFactor * this.maxEntries
   }
 
   /**
@@ -86,9 +86,9 @@ export class EntryLimit {
    * set is not new to the cluster.
    */
   assertCapacity(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
-    const { self } = this.parts.memberlist
+    const { self } = this.deps.memberlist
     if (!this.fullMembers().includes(self)) return
-    if (!isNewToCluster && self.feed.entryCount < this.entriesMax) return
+    if (!isNewToCluster && self.feed.entryCount < this.maxEntries) return
 
     this.#refuse(key)
   }
@@ -96,7 +96,7 @@ export class EntryLimit {
   /** Throws `limit-reached` unless this lasting key has a value, or can get one. */
   assertLastingCapacity(channel: string, key: string): void {
     if (!this.fullChannels().includes(channel)) return
-    if (this.parts.lasting.valueOf(channel, key) === undefined) this.#refuse(key)
+    if (this.deps.lasting.valueOf(channel, key) === undefined) this.#refuse(key)
   }
 
   #refuse(key: string): never {
@@ -106,5 +106,5 @@ export class EntryLimit {
   }
 }
 
-const totalOf = (members: readonly Member[]): number =>
+const totalEntriesOf = (members: readonly Member[]): number =>
   members.reduce((sum, { feed }) => sum + feed.entryCount, 0)

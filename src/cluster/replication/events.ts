@@ -1,16 +1,16 @@
 /** What the parts of this folder tell the engine and each other. */
 import type { StateEvent } from '../../model/cluster-state.ts'
-import type { Via } from '../feed/feed-copy.ts'
+import type { DeliveryPath } from '../feed/feed-copy.ts'
 import type { Evidence } from '../membership/liveness/failure-detector.ts'
 import type { Member } from '../membership/member.ts'
 
 /** How a message arrived. */
 export interface Delivery extends Evidence {
-  readonly via: Via
+  readonly via: DeliveryPath
 }
 
 /** Why a sync happens, as the debug log prints it. */
-export type Trigger =
+export type SyncTrigger =
   | 'new connection'
   | 'joining'
   | 'periodic'
@@ -30,7 +30,7 @@ export type Trigger =
 
 export type ReplicationEvent =
   | StateEvent
-  | { readonly type: 'sync-wanted'; readonly peer: string; readonly trigger: Trigger }
+  | { readonly type: 'sync-wanted'; readonly peer: string; readonly trigger: SyncTrigger }
   /** A member has published the digest of its live members. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
   /** A lasting key has lost its value, or has got one that is bound to a run. */

@@ -2,41 +2,41 @@
  * Gossip: this node publishes the new updates of its feed under a signed head, through gossipsub.
  * It hands the messages of others to the receiver, and decides which of them gossipsub forwards.
  */
-import { pause, type Cancel, type Clock } from '../environment.ts'
+import { sleep, type Cancel, type Clock } from '../environment.ts'
 import type { EventSink } from '../event-queue.ts'
 import { compress } from '../feed/codec.ts'
 import { GossipMessage, type Goodbye, type Message } from '../feed/messages.ts'
-import { commitMax, type OwnFeed, type Presence } from '../feed/own-feed.ts'
+import { commitLimits, type OwnFeed, type LivenessFields } from '../feed/own-feed.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
 import type { ReplicationEvent } from './events.ts'
-import { Pace } from './pace.ts'
+import { PublishRateLimiter } from './pace.ts'
 import type { Receiver } from './receiver.ts'
 
 /** A turn of the event loop that brings this many changes is part of a burst. */
-const burstChanges = 100
+const minBurstChanges = 100
 
 /**
  * A larger message is published without its updates. Each receiver fetches them at its own pace,
  * and across a WAN link compressed.
  */
-const messageMaxBytes = { near: 256 * 1024, far: 16 * 1024 }
+const maxMessageBytes = { near: 256 * 1024, far: 16 * 1024 }
 
 /**
  * Once a backlog of changes has put this much into gossip, its remaining commits are published
  * without their updates too. Gossipsub has no back-pressure: it aborts the stream to a neighbour
  * whose 4 MB buffer is full, and all messages in that buffer are lost, including a goodbye.
  */
-const backlogMaxBytes = 1024 * 1024
+const maxBacklogBytes = 1024 * 1024
 
-type Phase =
+type GossipPhase =
   | { readonly kind: 'preparing' }
   | { readonly kind: 'publishing' }
   /** The last sync responses must repeat the goodbye, or they would pass for a return. */
   | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
 
-export interface GossipParts {
+export interface GossipDependencies {
   readonly memberlist: Memberlist
   readonly detector: FailureDetector
   readonly receiver: Receiver
@@ -48,18 +48,18 @@ export interface GossipParts {
 export class Gossip {
   /** About how many bytes the messages so far have put on the WAN link of each far member. */
   wanBytes = 0
-  readonly #own: OwnFeed
-  readonly #pace = new Pace()
-  #phase: Phase = { kind: 'preparing' }
-  #isCommitDue = false
+  readonly #ownFeed: OwnFeed
+  readonly #rateLimiter = new PublishRateLimiter()
+  #phase: GossipPhase = { kind: 'preparing' }
+  #isCommitScheduled = false
   /** The size of the commits since the last one that left no changes waiting. */
   #backlogBytes = 0
   /** Another node suspects this one, and the next message refutes that. */
   #isRefuting = false
   #cancelHeartbeat: Cancel = () => {}
 
-  constructor(private readonly parts: GossipParts) {
-    this.#own = parts.memberlist.self.feed
+  constructor(private readonly deps: GossipDependencies) {
+    this.#ownFeed = deps.memberlist.self.feed
   }
 
   get isPublishing(): boolean {
@@ -68,9 +68,9 @@ export class Gossip {
 
   /** Commits what was set before the start. Other nodes would otherwise switch to a part of it. */
   async prepare(): Promise<void> {
-    while (this.#own.hasChanges) {
-      this.#own.commit()
-      await pause(this.parts.clock, 0)
+    while (this.#ownFeed.hasChanges) {
+      this.#ownFeed.commit()
+      await sleep(this.deps.clock, 0)
     }
   }
 
@@ -84,13 +84,13 @@ export class Gossip {
     this.commitAll()
 
     this.#phase = { kind: 'stopped', goodbye: wasPublishing ? goodbye : undefined }
-    if (wasPublishing) this.#publish(this.#own.commit(this.#presence()))
+    if (wasPublishing) this.#publish(this.#ownFeed.commit(this.#livenessFields()))
     this.#cancelHeartbeat()
   }
 
   /** A published message arrived. Returns whether the neighbours of this node need it from here. */
   onMessage(data: Uint8Array, from: string): boolean {
-    const { memberlist, detector, receiver, events } = this.parts
+    const { memberlist, detector, receiver, events } = this.deps
     const { view, ...message } = GossipMessage.decode(data)
     if (!receiver.receive(message, { from, via: 'gossip' })) return false
     detector.onGossip(message, from)
@@ -100,7 +100,7 @@ export class Gossip {
       events.emit({ type: 'view-heard', member, view })
     }
 
-    if (message.suspects.some(({ peer }) => peer === this.#own.peer)) {
+    if (message.suspects.some(({ peer }) => peer === this.#ownFeed.peer)) {
       this.#isRefuting = true
       this.commitSoon()
     }
@@ -109,7 +109,7 @@ export class Gossip {
 
   /** Signs a new head for a sync, without publishing it. */
   signHead(): Message {
-    return this.#own.signHead(this.#presence())
+    return this.#ownFeed.signHead(this.#livenessFields())
   }
 
   /**
@@ -117,45 +117,45 @@ export class Gossip {
    * ones wait, and share a message.
    */
   commitSoon(): void {
-    if (this.#isCommitDue || !this.isPublishing) return
-    this.#isCommitDue = true
+    if (this.#isCommitScheduled || !this.isPublishing) return
+    this.#isCommitScheduled = true
 
-    const { clock } = this.parts
-    const waitMs = this.#pace.waitMs(clock.now())
+    const { clock } = this.deps
+    const waitMs = this.#rateLimiter.waitMs(clock.now())
     if (waitMs <= 0) queueMicrotask(() => this.#commitAfterBurst(0))
     else clock.after(waitMs, () => this.#commitAfterBurst(0))
   }
 
   /** Publishes the waiting changes, or a heartbeat. */
   commit(): void {
-    const { clock } = this.parts
-    this.#isCommitDue = false
+    const { clock } = this.deps
+    this.#isCommitScheduled = false
     if (!this.isPublishing) return
 
-    this.#pace.onMessage(this.#own.waitingCount, clock.now())
-    this.#publish(this.#own.commit(this.#presence()))
+    this.#rateLimiter.onMessage(this.#ownFeed.pendingChangeCount, clock.now())
+    this.#publish(this.#ownFeed.commit(this.#livenessFields()))
 
-    if (this.#own.hasChanges) {
-      this.#isCommitDue = true
+    if (this.#ownFeed.hasChanges) {
+      this.#isCommitScheduled = true
       clock.after(0, () => this.#commitAfterBurst(0))
     }
   }
 
   /** Publishes all waiting changes at once, whatever the pace. */
   commitAll(): void {
-    while (this.isPublishing && this.#own.hasChanges) this.commit()
+    while (this.isPublishing && this.#ownFeed.hasChanges) this.commit()
   }
 
   /** Commits when a burst has ended or fills a message. Fewer messages take less CPU time. */
-  #commitAfterBurst(countBefore: number): void {
-    const count = this.#own.waitingCount
-    const isGrowing = count - countBefore >= burstChanges && count < commitMax.changes
-    if (isGrowing) this.parts.clock.after(0, () => this.#commitAfterBurst(count))
+  #commitAfterBurst(previousCount: number): void {
+    const count = this.#ownFeed.pendingChangeCount
+    const isGrowing = count - previousCount >= minBurstChanges && count < commitLimits.changes
+    if (isGrowing) this.deps.clock.after(0, () => this.#commitAfterBurst(count))
     else this.commit()
   }
 
-  #presence(): Presence {
-    const { memberlist, detector } = this.parts
+  #livenessFields(): LivenessFields {
+    const { memberlist, detector } = this.deps
     const suspects = detector.suspicions()
     // A suspicion and its refutation must reach every node, also where a connection is dead. All
     // nodes forward the messages of an author without connections.
@@ -172,17 +172,20 @@ export class Gossip {
    * Every message is also a heartbeat. A separate one follows only if nothing else is published.
    */
   #publish(message: Message): void {
-    const { memberlist, detector, network, clock } = this.parts
-    const gossip = { view: memberlist.view, ...message }
-    const whole = GossipMessage.encode(gossip)
-    const isTooLargeForWan = whole.length > messageMaxBytes.far && detector.farMembers().length > 0
-    this.wanBytes += isTooLargeForWan ? compress(whole).length : whole.length
+    const { memberlist, detector, network, clock } = this.deps
+    const gossip = { view: memberlist.viewDigest, ...message }
+    const encoded = GossipMessage.encode(gossip)
+    const isTooLargeForWan =
+      encoded.length > maxMessageBytes.far && detector.farMembers().length > 0
+    this.wanBytes += isTooLargeForWan ? compress(encoded).length : encoded.length
 
-    const isTooLarge = isTooLargeForWan || whole.length > messageMaxBytes.near
-    const fits = !isTooLarge && this.#backlogBytes < backlogMaxBytes
-    this.#backlogBytes = this.#own.hasChanges ? this.#backlogBytes + whole.length : 0
+    const isTooLarge = isTooLargeForWan || encoded.length > maxMessageBytes.near
+    const includesUpdates = !isTooLarge && this.#backlogBytes < maxBacklogBytes
+    this.#backlogBytes = this.#ownFeed.hasChanges ? this.#backlogBytes + encoded.length : 0
     network.publish(
-      fits ? whole : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
+      includesUpdates
+        ? encoded
+        : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
     )
     this.#isRefuting = false
 

@@ -23,7 +23,7 @@ import type { Delivery, ReplicationEvent } from './events.ts'
 import { Inbox } from './inbox.ts'
 import type { Replica } from './replica.ts'
 
-export interface ReceiverParts {
+export interface ReceiverDependencies {
   readonly memberlist: Memberlist
   readonly detector: FailureDetector
   readonly replica: Replica
@@ -36,8 +36,8 @@ export interface ReceiverParts {
 export class Receiver {
   readonly #inbox: Inbox
 
-  constructor(private readonly parts: ReceiverParts) {
-    this.#inbox = new Inbox(parts.events)
+  constructor(private readonly deps: ReceiverDependencies) {
+    this.#inbox = new Inbox(deps.events)
   }
 
   stop(): void {
@@ -45,14 +45,14 @@ export class Receiver {
   }
 
   /** Resolves when the messages that have arrived so far are applied. */
-  applied(): Promise<unknown> {
-    return this.#inbox.done()
+  whenApplied(): Promise<unknown> {
+    return this.#inbox.whenIdle()
   }
 
   /** Returns whether the message is a genuine one of another node. */
   receive(message: Message, delivery: Delivery): boolean {
-    const { memberlist, detector } = this.parts
-    if (!this.#isGenuine(message, delivery.from)) {
+    const { memberlist, detector } = this.deps
+    if (!this.#isAuthentic(message, delivery.from)) {
       this.#drop('signature', delivery)
       return false
     }
@@ -62,8 +62,8 @@ export class Receiver {
     if (isFromAuthor) detector.onMessage(member)
 
     // A copy that a sync passes on is evidence of life only with a date.
-    const isPassedOn = delivery.via === 'sync' && !isFromAuthor
-    if (!isPassedOn) this.receiveHead(member, message, { from: delivery.from })
+    const isRelayedCopy = delivery.via === 'sync' && !isFromAuthor
+    if (!isRelayedCopy) this.receiveHead(member, message, { from: delivery.from })
     else if (delivery.date !== undefined) this.receiveHead(member, message, delivery)
 
     const isQueued = this.#inbox.add(member, this.#apply(member, message, delivery))
@@ -73,7 +73,7 @@ export class Receiver {
 
   /** Takes a genuine head as evidence of life, unless this node has better evidence. */
   receiveHead(member: OtherMember, head: Head, evidence: Evidence): void {
-    const { detector, network } = this.parts
+    const { detector, network } = this.deps
     const { feed, health } = member
     const isRelayed = evidence.date !== undefined
 
@@ -84,37 +84,37 @@ export class Receiver {
 
     // A head that is older than the copy must not activate it: its machine can have been restored
     // from a snapshot.
-    if (!feed.isActive && head.heartbeat < feed.passedOnHeartbeat) return
-    if (isRelayed && speaksForItself(member)) return
+    if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
+    if (isRelayed && isLiveNeighbour(member)) return
 
     // A sync has brought what gossip has not. So this link can be the only one between two groups.
-    if (isRelayed && isNew && detector.isLate(member)) network.graft?.(evidence.from)
+    if (isRelayed && isNew && detector.isHeartbeatLate(member)) network.graft?.(evidence.from)
 
-    feed.announce(head)
+    feed.recordAnnouncement(head)
     detector.onHeartbeat(member, head, evidence)
   }
 
-  #isGenuine(message: Message, neighbour: string): boolean {
-    const own = this.parts.memberlist.self.feed
+  #isAuthentic(message: Message, neighbour: string): boolean {
+    const ownFeed = this.deps.memberlist.self.feed
     // Neighbours would take a message that this node forwards in its own name for genuine.
-    if (message.peer === own.peer) return false
+    if (message.peer === ownFeed.peer) return false
     // The connection has already proved the key of the neighbour itself.
     if (message.peer === neighbour) return true
 
-    return own.identity.verify(message.peer, Head.encode(message), message.signature)
+    return ownFeed.identity.verify(message.peer, Head.encode(message), message.signature)
   }
 
   *#apply(member: OtherMember, message: Message, delivery: Delivery): Work {
     const { from, via } = delivery
-    const { memberlist, replica, entryLimit, events } = this.parts
+    const { memberlist, replica, entryLimit, events } = this.deps
     // Its successor can have replaced the member while the message waited.
     if (memberlist.find(member.peer) !== member) return
 
     if (via === 'sync' && from !== member.peer) {
       const { feed } = member
-      feed.passedOnHeartbeat = Math.max(feed.passedOnHeartbeat, message.heartbeat)
+      feed.newestRelayedHeartbeat = Math.max(feed.newestRelayedHeartbeat, message.heartbeat)
       // What others have beyond the news of the author can be from before its return to a snapshot.
-      if (speaksForItself(member) && feed.isActive && feed.isComplete) return
+      if (isLiveNeighbour(member) && feed.isActive && feed.isComplete) return
       feed.entryCount = message.entries
     }
 
@@ -122,9 +122,9 @@ export class Receiver {
     if (isTooLarge !== member.feed.isIgnored) replica.setIgnored(member, isTooLarge)
     if (isTooLarge) return this.#drop('limit', delivery)
 
-    const receipt = yield* replica.apply(member, message, delivery)
-    if (receipt === 'wrong-hash') this.#drop('hash', delivery)
-    if (receipt === 'malformed') this.#drop('undecodable', delivery)
+    const result = yield* replica.apply(member, message, delivery)
+    if (result === 'wrong-hash') this.#drop('hash', delivery)
+    if (result === 'malformed') this.#drop('undecodable', delivery)
     if (member.feed.isComplete || this.#inbox.hasMore(member)) return
 
     // After a sync only the author is sure to have more. Without a connection with it, its next
@@ -136,10 +136,10 @@ export class Receiver {
   }
 
   #drop(reason: DropReason, { from }: Delivery): void {
-    const { memberlist, telemetry } = this.parts
+    const { memberlist, telemetry } = this.deps
     telemetry.onDrop(reason, memberlist.labelOf(from))
   }
 }
 
-const speaksForItself = ({ isConnected, status }: OtherMember): boolean =>
+const isLiveNeighbour = ({ isConnected, status }: OtherMember): boolean =>
   isConnected && status === 'alive'

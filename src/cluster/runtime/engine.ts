@@ -4,28 +4,32 @@
  */
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
-import { derivedEntityId, type EntityId } from '../../model/entity-id.ts'
+import { deriveEntityId, type EntityId } from '../../model/entity-id.ts'
 import { LampfieldError } from '../../model/error.ts'
 import type { Cancel } from '../environment.ts'
 import { EventQueue } from '../event-queue.ts'
 import { UndecodableError } from '../feed/codec.ts'
 import type { Goodbye } from '../feed/messages.ts'
-import { check, type Comparison } from '../inspection/check.ts'
-import { keysOnlyOf } from '../inspection/entries.ts'
-import { roundTrips } from '../inspection/round-trips.ts'
+import { checkCluster, type ClusterCheckResult } from '../inspection/check.ts'
+import { orphanedKeysOf } from '../inspection/entries.ts'
+import { measureRoundTrips } from '../inspection/round-trips.ts'
 import { labelOf, type Member } from '../membership/member.ts'
-import { interfaceEntityId } from '../network/identity.ts'
+import { entityIdFromInterfaces } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import { Monitor, type MonitorPlugins } from './monitor.ts'
-import { createParts, type EngineEvent, type Parts } from './parts.ts'
-import type { Intent, WriteOptions } from '../replication/author.ts'
-import { HandOver } from '../replication/sync/hand-over.ts'
-import { Reporter, type Listeners } from './reporter.ts'
-import { SelfDescription, type Role, type Run } from './self-description.ts'
+import { createComponents, type EngineEvent, type Components } from './parts.ts'
+import type { WithdrawalIntent, WriteOptions } from '../replication/author.ts'
+import { Handoff } from '../replication/sync/hand-over.ts'
+import { Reporter, type NodeListeners } from './reporter.ts'
+import {
+  SelfDescription,
+  type ApplicationRole,
+  type IncarnationIdentity,
+} from './self-description.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { RoundTripReport } from '../views.ts'
-import { throwIfAborted, withAnyOf } from '../waiting.ts'
+import { throwIfAborted, withCombinedSignal } from '../waiting.ts'
 
 export interface LeaveOptions {
   readonly returnMs: number
@@ -34,17 +38,17 @@ export interface LeaveOptions {
 }
 
 /** A stop waits at most this long for other nodes to confirm its writes. Docker allows 10 s. */
-const confirmationMaxMs = 5000
+const defaultHandoffTimeoutMs = 5000
 
 export class Engine {
   /** Callers only read them. All changes go through the methods of the engine. */
-  readonly parts: Parts
+  readonly components: Components
   readonly monitor: Monitor
   readonly #events: EventQueue<EngineEvent>
-  readonly #description: SelfDescription
+  readonly #selfDescription: SelfDescription
   readonly #reporter: Reporter
-  readonly #leaving = new AbortController()
-  #run: Run
+  readonly #leavingController = new AbortController()
+  #identity: IncarnationIdentity
   /** The option `peers`. */
   #peers: readonly string[]
   #cancelTick: Cancel = () => {}
@@ -52,34 +56,34 @@ export class Engine {
   constructor(
     settings: Settings,
     store: NodeStore,
-    role: Readonly<Role>,
-    listeners: Listeners,
+    role: Readonly<ApplicationRole>,
+    listeners: NodeListeners,
     plugins: MonitorPlugins,
   ) {
     this.#events = new EventQueue(settings.clock, {
-      onEvent: (event) => this.#handle(event),
-      onError: (error) => this.parts.telemetry.onBug('the event queue', error),
+      onEvent: (event) => this.#handleEvent(event),
+      onError: (error) => this.components.telemetry.onBug('the event queue', error),
     })
-    this.parts = createParts(settings, store, this.#events)
-    this.#description = new SelfDescription({ ...this.parts, role })
-    this.#reporter = new Reporter(this.parts, listeners)
-    this.monitor = new Monitor(this.parts, plugins, listeners, this.leaving)
+    this.components = createComponents(settings, store, this.#events)
+    this.#selfDescription = new SelfDescription({ ...this.components, role })
+    this.#reporter = new Reporter(this.components, listeners)
+    this.monitor = new Monitor(this.components, plugins, listeners, this.leaving)
     this.#peers = settings.peers
 
-    const { peer } = this.parts.memberlist.self
-    this.#run = {
-      entity: settings.entityId ?? store.entity ?? firstEntityOf(settings, peer),
-      incarnation: this.parts.incarnation,
+    const { peer } = this.components.memberlist.self
+    this.#identity = {
+      entity: settings.entityId ?? store.entity ?? deriveInitialEntityId(settings, peer),
+      incarnation: this.components.incarnation,
     }
   }
 
   get entity(): EntityId {
-    return this.#run.entity
+    return this.#identity.entity
   }
 
   /** Aborted when the run accepts no more writes. */
   get leaving(): AbortSignal {
-    return this.#leaving.signal
+    return this.#leavingController.signal
   }
 
   /** Whether no event waits and no long work is paused. */
@@ -94,22 +98,22 @@ export class Engine {
    * so that no stored value can overwrite one that the application sets during the start.
    */
   async restore(): Promise<void> {
-    const { settings, store, lasting, author } = this.parts
-    this.describe()
+    const { settings, store, lasting, localWriter } = this.components
+    this.publishDescription()
     lasting.restore()
-    author.restore()
+    localWriter.restore()
     this.#events.flush()
-    this.#reporter.reportMove(store.cluster)
+    this.#reporter.reportClusterChange(store.cluster)
 
-    await store.begin({ ...this.#run, cluster: settings.cluster })
+    await store.recordStart({ ...this.#identity, cluster: settings.cluster })
   }
 
   async join(): Promise<void> {
-    const { network, memberlist, detector, dialler, gossip, readiness } = this.parts
+    const { network, memberlist, detector, dialler, gossip, readiness } = this.components
     // The application can have changed its metadata in `prepare`.
-    this.describe()
+    this.publishDescription()
     await gossip.prepare()
-    await network.start(memberlist.self.feed.identity, this.#networkHandlers())
+    await network.start(memberlist.self.feed.identity, this.#createNetworkHandlers())
 
     this.#setSeeds()
     gossip.start()
@@ -122,23 +126,29 @@ export class Engine {
 
   /** Tells the other nodes, and closes the network. The store stays open. */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
-    const { network, detector, dialler, lasting, receiver, store } = this.parts
-    const { scheduler, drain, readiness } = this.parts
-    const areWritesSafe = returnMs > 0 && store.keepsLastingValues
-    const waitMaxMs = handOverMs ?? (areWritesSafe ? 0 : confirmationMaxMs)
+    const { network, detector, dialler, lasting, receiver, store } = this.components
+    const { scheduler, drain, readiness } = this.components
+    const areWritesSafe = returnMs > 0 && store.persistsLastingValues
+    const handoffTimeoutMs = handOverMs ?? (areWritesSafe ? 0 : defaultHandoffTimeoutMs)
 
-    if (waitMaxMs > 0) {
-      await this.#handOver(returnMs, waitMaxMs, handOverMs === undefined ? 'writes' : 'all-values')
+    if (handoffTimeoutMs > 0) {
+      await this.#handOff(
+        returnMs,
+        handoffTimeoutMs,
+        handOverMs === undefined ? 'writes' : 'all-values',
+      )
     } else {
-      this.#endWrites(returnMs)
-      this.parts.gossip.stop(goodbyeOf(returnMs))
+      this.#stopWrites(returnMs)
+      this.components.gossip.stop(goodbyeOf(returnMs))
     }
 
-    this.parts.roster.update(this.parts.departures.forgotten())
-    readiness.save()
+    this.components.knownServers.update(this.components.departures.forgottenPeers())
+    readiness.persist()
 
     this.#cancelTick()
-    for (const part of [lasting, scheduler, drain, detector, dialler, readiness]) part.stop()
+    for (const component of [lasting, scheduler, drain, detector, dialler, readiness]) {
+      component.stop()
+    }
     try {
       await network.stop(returnMs)
     } finally {
@@ -147,34 +157,38 @@ export class Engine {
     }
   }
 
-  async #handOver(returnMs: number, maxMs: number, scope: 'writes' | 'all-values'): Promise<void> {
-    const handOver = new HandOver(this.parts, maxMs)
+  async #handOff(
+    returnMs: number,
+    timeoutMs: number,
+    scope: 'writes' | 'all-values',
+  ): Promise<void> {
+    const handoff = new Handoff(this.components, timeoutMs)
     if (scope === 'all-values') {
-      this.#endBoundValues(returnMs)
-      await handOver.passOnValues()
+      this.#deleteBoundValues(returnMs)
+      await handoff.handOffValues()
     }
 
-    this.#endWrites(returnMs)
-    if (handOver.owesWrites) await handOver.passOnWrites()
-    this.#reporter.reportStranded(handOver.strandedCount)
+    this.#stopWrites(returnMs)
+    if (handoff.hasWritesToHandOff) await handoff.handOffWrites()
+    this.#reporter.reportUnacknowledgedWrites(handoff.strandedWriteCount)
 
-    this.parts.gossip.stop(goodbyeOf(returnMs))
-    if (scope === 'all-values') await handOver.repeatGoodbye()
-    handOver.end()
+    this.components.gossip.stop(goodbyeOf(returnMs))
+    if (scope === 'all-values') await handoff.repeatGoodbye()
+    handoff.end()
   }
 
-  #endWrites(returnMs: number): void {
-    this.#endBoundValues(returnMs)
-    this.#leaving.abort()
-    this.parts.author.stop()
-    this.parts.gossip.commitAll()
+  #stopWrites(returnMs: number): void {
+    this.#deleteBoundValues(returnMs)
+    this.#leavingController.abort()
+    this.components.localWriter.stop()
+    this.components.gossip.commitAll()
   }
 
   /** After a planned restart the next run ends them, and can set them again without a gap. */
-  #endBoundValues(returnMs: number): void {
-    const { memberlist, author } = this.parts
-    const hasNextRun = returnMs > 0 && memberlist.self.description?.isTemporary !== true
-    if (!hasNextRun) author.endBoundValues()
+  #deleteBoundValues(returnMs: number): void {
+    const { memberlist, localWriter } = this.components
+    const willRestart = returnMs > 0 && memberlist.self.description?.isTemporary !== true
+    if (!willRestart) localWriter.deleteBoundValues()
   }
 
   // Inputs of the application
@@ -186,37 +200,39 @@ export class Engine {
     value: unknown,
     options: WriteOptions,
   ): Promise<unknown> | undefined {
-    return this.#input(() => this.parts.author.set(channel, key, value, options))
+    return this.#runAndFlush(() => this.components.localWriter.set(channel, key, value, options))
   }
 
-  withdraw(channel: AnyChannel, key: string, intent: Intent): Promise<boolean> {
-    return this.#input(() => this.parts.author.withdraw(channel, key, intent))
+  withdraw(channel: AnyChannel, key: string, intent: WithdrawalIntent): Promise<boolean> {
+    return this.#runAndFlush(() => this.components.localWriter.withdraw(channel, key, intent))
   }
 
   drain(): Promise<void> {
-    return this.#input(() => this.parts.drain.wait())
+    return this.#runAndFlush(() => this.components.drain.wait())
   }
 
-  async check(signal: AbortSignal | undefined): Promise<Comparison> {
+  async check(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {
     // The check covers all earlier writes, also those that wait for their commit.
-    this.#input(() => this.parts.gossip.commitAll())
-    const comparison = await withAnyOf([signal, this.leaving], (ended) => check(this.parts, ended))
+    this.#runAndFlush(() => this.components.gossip.commitAll())
+    const comparison = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
+      checkCluster(this.components, combinedSignal),
+    )
     throwIfAborted(signal)
     return comparison
   }
 
   /** Measures with a device of its own, and removes it afterwards. */
-  async roundTrips(
+  async measureRoundTrips(
     channel: AnyChannel,
     changes: number,
     signal: AbortSignal | undefined,
   ): Promise<RoundTripReport> {
-    const device = `Custom:lampfield-bench-${this.parts.memberlist.self.peer}`
-    const change = (number: number): void => {
-      void this.set(channel, device, number % 2 === 0 ? 'INUSE' : 'NOT_INUSE', { kept: false })
+    const device = `Custom:lampfield-bench-${this.components.memberlist.self.peer}`
+    const makeChange = (index: number): void => {
+      void this.set(channel, device, index % 2 === 0 ? 'INUSE' : 'NOT_INUSE', { kept: false })
     }
-    const report = await withAnyOf([signal, this.leaving], (ended) =>
-      roundTrips(this.parts, { changes, change, signal: ended }),
+    const report = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
+      measureRoundTrips(this.components, { changes, makeChange, signal: combinedSignal }),
     )
     if (this.leaving.aborted) {
       throw new LampfieldError('not-running', 'the node stopped during the measurement')
@@ -228,14 +244,14 @@ export class Engine {
   }
 
   /** Publishes the description of this node, if it has changed. */
-  describe(): void {
-    this.#input(() => this.#description.publish(this.#run))
+  publishDescription(): void {
+    this.#runAndFlush(() => this.#selfDescription.publish(this.#identity))
   }
 
   async useEntity(entity: EntityId): Promise<void> {
-    this.#run = { ...this.#run, entity }
-    this.describe()
-    await this.parts.store.keepEntity(entity)
+    this.#identity = { ...this.#identity, entity }
+    this.publishDescription()
+    await this.components.store.persistEntity(entity)
   }
 
   usePeers(peers: readonly string[]): void {
@@ -245,11 +261,11 @@ export class Engine {
 
   /** Forgets a server and its mailboxes. Resolves with whether either was known. */
   async forget(server: string): Promise<boolean> {
-    const { settings, departures, roster, replica } = this.parts
-    const entities = departures.forget(server, roster.servers)
+    const { settings, departures, knownServers, replica } = this.components
+    const entities = departures.forget(server, knownServers.servers)
     if (entities !== undefined) {
-      this.describe()
-      this.#input(() => this.#sweepMembers())
+      this.publishDescription()
+      this.#runAndFlush(() => this.#sweepMembers())
     }
 
     // Of a server that this node has never met, only the entity ID in its values is known.
@@ -260,7 +276,7 @@ export class Engine {
         settings.channels.get(channel.name)?.publish === true && !this.leaving.aborted
       const keys =
         canWrite && channel.isForgottenWithServer === true
-          ? keysOnlyOf(this.parts, state, authors)
+          ? orphanedKeysOf(this.components, state, authors)
           : []
       return keys.map((key) => this.withdraw(channel, key, 'clean-up'))
     })
@@ -269,35 +285,37 @@ export class Engine {
 
   // Inputs of the network
 
-  #networkHandlers(): NetworkHandlers {
-    const { memberlist, detector, dialler, diagnosis } = this.parts
+  #createNetworkHandlers(): NetworkHandlers {
+    const { memberlist, detector, dialler, diagnosis } = this.components
     return {
       onMessage: (data, from) => this.#onMessage(data, from),
       onRequest: (peer, data) => this.#onRequest(peer, data),
       onConnect: (peer, handshakeMs) => {
-        this.#input(() => this.#onConnect(memberlist.getOrAdd(peer), handshakeMs))
+        this.#runAndFlush(() => this.#onConnect(memberlist.getOrAdd(peer), handshakeMs))
       },
       onDisconnect: (peer, host) => {
-        this.#input(() => this.#onDisconnect(memberlist.getOrAdd(peer), host))
+        this.#runAndFlush(() => this.#onDisconnect(memberlist.getOrAdd(peer), host))
       },
       onGreeting: (peer, isAck, roundTripMs) => {
         const member = memberlist.find(peer)
-        if (member !== undefined) this.#input(() => this.#onGreeting(member, isAck, roundTripMs))
+        if (member !== undefined) {
+          this.#runAndFlush(() => this.#onPingOrAck(member, isAck, roundTripMs))
+        }
       },
       onData: (peer) => {
         const member = memberlist.find(peer)
-        if (member !== undefined) this.#input(() => detector.onData(member))
+        if (member !== undefined) this.#runAndFlush(() => detector.onData(member))
       },
       onDiscover: (peer, addresses) => dialler.onDiscover(memberlist.getOrAdd(peer), addresses),
       onUnused: (peer) => dialler.onUnused(memberlist.getOrAdd(peer)),
-      onObstacle: (failure) => diagnosis.onObstacle(failure),
+      onObstacle: (failure) => diagnosis.onConnectFailure(failure),
       knownAddresses: () => this.#knownAddresses(),
     }
   }
 
   #onMessage(data: Uint8Array, from: string): boolean {
     try {
-      return this.#input(() => this.parts.gossip.onMessage(data, from))
+      return this.#runAndFlush(() => this.components.gossip.onMessage(data, from))
     } catch (error) {
       this.#reportFailedInput(from, error)
       return false
@@ -305,9 +323,9 @@ export class Engine {
   }
 
   *#onRequest(peer: string, data: Uint8Array): Generator<Uint8Array> {
-    const { server, readiness } = this.parts
+    const { syncServer, readiness } = this.components
     try {
-      yield* this.#input(() => server.respond(peer, data, readiness.stageFor(peer)))
+      yield* this.#runAndFlush(() => syncServer.respond(peer, data, readiness.stageFor(peer)))
     } catch (cause) {
       this.#reportFailedInput(peer, cause)
       // The peer must not take the parts so far for the whole response.
@@ -317,14 +335,14 @@ export class Engine {
 
   /** libp2p would discard the error of a handler. */
   #reportFailedInput(peer: string, error: unknown): void {
-    const { memberlist, telemetry } = this.parts
+    const { memberlist, telemetry } = this.components
     const label = memberlist.labelOf(peer)
     if (error instanceof UndecodableError) telemetry.onDrop('undecodable', label)
     else telemetry.onBug(`a message from ${label}`, error)
   }
 
   #onConnect(member: Member, handshakeMs: number | undefined): void {
-    const { detector, dialler, gossip, scheduler, telemetry } = this.parts
+    const { detector, dialler, gossip, scheduler, telemetry } = this.components
     telemetry.debug(`connected with ${labelOf(member)}`)
     dialler.onConnect(member)
     detector.onConnect(member, handshakeMs)
@@ -334,16 +352,16 @@ export class Engine {
   }
 
   #onDisconnect(member: Member, host: string): void {
-    const { detector, dialler, client, drain, telemetry } = this.parts
+    const { detector, dialler, syncClient, drain, telemetry } = this.components
     telemetry.debug(`disconnected from ${labelOf(member)} at ${host}`)
     drain.onDisconnect(member)
-    client.onDisconnect(member)
+    syncClient.onDisconnect(member)
     detector.onDisconnect(member)
     dialler.onDisconnect(member, host)
   }
 
-  #onGreeting(member: Member, isAck: boolean, roundTripMs: number | undefined): void {
-    const { detector, drain } = this.parts
+  #onPingOrAck(member: Member, isAck: boolean, roundTripMs: number | undefined): void {
+    const { detector, drain } = this.components
     if (!isAck) return detector.onPing(member)
 
     drain.onAck(member, roundTripMs ?? 0)
@@ -352,28 +370,28 @@ export class Engine {
   }
 
   #knownAddresses(): string[] {
-    const { memberlist, roster } = this.parts
-    const ofMembers = memberlist
+    const { memberlist, knownServers } = this.components
+    const memberAddresses = memberlist
       .all()
       .flatMap(({ contact, description }) => [
         ...contact.addresses,
         ...(description?.addresses ?? []),
       ])
-    return [...this.#peers, ...roster.addresses, ...ofMembers]
+    return [...this.#peers, ...knownServers.addresses, ...memberAddresses]
   }
 
   // Events
 
   /** Runs an input, and then handles all events that follow from it. */
-  #input<Result>(take: () => Result): Result {
-    const result = take()
+  #runAndFlush<Result>(action: () => Result): Result {
+    const result = action()
     this.#events.flush()
     return result
   }
 
-  #handle(event: EngineEvent): void {
+  #handleEvent(event: EngineEvent): void {
     const { network, memberlist, detector, departures, dialler, replica, gossip, scheduler } =
-      this.parts
+      this.components
     switch (event.type) {
       case 'change':
       case 'entry':
@@ -381,8 +399,8 @@ export class Engine {
 
       case 'status-changed':
         this.#reporter.reportVerdict(event.member)
-        replica.activate()
-        if (detector.isAccusedHere(event.member)) gossip.commitSoon()
+        replica.updateActiveFeeds()
+        if (detector.isAccusedLocally(event.member)) gossip.commitSoon()
         if (event.member.status === 'dead') this.monitor.updateSoon()
         return this.#reporter.reportMember(event.member)
 
@@ -390,7 +408,7 @@ export class Engine {
         return gossip.commitSoon()
 
       case 'connection-dead':
-        this.parts.telemetry.debug(
+        this.components.telemetry.debug(
           `closing the connection with ${memberlist.labelOf(event.peer)}: ${event.cause}`,
         )
         return network.disconnect(event.peer)
@@ -403,11 +421,11 @@ export class Engine {
 
       case 'described':
         if (event.member.description?.forgets !== undefined) departures.sweep()
-        dialler.wake()
+        dialler.scheduleTick()
         return this.#reporter.reportMember(event.member)
 
       case 'activated':
-        dialler.wake()
+        dialler.scheduleTick()
         return this.#reporter.reportMember(event.member)
 
       case 'deactivated':
@@ -417,13 +435,13 @@ export class Engine {
         return
 
       case 'lasting-key-unsettled':
-        return this.parts.author.onUnsettled(event)
+        return this.components.localWriter.onUnsettled(event)
 
       case 'clock-moved':
-        return this.parts.lasting.checkClocks()
+        return this.components.lasting.checkClocks()
 
       case 'view-heard':
-        return scheduler.onView(event.member, event.view)
+        return scheduler.onViewDigest(event.member, event.view)
 
       case 'sync-wanted':
         return scheduler.request(event.trigger, event.peer)
@@ -437,36 +455,45 @@ export class Engine {
 
   /** Maintenance has its own timer, because a node that keeps publishing sends no heartbeats. */
   #tick(): void {
-    const { settings, clock, store, memberlist, diagnosis, lasting, author, scheduler, readiness } =
-      this.parts
+    const {
+      settings,
+      clock,
+      store,
+      memberlist,
+      diagnosis,
+      lasting,
+      localWriter,
+      scheduler,
+      readiness,
+    } = this.components
     this.#cancelTick = clock.after(memberlist.heartbeatMs, () => this.#tick())
 
     this.#sweepMembers()
-    this.describe()
+    this.publishDescription()
     diagnosis.tick()
     this.monitor.update()
     this.#reporter.tick()
-    store.retry(this.#run.incarnation)
+    store.retryFailedWrites(this.#identity.incarnation)
 
     lasting.checkClocks()
-    this.#events.run(lasting.tidy(settings.deletionsMax))
-    this.#events.run(author.tidy())
-    readiness.save()
+    this.#events.run(lasting.pruneTombstones(settings.deletionsMax))
+    this.#events.run(localWriter.cleanUp())
+    readiness.persist()
     scheduler.tick()
     this.#events.flush()
   }
 
   #sweepMembers(): void {
-    const { departures, roster } = this.parts
-    const forgotten = departures.forgotten()
-    const unlisted = roster.missing().filter(({ peer }) => forgotten.has(peer))
+    const { departures, knownServers } = this.components
+    const forgotten = departures.forgottenPeers()
+    const forgottenServers = knownServers.missing().filter(({ peer }) => forgotten.has(peer))
     departures.sweep()
-    if (roster.update(forgotten)) this.#setSeeds()
-    for (const server of unlisted) this.#reporter.reportForgotten(server)
+    if (knownServers.update(forgotten)) this.#setSeeds()
+    for (const server of forgottenServers) this.#reporter.reportForgotten(server)
   }
 
   #setSeeds(): void {
-    this.parts.dialler.setSeeds(this.#peers, this.parts.roster.addresses)
+    this.components.dialler.setSeeds(this.#peers, this.components.knownServers.addresses)
   }
 }
 
@@ -474,7 +501,7 @@ const goodbyeOf = (returnMs: number): Goodbye =>
   returnMs > 0 ? { kind: 'restarts', withinMs: returnMs } : { kind: 'leaves' }
 
 /** The entity ID of a node that was given none, and has none in its store. */
-function firstEntityOf({ dataDirectory }: Settings, peer: string): EntityId {
-  if (dataDirectory === undefined) return derivedEntityId(peer)
-  return derivedEntityId(`${interfaceEntityId() ?? peer} ${resolve(dataDirectory)}`)
+function deriveInitialEntityId({ dataDirectory }: Settings, peer: string): EntityId {
+  if (dataDirectory === undefined) return deriveEntityId(peer)
+  return deriveEntityId(`${entityIdFromInterfaces() ?? peer} ${resolve(dataDirectory)}`)
 }

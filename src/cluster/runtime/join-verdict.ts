@@ -10,21 +10,21 @@
  *
  * So B waits for its seed, and tells C that it is `fetching`. C asks again until that is over.
  */
-import type { Stage } from '../feed/messages.ts'
+import type { JoinStage } from '../feed/messages.ts'
 
 /** Another node from which states can arrive. */
-export interface Source {
+export interface JoinSource {
   /** `found` by discovery or in a sync, `opening` if it is alive and being dialled. */
   readonly link: 'connected' | 'opening' | 'relayed' | 'found'
   /** What it said in the last complete sync. */
-  readonly stage: Stage | undefined
+  readonly stage: JoinStage | undefined
   /** Whether a sync with it has found lasting values, and has not brought them all yet. */
   readonly isAhead: boolean
   readonly isFeedMissing: boolean
 }
 
-export interface JoinFacts<Of extends Source = Source> {
-  readonly sources: readonly Of[]
+export interface JoinInputs<TSource extends JoinSource = JoinSource> {
+  readonly sources: readonly TSource[]
   /** The furthest that any sync has got: with a node that has joined, or with a `starting` one. */
   readonly syncedWith: 'joined' | 'starting' | 'none'
   /**
@@ -33,7 +33,7 @@ export interface JoinFacts<Of extends Source = Source> {
    */
   readonly seeds: 'dialling' | 'retrying' | 'tried'
   /** Whether a far server of the last run is missing, and is still within its timeout. */
-  readonly missesFarServer: boolean
+  readonly isFarServerMissing: boolean
   readonly isSyncing: boolean
   /** Whether the keys of a feed are still being computed. */
   readonly isApplying: boolean
@@ -42,49 +42,57 @@ export interface JoinFacts<Of extends Source = Source> {
 }
 
 /** What a node waits for, and from which sources. */
-export interface Wait<Of extends Source = Source> {
+export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
   readonly reason: 'values' | 'feeds' | 'neighbours' | 'far-server' | 'seed' | 'search'
-  readonly sources: readonly Of[]
+  readonly sources: readonly TSource[]
 }
 
 /** Undefined if the node has joined. The first row that applies decides. */
-export function waitOf<Of extends Source>(facts: JoinFacts<Of>): Wait<Of> | undefined {
-  const { sources, syncedWith } = facts
+export function findJoinBlocker<TSource extends JoinSource>(
+  inputs: JoinInputs<TSource>,
+): JoinBlocker<TSource> | undefined {
+  const { sources, syncedWith } = inputs
 
   const ahead = sources.filter(({ isAhead }) => isAhead)
   if (ahead.length > 0) return { reason: 'values', sources: ahead }
 
-  const unread = sources.filter(({ link, isFeedMissing }) => isFeedMissing && link !== 'found')
-  if (unread.length > 0 || facts.isApplying) return { reason: 'feeds', sources: unread }
+  const withMissingFeed = sources.filter(
+    ({ link, isFeedMissing }) => isFeedMissing && link !== 'found',
+  )
+  if (withMissingFeed.length > 0 || inputs.isApplying) {
+    return { reason: 'feeds', sources: withMissingFeed }
+  }
 
-  const promising = syncedWith === 'joined' ? [] : sources.filter(mayBringValues)
-  if (promising.length > 0) return { reason: 'neighbours', sources: promising }
+  const possibleValueSources = syncedWith === 'joined' ? [] : sources.filter(mayBringValues)
+  if (possibleValueSources.length > 0) {
+    return { reason: 'neighbours', sources: possibleValueSources }
+  }
 
-  if (facts.missesFarServer) return { reason: 'far-server', sources: [] }
-  if (awaitsSeed(facts)) return { reason: 'seed', sources: [] }
-  if (!facts.isPastDeadline && isSearching(facts)) return { reason: 'search', sources: [] }
+  if (inputs.isFarServerMissing) return { reason: 'far-server', sources: [] }
+  if (awaitsSeed(inputs)) return { reason: 'seed', sources: [] }
+  if (!inputs.isPastDeadline && isSearching(inputs)) return { reason: 'search', sources: [] }
   return undefined
 }
 
 /** What a node that has not joined tells a neighbour. The facts must leave that neighbour out. */
-export function stageOf({ sources, seeds }: JoinFacts): Stage {
-  const isSending = ({ link, isAhead, isFeedMissing }: Source): boolean =>
+export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
+  const isSending = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
     isAhead || (link === 'connected' && isFeedMissing)
   return seeds === 'dialling' || sources.some(isSending) ? 'fetching' : 'searching'
 }
 
-const mayBringValues = ({ link, stage }: Source): boolean =>
+const mayBringValues = ({ link, stage }: JoinSource): boolean =>
   link === 'connected' && stage !== 'searching'
 
 /** The less a node has, the longer it waits for an address that has not answered. */
-function awaitsSeed({ seeds, syncedWith }: JoinFacts): boolean {
+function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
   if (syncedWith === 'none') return seeds !== 'tried'
   return syncedWith === 'starting' && seeds === 'dialling'
 }
 
-function isSearching({ sources, syncedWith, isSyncing }: JoinFacts): boolean {
-  const isOnItsWay = ({ link, isFeedMissing }: Source): boolean =>
+function isSearching({ sources, syncedWith, isSyncing }: JoinInputs): boolean {
+  const isExpected = ({ link, isFeedMissing }: JoinSource): boolean =>
     link === 'opening' || isFeedMissing
-  const canHearOfMore = isSyncing && syncedWith !== 'joined'
-  return sources.length === 0 || canHearOfMore || sources.some(isOnItsWay)
+  const mayLearnOfMore = isSyncing && syncedWith !== 'joined'
+  return sources.length === 0 || mayLearnOfMore || sources.some(isExpected)
 }

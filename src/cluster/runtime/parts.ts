@@ -2,19 +2,19 @@
 import { ClusterState } from '../../model/cluster-state.ts'
 import type { EventSink } from '../event-queue.ts'
 import { OwnFeed } from '../feed/own-feed.ts'
-import { Diagnosis } from '../membership/connectivity/diagnosis.ts'
+import { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
 import { Dialler } from '../membership/connectivity/dialler.ts'
 import { Departures } from '../membership/departures.ts'
 import type { MembershipEvent } from '../membership/events.ts'
 import { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import { Memberlist } from '../membership/memberlist.ts'
-import { Roster } from '../membership/roster.ts'
+import { KnownServers } from '../membership/roster.ts'
 import { Libp2pNetwork } from '../network/libp2p-network.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import { Telemetry } from '../telemetry.ts'
 import { Readiness } from './readiness.ts'
-import { Author } from '../replication/author.ts'
+import { LocalWriter } from '../replication/author.ts'
 import { EntryLimit } from '../replication/entry-limit.ts'
 import type { ReplicationEvent } from '../replication/events.ts'
 import { Gossip } from '../replication/gossip.ts'
@@ -23,39 +23,43 @@ import { Receiver } from '../replication/receiver.ts'
 import { Replica } from '../replication/replica.ts'
 import { SyncClient } from '../replication/sync/client.ts'
 import { DigestExchange } from '../replication/sync/compat-0.4.ts'
-import { Descent } from '../replication/sync/descent.ts'
+import { MerkleDiffPolicy } from '../replication/sync/descent.ts'
 import { Drain } from '../replication/sync/drain.ts'
 import { LastingExchange } from '../replication/sync/lasting-exchange.ts'
-import { Receipts } from '../replication/sync/receipts.ts'
+import { Acknowledgements } from '../replication/sync/receipts.ts'
 import { SyncScheduler } from '../replication/sync/scheduler.ts'
 import { SyncServer } from '../replication/sync/server.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 
 export type EngineEvent = MembershipEvent | ReplicationEvent
 
-export type Parts = Readonly<ReturnType<typeof createParts>>
+export type Components = Readonly<ReturnType<typeof createComponents>>
 
-export function createParts(settings: Settings, store: NodeStore, events: EventSink<EngineEvent>) {
+export function createComponents(
+  settings: Settings,
+  store: NodeStore,
+  events: EventSink<EngineEvent>,
+) {
   const { clock } = settings
   const telemetry = new Telemetry(settings.log, clock)
   const network: Network =
     settings.network?.() ??
     new Libp2pNetwork({ ...settings, hasSecondPort: store.hasSecondPort }, telemetry)
-  const own = new OwnFeed(settings.identity())
+  const ownFeed = new OwnFeed(settings.identity())
   const incarnation = Math.max(clock.wallMs(), store.incarnation + 1)
 
-  const memberlist = new Memberlist(own, clock, settings.heartbeatMs)
+  const memberlist = new Memberlist(ownFeed, clock, settings.heartbeatMs)
   const detector = new FailureDetector(memberlist, network, clock, events)
   const departures = new Departures(memberlist, detector, clock)
-  const roster = new Roster(memberlist, store)
+  const knownServers = new KnownServers(memberlist, store)
   const dialler = new Dialler(memberlist, network, clock, events, telemetry)
-  const diagnosis = new Diagnosis({
+  const diagnosis = new ConnectivityDiagnosis({
     memberlist,
     dialler,
     network,
     clock,
     isSearching: settings.mdns !== false,
-    farTimeoutMs: Math.max(0, ...Object.values(store.far)),
+    farTimeoutMs: Math.max(0, ...Object.values(store.farTimeouts)),
   })
 
   const states = new Map(
@@ -77,27 +81,43 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     telemetry,
   })
   const gossip = new Gossip({ memberlist, detector, receiver, network, clock, events })
-  const receipts = new Receipts(own)
-  const author = new Author({
+  const acks = new Acknowledgements(ownFeed)
+  const localWriter = new LocalWriter({
     settings,
-    own,
+    ownFeed,
     incarnation,
     replica,
     lasting,
     entryLimit,
     gossip,
-    receipts,
+    acks,
     store,
   })
 
-  const exchange = new LastingExchange(lasting, clock)
-  const digests = new DigestExchange({ memberlist, states, lasting, clock, events })
-  const bothSides = { memberlist, receiver, gossip, exchange, digests, receipts, clock, events }
-  const server = new SyncServer({ ...bothSides, states })
-  const descent = new Descent(memberlist, lasting, clock)
-  const client = new SyncClient({ ...bothSides, descent, detector, dialler, network, telemetry })
-  const scheduler = new SyncScheduler({ memberlist, detector, client, descent, clock })
-  const drain = new Drain({ memberlist, detector, gossip, client, network, clock })
+  const lastingExchange = new LastingExchange(lasting, clock)
+  const digestExchange = new DigestExchange({ memberlist, states, lasting, clock, events })
+  const sharedSyncDeps = {
+    memberlist,
+    receiver,
+    gossip,
+    lastingExchange,
+    digestExchange,
+    acks,
+    clock,
+    events,
+  }
+  const syncServer = new SyncServer({ ...sharedSyncDeps, states })
+  const diffPolicy = new MerkleDiffPolicy(memberlist, lasting, clock)
+  const syncClient = new SyncClient({
+    ...sharedSyncDeps,
+    diffPolicy,
+    detector,
+    dialler,
+    network,
+    telemetry,
+  })
+  const scheduler = new SyncScheduler({ memberlist, detector, syncClient, diffPolicy, clock })
+  const drain = new Drain({ memberlist, detector, gossip, syncClient, network, clock })
 
   const { seeds } = dialler
   const readiness = new Readiness({
@@ -106,16 +126,16 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     replica,
     seeds,
     diagnosis,
-    client,
+    syncClient,
     scheduler,
     store,
     clock,
     telemetry,
   })
 
-  const surroundings = { settings, clock, store, network, telemetry, incarnation }
-  const membership = { memberlist, detector, departures, roster, dialler, seeds, diagnosis }
-  const replication = { lasting, replica, entryLimit, receiver, gossip, author }
-  const sync = { server, client, scheduler, drain, receipts }
-  return { ...surroundings, ...membership, ...replication, ...sync, readiness }
+  const environment = { settings, clock, store, network, telemetry, incarnation }
+  const membership = { memberlist, detector, departures, knownServers, dialler, seeds, diagnosis }
+  const replication = { lasting, replica, entryLimit, receiver, gossip, localWriter }
+  const sync = { syncServer, syncClient, scheduler, drain, acks }
+  return { ...environment, ...membership, ...replication, ...sync, readiness }
 }

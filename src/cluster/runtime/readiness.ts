@@ -1,12 +1,12 @@
 /** Collects the facts for `join-verdict.ts` while a node starts, and asks for those that it lacks. */
 import { every, type Cancel, type Clock } from '../environment.ts'
-import type { Stage } from '../feed/messages.ts'
-import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
-import { handshakeMs, type Seeds } from '../membership/connectivity/seeds.ts'
+import type { JoinStage } from '../feed/messages.ts'
+import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
+import { handshakeTimeoutMs, type Seeds } from '../membership/connectivity/seeds.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
-import { hasEnded } from '../membership/liveness/health.ts'
+import { isDeadOrLeft } from '../membership/liveness/health.ts'
 import { wanTimeoutRangeMs } from '../membership/liveness/timeouts.ts'
-import { isDescribed, placeOf, type Member } from '../membership/member.ts'
+import { isDescribed, formatMember, type Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import { limits } from '../network/limits.ts'
 import type { Replica } from '../replication/replica.ts'
@@ -14,16 +14,22 @@ import type { SyncClient } from '../replication/sync/client.ts'
 import type { SyncScheduler } from '../replication/sync/scheduler.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { Telemetry } from '../telemetry.ts'
-import { stageOf, waitOf, type JoinFacts, type Source, type Wait } from './join-verdict.ts'
+import {
+  joinStageOf,
+  findJoinBlocker,
+  type JoinInputs,
+  type JoinSource,
+  type JoinBlocker,
+} from './join-verdict.ts'
 
 /** How often a node that starts checks whether it has joined. */
-const lookMs = 25
+const pollIntervalMs = 25
 
 /** A neighbour that this node waits for is asked again after this time. */
-const repeatMs = 200
+const resyncIntervalMs = 200
 
 /** Each phrase continues "this node waits for". */
-const phrases: Readonly<Record<Wait['reason'], (servers: string) => string>> = {
+const blockerPhrases: Readonly<Record<JoinBlocker['reason'], (servers: string) => string>> = {
   values: (servers) => `the shared values of ${servers}`,
   feeds: (servers) => `the states of ${servers}`,
   neighbours: (servers) => `the initial sync of ${servers}`,
@@ -32,19 +38,22 @@ const phrases: Readonly<Record<Wait['reason'], (servers: string) => string>> = {
   search: () => 'other servers to be discovered',
 }
 
-interface MemberSource extends Source {
+interface MemberSource extends JoinSource {
   readonly member: Member
 }
 
-export interface ReadinessParts {
+export interface ReadinessDependencies {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
   readonly seeds: Pick<Seeds, 'all' | 'isConnecting' | 'isInFirstDial'>
-  readonly diagnosis: Pick<Diagnosis, 'stalled'>
-  readonly client: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
+  readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers'>
+  readonly syncClient: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
   readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
-  readonly store: Pick<NodeStore, 'far' | 'keepFar' | 'isRestored' | 'keepJoined'>
+  readonly store: Pick<
+    NodeStore,
+    'farTimeouts' | 'persistFarTimeouts' | 'isRestored' | 'persistJoined'
+  >
   readonly clock: Clock
   readonly telemetry: Telemetry
 }
@@ -53,24 +62,26 @@ export class Readiness {
   /** When this node was ready to meet others. */
   #startedAt = Number.POSITIVE_INFINITY
   /** When it last asked its neighbours again. */
-  #askedAt = Number.NEGATIVE_INFINITY
+  #lastResyncAt = Number.NEGATIVE_INFINITY
   /** Undefined once this node has joined. */
-  #wait: Wait<MemberSource> | undefined = { reason: 'search', sources: [] }
-  #cancelLooks: Cancel = () => {}
+  #blocker: JoinBlocker<MemberSource> | undefined = { reason: 'search', sources: [] }
+  #cancelPolling: Cancel = () => {}
 
-  constructor(private readonly parts: ReadinessParts) {}
+  constructor(private readonly deps: ReadinessDependencies) {}
 
   /** Once true it stays true. */
   get hasJoined(): boolean {
-    return this.#wait === undefined
+    return this.#blocker === undefined
   }
 
   /** Continues "this node waits for". Undefined once it has joined. */
   get waitingFor(): string | undefined {
-    if (this.#wait === undefined) return undefined
+    if (this.#blocker === undefined) return undefined
 
-    const places = this.#wait.sources.map(({ member }) => placeOf(member))
-    return phrases[this.#wait.reason](places.slice(0, 3).join(', ') || 'the other servers')
+    const labels = this.#blocker.sources.map(({ member }) => formatMember(member))
+    return blockerPhrases[this.#blocker.reason](
+      labels.slice(0, 3).join(', ') || 'the other servers',
+    )
   }
 
   /**
@@ -78,67 +89,67 @@ export class Readiness {
    * suffice once a far server has had the time to connect, and has not.
    */
   get isReadable(): boolean {
-    const { store, clock } = this.parts
-    if (this.#wait?.reason !== 'far-server') return this.hasJoined
+    const { store, clock } = this.deps
+    if (this.#blocker?.reason !== 'far-server') return this.hasJoined
 
-    const isOverdue = clock.now() >= this.#startedAt + handshakeMs
+    const isOverdue = clock.now() >= this.#startedAt + handshakeTimeoutMs
     return store.isRestored && isOverdue && this.#seedProgress([]) !== 'dialling'
   }
 
   /** What this node tells a neighbour. It expects nothing from that one, or both would wait. */
-  stageFor(asker: string): Stage {
-    return this.hasJoined ? 'joined' : stageOf(this.#facts(asker))
+  stageFor(requester: string): JoinStage {
+    return this.hasJoined ? 'joined' : joinStageOf(this.#collectJoinInputs(requester))
   }
 
   start(): void {
-    const { clock } = this.parts
+    const { clock } = this.deps
     this.#startedAt = clock.now()
-    this.#cancelLooks = every(clock, lookMs, () => this.#look())
+    this.#cancelPolling = every(clock, pollIntervalMs, () => this.#poll())
   }
 
   stop(): void {
-    this.#cancelLooks()
+    this.#cancelPolling()
   }
 
   /**
    * Stores for the next run that the disk is complete, and which members are far. Behind NAT it is
    * they who must connect, and nothing shows that they are on their way.
    */
-  save(): void {
-    const { memberlist, detector, client, store } = this.parts
+  persist(): void {
+    const { memberlist, detector, syncClient, store } = this.deps
     if (!this.hasJoined) return
-    if (client.firstSyncAt !== undefined) store.keepJoined()
+    if (syncClient.firstSyncAt !== undefined) store.persistJoined()
 
     // The timeouts are rounded coarsely, so that they are seldom written.
-    const stepMs = wanTimeoutRangeMs.min
+    const roundingMs = wanTimeoutRangeMs.min
     const timeouts: Record<string, number> = {}
     for (const { feed, health } of memberlist.live()) {
       const distance = detector.distanceOf(health)
       if (!feed.isActive || distance.kind === 'near') continue
-      timeouts[feed.entity] = Math.ceil(distance.timeoutMs / stepMs) * stepMs
+      timeouts[feed.entity] = Math.ceil(distance.timeoutMs / roundingMs) * roundingMs
     }
-    store.keepFar(timeouts)
+    store.persistFarTimeouts(timeouts)
   }
 
-  #look(): void {
-    const { clock, telemetry } = this.parts
-    const before = this.#wait
-    this.#wait = waitOf(this.#facts())
+  #poll(): void {
+    const { clock, telemetry } = this.deps
+    const previousBlocker = this.#blocker
+    this.#blocker = findJoinBlocker(this.#collectJoinInputs())
 
-    if (this.#wait === undefined) {
-      this.#cancelLooks()
+    if (this.#blocker === undefined) {
+      this.#cancelPolling()
       telemetry.debug(`this node is ready after ${Math.round(clock.now() - this.#startedAt)} ms`)
       return
     }
-    if (this.#wait.reason !== before?.reason) {
+    if (this.#blocker.reason !== previousBlocker?.reason) {
       telemetry.debug(`this node waits for ${this.waitingFor}`)
     }
-    this.#askAgain(this.#wait)
+    this.#resyncWithSources(this.#blocker)
   }
 
-  #askAgain({ reason, sources }: Wait<MemberSource>): void {
-    const { scheduler, clock } = this.parts
-    if (reason === 'feeds' || clock.now() < this.#askedAt + repeatMs) return
+  #resyncWithSources({ reason, sources }: JoinBlocker<MemberSource>): void {
+    const { scheduler, clock } = this.deps
+    if (reason === 'feeds' || clock.now() < this.#lastResyncAt + resyncIntervalMs) return
 
     // This node has all feeds by now, so far neighbours need not take turns. But it does not compete
     // for the WAN link with a near one that is fetching.
@@ -147,29 +158,29 @@ export class Readiness {
     const isParallel = reason === 'neighbours' && areFar
     if (members.length === 0 || (scheduler.isSyncing && !isParallel)) return
 
-    this.#askedAt = clock.now()
+    this.#lastResyncAt = clock.now()
     for (const { peer } of members) {
       if (isParallel) scheduler.requestNow('joining', peer)
       else scheduler.request('joining', peer)
     }
   }
 
-  #facts(...ignoredPeers: readonly string[]): JoinFacts<MemberSource> {
-    const { memberlist, replica, client, scheduler, store, clock } = this.parts
+  #collectJoinInputs(...ignoredPeers: readonly string[]): JoinInputs<MemberSource> {
+    const { memberlist, replica, syncClient, scheduler, store, clock } = this.deps
     const now = clock.now()
 
     const feeds = memberlist.all().map(({ feed }) => feed)
-    const known = new Set(
+    const completeEntities = new Set(
       feeds.filter((feed) => feed.isActive && feed.isComplete).map(({ entity }) => entity),
     )
     const members = this.#reachableMembers().filter(({ peer }) => !ignoredPeers.includes(peer))
 
     return {
-      sources: members.map((member) => sourceOf(member, known)),
-      syncedWith: client.syncedWith,
+      sources: members.map((member) => sourceOf(member, completeEntities)),
+      syncedWith: syncClient.syncedWith,
       seeds: this.#seedProgress(ignoredPeers),
-      missesFarServer: Object.entries(store.far).some(
-        ([entity, timeoutMs]) => now < this.#startedAt + timeoutMs && !known.has(entity),
+      isFarServerMissing: Object.entries(store.farTimeouts).some(
+        ([entity, timeoutMs]) => now < this.#startedAt + timeoutMs && !completeEntities.has(entity),
       ),
       isSyncing: scheduler.isSyncing,
       isApplying: replica.isSwitching,
@@ -182,43 +193,50 @@ export class Readiness {
    * and it would present the values of its last run as current.
    */
   #searchDeadline(): number {
-    const { memberlist, seeds, client, store } = this.parts
-    const { firstSyncAt } = client
-    if (firstSyncAt !== undefined) return Math.max(this.#startedAt, firstSyncAt) + limits.aloneMs
+    const { memberlist, seeds, syncClient, store } = this.deps
+    const { firstSyncAt } = syncClient
+    if (firstSyncAt !== undefined) {
+      return Math.max(this.#startedAt, firstSyncAt) + limits.discoveryTimeoutMs
+    }
 
     const knowsOthers = seeds.all.some(({ peer }) => peer !== memberlist.self.peer)
-    return this.#startedAt + (store.isRestored && knowsOthers ? handshakeMs : limits.aloneMs)
+    return (
+      this.#startedAt +
+      (store.isRestored && knowsOthers ? handshakeTimeoutMs : limits.discoveryTimeoutMs)
+    )
   }
 
-  #seedProgress(ignoredPeers: readonly string[]): JoinFacts['seeds'] {
-    const { memberlist, seeds, store, clock } = this.parts
+  #seedProgress(ignoredPeers: readonly string[]): JoinInputs['seeds'] {
+    const { memberlist, seeds, store, clock } = this.deps
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
     if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
 
     // The network can come up seconds after the node, so even restored values wait for a retry.
-    const canUseDisk = store.isRestored && clock.now() >= this.#startedAt + handshakeMs
+    const canUseDisk = store.isRestored && clock.now() >= this.#startedAt + handshakeTimeoutMs
     return seeds.isConnecting && !canUseDisk ? 'retrying' : 'tried'
   }
 
   /** The states of the other members do not arrive, however long this node waits. */
   #reachableMembers(): Member[] {
-    const { memberlist, diagnosis, client } = this.parts
-    const stalled = diagnosis.stalled()
+    const { memberlist, diagnosis, syncClient } = this.deps
+    const stalled = diagnosis.stalledMembers()
     // The feed of a run that has stopped comes with the first sync, or never.
     const isLost = (member: Member): boolean =>
-      member.health.returnsAt !== undefined && !isDescribed(member) && client.syncedWith !== 'none'
+      member.health.restartDeadline !== undefined &&
+      !isDescribed(member) &&
+      syncClient.syncedWith !== 'none'
     // A neighbour whose feed is ignored still sends its lasting values in a sync.
     const canSend = ({ feed, isConnected }: Member): boolean => isConnected || !feed.isIgnored
 
     return memberlist
       .others()
-      .filter((member) => !hasEnded(member) && !isLost(member))
+      .filter((member) => !isDeadOrLeft(member) && !isLost(member))
       .filter((member) => canSend(member) && !stalled.includes(member))
   }
 }
 
 /** `known` are the entities whose states this node has. */
-function sourceOf(member: Member, known: ReadonlySet<string>): MemberSource {
+function sourceOf(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
   return {
     member,
@@ -226,11 +244,12 @@ function sourceOf(member: Member, known: ReadonlySet<string>): MemberSource {
     stage: sync.stage,
     // After a sync that was cut off, this node waits until the member is dead or relayed.
     isAhead: sync.isAhead && (isConnected || status === 'suspect'),
-    isFeedMissing: !feed.isIgnored && !known.has(feed.entity) && !(wasElected && feed.isComplete),
+    isFeedMissing:
+      !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),
   }
 }
 
-function linkOf({ isConnected, status, contact }: Member): Source['link'] {
+function linkOf({ isConnected, status, contact }: Member): JoinSource['link'] {
   if (isConnected) return 'connected'
   if (status === 'unheard') return 'found'
   return status === 'alive' && contact.addresses.length > 0 ? 'opening' : 'relayed'

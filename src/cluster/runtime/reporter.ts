@@ -1,29 +1,29 @@
 /** Tells the application and the log what has changed: keys and members. */
 import type { StateEvent } from '../../model/cluster-state.ts'
-import { copyOf } from '../../model/value.ts'
-import type { Inspected } from '../inspection/inspected.ts'
-import { channelsOf, reasonOf, speakerOf, statusOf } from '../inspection/members.ts'
-import { isDescribed, labelOf, serverOf, type Member } from '../membership/member.ts'
+import { deepCopy } from '../../model/value.ts'
+import type { InspectedNode } from '../inspection/inspected.ts'
+import { channelsOf, statusReasonOf, activeIncarnationOf, statusOf } from '../inspection/members.ts'
+import { isDescribed, labelOf, serverIdOf, type Member } from '../membership/member.ts'
 import type { MemberEvent, MemberStatus, NodeEvents } from '../views.ts'
 
 /** Where the events of a run go. */
-export interface Listeners {
+export interface NodeListeners {
   emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void
   has(name: keyof NodeEvents): boolean
 }
 
 export class Reporter {
   /** The last reported status of each server. */
-  readonly #statuses = new Map<string, MemberStatus>()
-  #hasMetCluster = false
+  readonly #reportedStatuses = new Map<string, MemberStatus>()
+  #hasLoggedJoin = false
 
   constructor(
-    private readonly node: Inspected,
-    private readonly listeners: Listeners,
+    private readonly deps: InspectedNode,
+    private readonly listeners: NodeListeners,
   ) {}
 
   reportState(event: StateEvent): void {
-    const { channels, clock } = this.node.settings
+    const { channels, clock } = this.deps.settings
     const { channel, key } = event
     if (channels.get(channel)?.subscribe !== true) return
 
@@ -32,74 +32,75 @@ export class Reporter {
       this.listeners.emit('change', {
         channel,
         key,
-        before: copyOf(before),
-        after: copyOf(after),
+        before: deepCopy(before),
+        after: deepCopy(after),
         by,
       })
     } else if (this.listeners.has('entry')) {
       const { entity, entry } = event
       const time = entry?.time ?? clock.wallMs()
-      this.listeners.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time })
+      this.listeners.emit('entry', { channel, key, entity, value: deepCopy(entry?.value), time })
     }
   }
 
   /** Logs the new status of a run, with its reason in the table of `src/README.md`. */
   reportVerdict(member: Member): void {
     const { status, reason } = member.health.verdict
-    this.node.telemetry.debug(`status of ${labelOf(member)}: ${status} (${reason})`)
+    this.deps.telemetry.debug(`status of ${labelOf(member)}: ${status} (${reason})`)
   }
 
   /**
    * Reports the server of a member if its status has changed. Its runs take over from each other.
    */
   reportMember(member: Member): void {
-    const { memberlist } = this.node
-    const server = serverOf(member)
-    if (!isDescribed(member) || server === serverOf(memberlist.self)) return
+    const { memberlist } = this.deps
+    const server = serverIdOf(member)
+    if (!isDescribed(member) || server === serverIdOf(memberlist.self)) return
 
     const { entity, name } = member.description
     // A forgotten member is no longer listed.
     const isForgotten = member.health.verdict.reason === 'forgotten'
-    const speaker = speakerOf(memberlist, entity, name) ?? (isForgotten ? member : undefined)
-    if (speaker === undefined) return
+    const activeIncarnation =
+      activeIncarnationOf(memberlist, entity, name) ?? (isForgotten ? member : undefined)
+    if (activeIncarnation === undefined) return
 
-    const from = this.#statuses.get(server)
-    const to = statusOf(speaker, memberlist)
-    const reason = reasonOf(speaker)
+    const from = this.#reportedStatuses.get(server)
+    const to = statusOf(activeIncarnation, memberlist)
+    const reason = statusReasonOf(activeIncarnation)
     this.#reportStatus({ entity, name, from, to, ...(reason !== undefined && { reason }) })
   }
 
   /** Reports that a server was forgotten which only the roster still knew. */
   reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
-    const from = this.#statuses.get(`${entity} ${name}`) ?? 'dead'
+    const from = this.#reportedStatuses.get(`${entity} ${name}`) ?? 'dead'
     this.#reportStatus({ entity, name, from, to: 'left' })
   }
 
   /** Warns if the data directory brings lasting values from a cluster with another name. */
-  reportMove(earlierCluster: string | undefined): void {
-    const { cluster, dataDirectory, log } = this.node.settings
-    if (earlierCluster === undefined || earlierCluster === cluster) return
+  reportClusterChange(previousCluster: string | undefined): void {
+    const { cluster, dataDirectory, log } = this.deps.settings
+    if (previousCluster === undefined || previousCluster === cluster) return
 
-    const channels = channelsOf(this.node)
+    const channels = channelsOf(this.deps)
     const values = channels.reduce((sum, { lastingValues = 0 }) => sum + lastingValues, 0)
     const deletions = channels.reduce((sum, channel) => sum + (channel.deletions ?? 0), 0)
     if (values + deletions === 0) return
 
     log.warn(
-      `this node was in the cluster "${earlierCluster}", and brings its lasting values (${values}) and ` +
+      `this node was in the cluster "${previousCluster}", and brings its lasting values (${values}) and ` +
         `deletions (${deletions}) to "${cluster}", where the later write of each key wins. To begin ` +
         `empty, a node must start without its store in ${dataDirectory ?? 'the data directory'}`,
     )
   }
 
   /** Warns of lasting writes that a stop could not hand over. */
-  reportStranded(count: number): void {
-    const { settings, store, readiness } = this.node
+  reportUnacknowledgedWrites(count: number): void {
+    const { settings, store, readiness } = this.deps
     if (count === 0) return
 
     const writes = count === 1 ? '1 write' : `${count} writes`
     const message = `this node stops with ${writes} that no other node has confirmed`
-    if (store.keepsLastingValues) {
+    if (store.persistsLastingValues) {
       settings.log.warn(`${message}: its next start will send them`)
       return
     }
@@ -112,28 +113,28 @@ export class Reporter {
 
   /** Call it once for each heartbeat. */
   tick(): void {
-    const listed = new Set(this.node.memberlist.all().map(serverOf))
-    for (const server of this.#statuses.keys()) {
-      if (!listed.has(server)) this.#statuses.delete(server)
+    const listed = new Set(this.deps.memberlist.all().map(serverIdOf))
+    for (const server of this.#reportedStatuses.keys()) {
+      if (!listed.has(server)) this.#reportedStatuses.delete(server)
     }
   }
 
   #reportStatus(event: MemberEvent): void {
     const { entity, name, from, to, reason } = event
     if (to === from) return
-    this.#statuses.set(`${entity} ${name}`, to)
+    this.#reportedStatuses.set(`${entity} ${name}`, to)
 
     const change = to === 'left' ? `${name} has left the cluster` : `${name} is ${to}`
-    const line = reason === undefined ? change : `${change}: ${reason}`
-    this.node.settings.log[to === 'suspect' ? 'debug' : 'info'](line, { entity })
-    if (to === 'alive') this.#reportFirstMeeting()
+    const message = reason === undefined ? change : `${change}: ${reason}`
+    this.deps.settings.log[to === 'suspect' ? 'debug' : 'info'](message, { entity })
+    if (to === 'alive') this.#logJoinOnce()
     this.listeners.emit('member', event)
   }
 
-  #reportFirstMeeting(): void {
-    const { name, cluster, log } = this.node.settings
-    const { entity } = this.node.memberlist.self.feed
-    if (!this.#hasMetCluster) log.info(`${name} joined the cluster ${cluster} as ${entity}`)
-    this.#hasMetCluster = true
+  #logJoinOnce(): void {
+    const { name, cluster, log } = this.deps.settings
+    const { entity } = this.deps.memberlist.self.feed
+    if (!this.#hasLoggedJoin) log.info(`${name} joined the cluster ${cluster} as ${entity}`)
+    this.#hasLoggedJoin = true
   }
 }

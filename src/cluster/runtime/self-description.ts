@@ -4,98 +4,101 @@ import { messageOf } from '../../model/error.ts'
 import { descriptionKey } from '../feed/feed.ts'
 import type { Departures } from '../membership/departures.ts'
 import {
-  factsOf,
+  toMemberMetadata,
   type DescribedChannel,
   type Description,
-  type Facts,
+  type MemberMetadata,
 } from '../membership/description.ts'
 import { describeSite } from '../membership/liveness/distance.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
-import type { Roster } from '../membership/roster.ts'
+import type { KnownServers } from '../membership/roster.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import type { Gossip } from '../replication/gossip.ts'
 import type { Replica } from '../replication/replica.ts'
 
 /** What the application has told its node. It outlasts a run. */
-export interface Role {
+export interface ApplicationRole {
   isStandby: boolean
-  facts: () => Facts
+  getMetadata: () => MemberMetadata
 }
 
 /** Who this node is in the present run. */
-export interface Run {
+export interface IncarnationIdentity {
   readonly entity: EntityId
   readonly incarnation: number
 }
 
-export interface SelfDescriptionParts {
+export interface SelfDescriptionDependencies {
   readonly settings: Settings
-  readonly role: Readonly<Role>
+  readonly role: Readonly<ApplicationRole>
   readonly memberlist: Memberlist
-  readonly departures: Pick<Departures, 'forgets'>
-  readonly roster: Pick<Roster, 'partner'>
+  readonly departures: Pick<Departures, 'locallyForgottenPeers'>
+  readonly knownServers: Pick<KnownServers, 'partner'>
   readonly network: Pick<Network, 'addresses'>
-  readonly replica: Pick<Replica, 'setOwn'>
+  readonly replica: Pick<Replica, 'setOwnEntry'>
   readonly gossip: Pick<Gossip, 'commitSoon'>
 }
 
 export class SelfDescription {
   /** The last facts that the application gave. */
-  #facts: Facts = {}
-  #isFactsFailing = false
+  #metadata: MemberMetadata = {}
+  #isMetadataFailing = false
 
-  constructor(private readonly parts: SelfDescriptionParts) {}
+  constructor(private readonly deps: SelfDescriptionDependencies) {}
 
   /** Publishes the description if it has changed. */
-  publish(run: Run): void {
-    const { memberlist, replica, gossip } = this.parts
+  publish(identity: IncarnationIdentity): void {
+    const { memberlist, replica, gossip } = this.deps
     const { channel, key } = descriptionKey
-    this.#askForFacts()
-    const description = this.#describe(run)
-    const known = memberlist.self.feed.get(channel, key)
-    if (JSON.stringify(known?.value) === JSON.stringify(description)) return
+    this.#refreshMetadata()
+    const description = this.#createDescription(identity)
+    const published = memberlist.self.feed.get(channel, key)
+    if (JSON.stringify(published?.value) === JSON.stringify(description)) return
 
-    const time = (known?.time ?? 0) + 1
-    replica.setOwn(channel, key, { value: description, time, stamp: undefined })
+    const time = (published?.time ?? 0) + 1
+    replica.setOwnEntry(channel, key, { value: description, time, metadata: undefined })
     gossip.commitSoon()
   }
 
   /** A timer calls this, so an uncaught error of the application would end the process. */
-  #askForFacts(): void {
-    const { role, settings } = this.parts
+  #refreshMetadata(): void {
+    const { role, settings } = this.deps
     try {
-      this.#facts = factsOf(role.facts())
-      this.#isFactsFailing = false
+      this.#metadata = toMemberMetadata(role.getMetadata())
+      this.#isMetadataFailing = false
     } catch (error) {
       const message = `the function given to introduce throws "${messageOf(error)}": the earlier facts stay`
-      if (!this.#isFactsFailing) settings.log.warn(message)
-      this.#isFactsFailing = true
+      if (!this.#isMetadataFailing) settings.log.warn(message)
+      this.#isMetadataFailing = true
     }
   }
 
-  #describe({ entity, incarnation }: Run): Description {
-    const { settings, role, memberlist, departures, roster, network } = this.parts
+  #createDescription({ entity, incarnation }: IncarnationIdentity): Description {
+    const { settings, role, memberlist, departures, knownServers, network } = this.deps
     const { name, entityId, storage, dataDirectory, heartbeatMs } = settings
-    const { partner } = roster
-    const { forgets } = departures
+    const { partner } = knownServers
+    const { locallyForgottenPeers } = departures
     return {
       entity,
       name,
       incarnation,
       channels: describedChannelsOf(settings),
       addresses: network.addresses(),
-      facts: this.#facts,
+      facts: this.#metadata,
       isTemporary: [entityId, storage, dataDirectory].every((option) => option === undefined),
       ...(role.isStandby && { isStandby: true }),
       ...(partner !== undefined && { partner }),
       heartbeatMs,
       ...describeSite(memberlist.self, memberlist.live()),
-      ...(forgets.length > 0 && { forgets }),
+      ...(locallyForgottenPeers.length > 0 && { forgets: locallyForgottenPeers }),
     }
   }
 }
 
 function describedChannelsOf({ channels }: Settings): DescribedChannel[] {
-  return [...channels.values()].map((open) => ({ ...open, channel: open.channel.name }))
+  return [...channels.values()].map((openChannel) => ({
+    ...openChannel,
+    channel: openChannel.channel.name,
+  }))
 }

@@ -10,11 +10,11 @@
  */
 import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { inUse, isDiskFull } from './errors.ts'
+import { storeInUseError, isDiskFull } from './errors.ts'
 
 const descriptorDirectory = '/dev/fd'
 
-export class Claim {
+export class StoreClaim {
   /** Undefined after the release, and if the disk has no room for an empty file. */
   #descriptor: number | undefined
 
@@ -22,7 +22,7 @@ export class Claim {
   constructor(directory: string) {
     try {
       this.#descriptor = openSync(join(directory, 'CLAIM'), 'a')
-      if (isOpenTwice(this.#descriptor)) throw inUse(directory)
+      if (isOpenTwice(this.#descriptor)) throw storeInUseError(directory)
     } catch (error) {
       this.release()
       if (!isDiskFull(error)) throw error
@@ -35,14 +35,16 @@ export class Claim {
   }
 }
 
-function isOpenTwice(own: number): boolean {
-  const others = openDescriptors().filter((other) => other !== own)
-  const file = fileOf(own)
-  return others.some((other) => fileOf(other) === file)
+function isOpenTwice(ownDescriptor: number): boolean {
+  const otherDescriptors = listOpenDescriptors().filter(
+    (descriptor) => descriptor !== ownDescriptor,
+  )
+  const fileId = fileIdOf(ownDescriptor)
+  return otherDescriptors.some((descriptor) => fileIdOf(descriptor) === fileId)
 }
 
 /** Windows has no such list, and a sandbox can hide it. LevelDB then refuses the second node. */
-function openDescriptors(): number[] {
+function listOpenDescriptors(): number[] {
   try {
     return readdirSync(descriptorDirectory).map(Number)
   } catch (error) {
@@ -52,7 +54,7 @@ function openDescriptors(): number[] {
   }
 }
 
-function fileOf(descriptor: number): string | undefined {
+function fileIdOf(descriptor: number): string | undefined {
   try {
     const { dev, ino } = fstatSync(descriptor, { bigint: true })
     return `${dev}:${ino}`

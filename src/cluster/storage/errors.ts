@@ -5,7 +5,7 @@ import { types } from 'node:util'
 import { LampfieldError } from '../../model/error.ts'
 
 /** abstract-level wraps the reason in "database failed to open". */
-function reasonOf(error: unknown): NodeJS.ErrnoException {
+function rootCauseOf(error: unknown): NodeJS.ErrnoException {
   let reason = error as Error
   // `instanceof` would miss an error of another realm, such as one of Node.js under Jest.
   while (types.isNativeError(reason.cause)) reason = reason.cause
@@ -13,10 +13,10 @@ function reasonOf(error: unknown): NodeJS.ErrnoException {
 }
 
 export const isDiskFull = (error: unknown): boolean =>
-  /no space left|quota exceeded/i.test(reasonOf(error).message)
+  /no space left|quota exceeded/i.test(rootCauseOf(error).message)
 
 /** Returns a handler for `catch` that gives this result for a missing file, and throws otherwise. */
-export const ifMissing =
+export const fallbackIfMissing =
   <Result>(result: Result) =>
   (error: NodeJS.ErrnoException): Result => {
     if (error.code === 'ENOENT') return result
@@ -24,17 +24,17 @@ export const ifMissing =
   }
 
 /** The error for a store that cannot be opened or read. */
-export function unusable(directory: string, cause: unknown): LampfieldError {
+export function unusableStoreError(directory: string, cause: unknown): LampfieldError {
   if (cause instanceof LampfieldError) return cause
-  const { code, message: reason } = reasonOf(cause)
+  const { code, message: reason } = rootCauseOf(cause)
 
-  if (code === 'LEVEL_LOCKED') return inUse(directory, { cause })
+  if (code === 'LEVEL_LOCKED') return storeInUseError(directory, { cause })
 
   // Only certain damage is called so, because the remedy gives up the data. LevelDB reports a file
   // that is missing or cut off as an I/O error.
   const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(reason)
   if (code === 'LEVEL_CORRUPTION' || cause instanceof SyntaxError || isIncomplete) {
-    return damaged(directory, reason, { cause })
+    return damagedStoreError(directory, reason, { cause })
   }
 
   const isForbidden = /permission denied|not permitted|read-only|not a directory/i.test(reason)
@@ -45,20 +45,24 @@ export function unusable(directory: string, cause: unknown): LampfieldError {
   return new LampfieldError('data-directory-unusable', message, { cause })
 }
 
-export function inUse(directory: string, options?: ErrorOptions): LampfieldError {
+export function storeInUseError(directory: string, options?: ErrorOptions): LampfieldError {
   const message = `another node uses ${directory}: stop it, or give this one another data directory`
   return new LampfieldError('data-directory-in-use', message, options)
 }
 
-export function damaged(directory: string, reason: string, options?: ErrorOptions): LampfieldError {
+export function damagedStoreError(
+  directory: string,
+  reason: string,
+  options?: ErrorOptions,
+): LampfieldError {
   const remedy = `restore a copy, or move it away (mv ${directory} ${directory}.damaged) and start again`
   const message = `the store in ${directory} is damaged (${reason}). It was left as it is: ${remedy}`
   return new LampfieldError('store-damaged', message, options)
 }
 
 /** The error for a write that has failed. */
-export function notKept(directory: string, cause: unknown): LampfieldError {
+export function writeFailedError(directory: string, cause: unknown): LampfieldError {
   const remedy = isDiskFull(cause) ? ': free some disk space' : ''
-  const message = `${directory} cannot be written (${reasonOf(cause).message})${remedy}`
+  const message = `${directory} cannot be written (${rootCauseOf(cause).message})${remedy}`
   return new LampfieldError('not-kept', message, { cause })
 }

@@ -6,10 +6,22 @@ import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
 import type { Log } from '../environment.ts'
 import { version } from '../version.ts'
-import { Claim } from './claim.ts'
-import { damaged, ifMissing, isDiskFull, notKept, unusable } from './errors.ts'
+import { StoreClaim } from './claim.ts'
+import {
+  damagedStoreError,
+  fallbackIfMissing,
+  isDiskFull,
+  writeFailedError,
+  unusableStoreError,
+} from './errors.ts'
 import { openLevel } from './level.ts'
-import { contentOf, sealed, totalName, writtenSumOf, type Content } from './records.ts'
+import {
+  decodeStoreContent,
+  encodeRecord,
+  totalChecksumKey,
+  storedChecksumOf,
+  type StoreContent,
+} from './records.ts'
 import type { Storage } from './storage.ts'
 import { checkTables } from './tables.ts'
 
@@ -17,52 +29,56 @@ import { checkTables } from './tables.ts'
  * The number of the format. A change that earlier releases would misread gets a new number and a
  * directory of its own, so that they find their store as they left it.
  */
-export const format = 2
+export const storeFormat = 2
 
 /** Tells the format of a store, and the release that wrote it. LevelDB leaves this file alone. */
 const formatFile = 'FORMAT'
 
 /** An alarm gives this many names of damaged records. */
-const namesMax = 3
+const maxReportedNames = 3
 
 type Level = ClassicLevel
 
 /** Opens the store in a directory, and creates both if they are missing. */
 export async function openLevelStorage(directory: string, log: Log): Promise<Storage> {
-  let claim: Claim | undefined
+  let claim: StoreClaim | undefined
   try {
     await mkdir(directory, { recursive: true, mode: 0o700 })
-    const writer = await checkFiles(directory)
-    claim = new Claim(directory)
+    const writerVersion = await checkStoreFiles(directory)
+    claim = new StoreClaim(directory)
     await checkTables(directory, log)
 
-    const storage = new LevelStorage(directory, { claim, log, isLabelled: writer === version })
+    const storage = new LevelStorage(directory, {
+      claim,
+      log,
+      isFormatFileCurrent: writerVersion === version,
+    })
     await storage.open()
     return storage
   } catch (error) {
     claim?.release()
-    throw unusable(directory, error)
+    throw unusableStoreError(directory, error)
   }
 }
 
-interface LevelOptions {
-  readonly claim: Claim
+interface LevelStorageOptions {
+  readonly claim: StoreClaim
   readonly log: Log
-  readonly isLabelled: boolean
+  readonly isFormatFileCurrent: boolean
 }
 
 class LevelStorage implements Storage {
   loss: string | undefined
-  readonly #claim: Claim
+  readonly #claim: StoreClaim
   readonly #log: Log
   /** Undefined while the disk is full, and after a failed write, when LevelDB accepts no more. */
   #level: Level | undefined
   /** Whether the file FORMAT names this release. */
-  #isLabelled: boolean
+  #isFormatFileCurrent: boolean
   /** Values that are not on disk yet. */
-  #pending = new Map<string, unknown>()
+  #pendingValues = new Map<string, unknown>()
   /** What `read` has found, until a batch has removed the damaged records and renewed the total. */
-  #repair: Pick<Content, 'total' | 'damaged'> | undefined
+  #pendingRepair: Pick<StoreContent, 'total' | 'damaged'> | undefined
   /** The newest batch, which ends after all others. */
   #lastBatch: Promise<void> = Promise.resolve()
   /** The batch that will take the pending values. Undefined once it has begun. */
@@ -70,28 +86,29 @@ class LevelStorage implements Storage {
 
   constructor(
     private readonly directory: string,
-    { claim, log, isLabelled }: LevelOptions,
+    { claim, log, isFormatFileCurrent }: LevelStorageOptions,
   ) {
     this.#claim = claim
     this.#log = log
-    this.#isLabelled = isLabelled
+    this.#isFormatFileCurrent = isFormatFileCurrent
   }
 
   /** A full disk is no error here. Each write tries again, and says so. */
   async open(): Promise<void> {
     try {
-      await this.#opened()
+      await this.#ensureOpen()
     } catch (error) {
-      await this.#release()
+      await this.#closeLevel()
       if (!isDiskFull(error)) throw error
     }
   }
 
   async read(): Promise<ReadonlyMap<string, unknown>> {
     const directory = this.directory
-    const reading = this.#level === undefined ? readCopy(directory) : readContent(this.#level)
+    const reading =
+      this.#level === undefined ? readFromTemporaryCopy(directory) : readContent(this.#level)
     const content = await reading.catch((error: unknown) => {
-      throw unusable(directory, error)
+      throw unusableStoreError(directory, error)
     })
     if (content === undefined) {
       this.loss ??= `${directory} could not be read, because the disk was full: free some disk space, and restart the node`
@@ -99,15 +116,15 @@ class LevelStorage implements Storage {
     }
 
     const { values, total, unchecked, damaged, isIncomplete } = content
-    if (damaged.length > 0 || isIncomplete) this.loss ??= damageMessage(directory, damaged)
-    this.#repair = { total, damaged }
-    for (const name of unchecked) this.#pending.set(name, values.get(name))
+    if (damaged.length > 0 || isIncomplete) this.loss ??= formatDamageMessage(directory, damaged)
+    this.#pendingRepair = { total, damaged }
+    for (const name of unchecked) this.#pendingValues.set(name, values.get(name))
     return values
   }
 
   /** LevelDB keeps no order among batches, so each one waits for the one before. */
   write(name: string, value: unknown): Promise<void> {
-    this.#pending.set(name, value)
+    this.#pendingValues.set(name, value)
     this.#nextBatch ??= Promise.allSettled([this.#lastBatch]).then(() => this.#writePending())
     this.#lastBatch = this.#nextBatch
     return this.#nextBatch
@@ -119,55 +136,55 @@ class LevelStorage implements Storage {
       awaited = this.#lastBatch
       await Promise.allSettled([awaited])
     }
-    await this.#release()
+    await this.#closeLevel()
     this.#claim.release()
   }
 
   async #writePending(): Promise<void> {
-    const pending = this.#pending
-    this.#pending = new Map()
+    const pending = this.#pendingValues
+    this.#pendingValues = new Map()
     this.#nextBatch = undefined
     try {
-      await this.#writeBatch(await this.#opened(), pending)
-      this.#repair = undefined
+      await this.#writeBatch(await this.#ensureOpen(), pending)
+      this.#pendingRepair = undefined
     } catch (error) {
-      this.#pending = new Map([...pending, ...this.#pending])
-      await this.#release()
-      throw notKept(this.directory, error)
+      this.#pendingValues = new Map([...pending, ...this.#pendingValues])
+      await this.#closeLevel()
+      throw writeFailedError(this.directory, error)
     }
   }
 
   async #writeBatch(level: Level, values: ReadonlyMap<string, unknown>): Promise<void> {
-    const { damaged = [], total: foundTotal } = this.#repair ?? {}
+    const { damaged = [], total: repairedTotal } = this.#pendingRepair ?? {}
     const names = [...values.keys()]
-    const [totalText = '0', ...oldTexts] = await level.getMany([totalName, ...names])
-    let total = foundTotal ?? Number.parseInt(totalText, 10)
+    const [totalRecord = '0', ...oldRecords] = await level.getMany([totalChecksumKey, ...names])
+    let total = repairedTotal ?? Number.parseInt(totalRecord, 10)
 
     const batch = level.batch()
     for (const name of damaged) batch.del(name, { keyEncoding: 'buffer' })
-    const leftOut = new Set(damaged.map(String))
+    const damagedKeys = new Set(damaged.map(String))
 
     for (const [index, key] of names.entries()) {
       const value = values.get(key)
-      const text = value === undefined ? undefined : sealed(key, value)
-      if (text === undefined) batch.del(key)
-      else batch.put(key, text)
+      const record = value === undefined ? undefined : encodeRecord(key, value)
+      if (record === undefined) batch.del(key)
+      else batch.put(key, record)
 
-      if (!leftOut.has(key)) total ^= writtenSumOf(oldTexts[index])
-      total ^= writtenSumOf(text)
+      if (!damagedKeys.has(key)) total ^= storedChecksumOf(oldRecords[index])
+      total ^= storedChecksumOf(record)
     }
 
-    batch.put(totalName, sealed(totalName, total))
+    batch.put(totalChecksumKey, encodeRecord(totalChecksumKey, total))
     await batch.write({ sync: true })
   }
 
-  async #opened(): Promise<Level> {
+  async #ensureOpen(): Promise<Level> {
     if (this.#level !== undefined) return this.#level
     const directory = this.directory
     const level = await openLevel<string>(directory, 'utf8')
     this.#level = level
 
-    const bytes = await skippedBytes(directory)
+    const bytes = await countSkippedLogBytes(directory)
     if (bytes > 0) {
       this.loss =
         `the store in ${directory} was damaged, and ${bytes} bytes of its latest changes are ` +
@@ -175,12 +192,12 @@ class LevelStorage implements Storage {
         'restart of the node ends this alarm'
     }
 
-    if (!this.#isLabelled) await writeFormat(join(directory, formatFile))
-    this.#isLabelled = true
+    if (!this.#isFormatFileCurrent) await writeFormatFile(join(directory, formatFile))
+    this.#isFormatFileCurrent = true
     return level
   }
 
-  async #release(): Promise<void> {
+  async #closeLevel(): Promise<void> {
     await this.#level?.close().catch((error: Error) => {
       this.#log.debug(`closing ${this.directory} failed: ${error.message}`)
     })
@@ -191,40 +208,40 @@ class LevelStorage implements Storage {
 /**
  * Throws unless this release can open the store. Returns the release that wrote it, if it is known.
  */
-async function checkFiles(directory: string): Promise<string | undefined> {
+async function checkStoreFiles(directory: string): Promise<string | undefined> {
   const files = await readdir(directory)
   // LevelDB would take such a directory for an empty one, and delete what is left. It writes its
   // first manifest before CURRENT, so a crash can leave that one alone.
   const hasData = files.some((file) => /^MANIFEST-(?!000001$)|\.(ldb|log)$/.test(file))
   if (hasData && !files.includes('CURRENT')) {
-    throw damaged(directory, 'its file CURRENT is missing')
+    throw damagedStoreError(directory, 'its file CURRENT is missing')
   }
   if (!files.includes(formatFile)) return undefined
 
-  const label = JSON.parse(await readFile(join(directory, formatFile), 'utf8')) as {
+  const formatInfo = JSON.parse(await readFile(join(directory, formatFile), 'utf8')) as {
     readonly format?: number
     readonly version?: string
   }
-  if ((label.format ?? format) === format) return label.version
+  if ((formatInfo.format ?? storeFormat) === storeFormat) return formatInfo.version
 
   const message =
-    `the store in ${directory} was written by Lampfield ${label.version}, which version ` +
-    `${version} does not understand. It was left as it is: install Lampfield ${label.version} again`
+    `the store in ${directory} was written by Lampfield ${formatInfo.version}, which version ` +
+    `${version} does not understand. It was left as it is: install Lampfield ${formatInfo.version} again`
   throw new LampfieldError('data-directory-unusable', message)
 }
 
-async function writeFormat(file: string): Promise<void> {
+async function writeFormatFile(file: string): Promise<void> {
   // The permission model of Node.js forbids fsync.
   const flush = !('permission' in process)
-  await writeFile(`${file}.new`, `${JSON.stringify({ format, version })}\n`, { flush })
+  await writeFile(`${file}.new`, `${JSON.stringify({ format: storeFormat, version })}\n`, { flush })
   await rename(`${file}.new`, file)
 }
 
-async function readContent(level: Level): Promise<Content> {
-  return contentOf(await level.iterator<Buffer, string>({ keyEncoding: 'buffer' }).all())
+async function readContent(level: Level): Promise<StoreContent> {
+  return decodeStoreContent(await level.iterator<Buffer, string>({ keyEncoding: 'buffer' }).all())
 }
 
-async function readAndClose(level: Level): Promise<Content> {
+async function readAndClose(level: Level): Promise<StoreContent> {
   try {
     return await readContent(level)
   } finally {
@@ -236,32 +253,34 @@ async function readAndClose(level: Level): Promise<Content> {
  * Reads a store on a full disk. LevelDB writes when it is opened, so this opens a copy. Returns
  * undefined if no place has room for one.
  */
-async function readCopy(directory: string): Promise<Content | undefined> {
-  for (const place of [tmpdir(), '/dev/shm']) {
-    const copy = await mkdtemp(join(place, 'lampfield-')).catch(() => undefined)
-    if (copy === undefined) continue
+async function readFromTemporaryCopy(directory: string): Promise<StoreContent | undefined> {
+  for (const parentDirectory of [tmpdir(), '/dev/shm']) {
+    const copyDirectory = await mkdtemp(join(parentDirectory, 'lampfield-')).catch(() => undefined)
+    if (copyDirectory === undefined) continue
 
     try {
-      await cp(directory, copy, { recursive: true })
-      return await readAndClose(await openLevel<string>(copy, 'utf8'))
+      await cp(directory, copyDirectory, { recursive: true })
+      return await readAndClose(await openLevel<string>(copyDirectory, 'utf8'))
     } catch (error) {
       if (!isDiskFull(error)) throw error
     } finally {
-      await rm(copy, { recursive: true, force: true })
+      await rm(copyDirectory, { recursive: true, force: true })
     }
   }
   return undefined
 }
 
 /** LevelDB skips damaged parts of its log when it is opened, and says so only in its file LOG. */
-async function skippedBytes(directory: string): Promise<number> {
-  const notes = await readFile(join(directory, 'LOG'), 'utf8').catch(ifMissing(''))
-  const counts = [...notes.matchAll(/: dropping (\d+) bytes/g)].map(([, bytes]) => Number(bytes))
+async function countSkippedLogBytes(directory: string): Promise<number> {
+  const logText = await readFile(join(directory, 'LOG'), 'utf8').catch(fallbackIfMissing(''))
+  const counts = [...logText.matchAll(/: dropping (\d+) bytes/g)].map(([, bytes]) => Number(bytes))
   return counts.reduce((sum, count) => sum + count, 0)
 }
 
-function damageMessage(directory: string, names: readonly Buffer[]): string {
-  const examples = names.slice(0, namesMax).map((name) => JSON.stringify(String(name).slice(0, 80)))
+function formatDamageMessage(directory: string, names: readonly Buffer[]): string {
+  const examples = names
+    .slice(0, maxReportedNames)
+    .map((name) => JSON.stringify(String(name).slice(0, 80)))
   const loss =
     names.length === 0
       ? 'records are missing'

@@ -8,52 +8,53 @@
  */
 import { hash } from 'node:crypto'
 
-export const totalName = 'checksum'
+export const totalChecksumKey = 'checksum'
 
-const digits = ' \t\n\r'
-const sumLength = 16
+const whitespaceDigits = ' \t\n\r'
+const checksumLength = 16
 
-export function sealed(name: string, value: unknown): string {
+export function encodeRecord(name: string, value: unknown): string {
   const json = JSON.stringify(value)
-  const sum = sumOf(name, json)
+  const checksum = computeChecksum(name, json)
 
   let text = json
-  for (let index = 0; index < sumLength; index += 1) {
-    text += digits.charAt((sum >>> (2 * index)) & 3)
+  for (let index = 0; index < checksumLength; index += 1) {
+    text += whitespaceDigits.charAt((checksum >>> (2 * index)) & 3)
   }
   return text
 }
 
-type Unsealed =
-  | { readonly kind: 'sound'; readonly value: unknown; readonly sum: number }
+type DecodedRecord =
+  | { readonly kind: 'sound'; readonly value: unknown; readonly checksum: number }
   /** A release up to 0.5 wrote it. */
   | { readonly kind: 'unchecked'; readonly value: unknown }
   | { readonly kind: 'damaged' }
 
-function unsealed(name: string, text: string): Unsealed {
+function decodeRecord(name: string, text: string): DecodedRecord {
   const json = text.trimEnd()
-  const value = parsed(json)
+  const value = tryParseJson(json)
   if (value === undefined) return { kind: 'damaged' }
   if (json === text) return { kind: 'unchecked', value }
 
-  const sum = writtenSumOf(text)
-  const isSound = text.length === json.length + sumLength && sum === sumOf(name, json)
-  return isSound ? { kind: 'sound', value, sum } : { kind: 'damaged' }
+  const checksum = storedChecksumOf(text)
+  const isValid =
+    text.length === json.length + checksumLength && checksum === computeChecksum(name, json)
+  return isValid ? { kind: 'sound', value, checksum } : { kind: 'damaged' }
 }
 
 /** The checksum that a record has at its end. 0 without a record, or without a checksum. */
-export function writtenSumOf(text = ''): number {
-  let sum = 0
-  for (let index = 0; index < sumLength; index += 1) {
-    const digit = digits.indexOf(text.charAt(text.length - sumLength + index))
-    if (digit < 0 || text.length < sumLength) return 0
-    sum |= digit << (2 * index)
+export function storedChecksumOf(text = ''): number {
+  let checksum = 0
+  for (let index = 0; index < checksumLength; index += 1) {
+    const digit = whitespaceDigits.indexOf(text.charAt(text.length - checksumLength + index))
+    if (digit < 0 || text.length < checksumLength) return 0
+    checksum |= digit << (2 * index)
   }
-  return sum
+  return checksum
 }
 
 /** What the records of a store hold. */
-export interface Content {
+export interface StoreContent {
   readonly values: Map<string, unknown>
   /** The XOR of the checksums of the sound records. */
   readonly total: number
@@ -65,34 +66,36 @@ export interface Content {
   readonly isIncomplete: boolean
 }
 
-export function contentOf(records: Iterable<readonly [name: Buffer, text: string]>): Content {
+export function decodeStoreContent(
+  records: Iterable<readonly [name: Buffer, text: string]>,
+): StoreContent {
   const values = new Map<string, unknown>()
   const unchecked: string[] = []
   const damaged: Buffer[] = []
   let total = 0
 
-  for (const [bytes, text] of records) {
-    const name = bytes.toString()
-    const record = unsealed(name, text)
+  for (const [nameBytes, text] of records) {
+    const name = nameBytes.toString()
+    const record = decodeRecord(name, text)
     if (record.kind === 'damaged') {
-      damaged.push(bytes)
+      damaged.push(nameBytes)
       continue
     }
     values.set(name, record.value)
     if (record.kind === 'unchecked') unchecked.push(name)
-    else if (name !== totalName) total ^= record.sum
+    else if (name !== totalChecksumKey) total ^= record.checksum
   }
 
   // An earlier release that has used the store meanwhile did not keep the total.
-  const isIncomplete = unchecked.length === 0 && total !== (values.get(totalName) ?? 0)
-  values.delete(totalName)
+  const isIncomplete = unchecked.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
+  values.delete(totalChecksumKey)
   return { values, total, unchecked, damaged, isIncomplete }
 }
 
-const sumOf = (name: string, json: string): number =>
+const computeChecksum = (name: string, json: string): number =>
   Number.parseInt(hash('sha1', `${name}\0${json}`, 'hex').slice(0, 8), 16) | 0
 
-function parsed(json: string): unknown {
+function tryParseJson(json: string): unknown {
   try {
     return JSON.parse(json)
   } catch {

@@ -6,14 +6,19 @@ import { text as readAll } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { DeviceState as State } from '../../model/device-state.ts'
-import { textMaxLength } from '../../model/database.ts'
-import { invalid, LampfieldError, messageOf, type ErrorCode } from '../../model/error.ts'
+import { maxDatabaseValueLength } from '../../model/database.ts'
+import { invalidArgument, LampfieldError, messageOf, type ErrorCode } from '../../model/error.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
-import { nameMaxBytes } from '../../model/name.ts'
+import { maxNameBytes } from '../../model/name.ts'
 import { ifNotFound } from './fallbacks.ts'
-import { pathOf } from './path.ts'
+import { encodeKeyForPath } from './path.ts'
 import { requestLocal } from './request.ts'
-import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
+import {
+  remoteStatusError,
+  requestRemote,
+  remoteUnreachableError,
+  type RemoteNode,
+} from './remote.ts'
 import type {
   Channel,
   Check,
@@ -29,7 +34,7 @@ import type {
   Mailbox,
   Member,
   NodeInfo,
-  Place,
+  DeviceLocation,
   Problem,
   Progress,
   ResetEvent,
@@ -50,41 +55,41 @@ export const apiRoot = '/api/v1'
 export const apiVersion = '2'
 
 /** A local node answers within milliseconds. */
-const responseMaxMs = 5000
+const responseTimeoutMs = 5000
 /** The node waits up to a minute for other members: in a check, and until it has joined. */
-const clusterMaxMs = 65_000
+const clusterRequestTimeoutMs = 65_000
 /**
  * The node waits two seconds for each change of a round trip, and as long for the request before
  * it.
  */
-const changeMaxMs = 5000
+const timeoutPerChangeMs = 5000
 /** An import or the deletion of a family takes seconds, and can wait for another one. */
-const bulkMaxMs = 600_000
+const bulkTimeoutMs = 600_000
 
 /** A request that has waited this long for the node to join says so. */
-const noticeMs = 1500
+const waitNoticeDelayMs = 1500
 
-const lengthLimits = `a name has at most ${nameMaxBytes} bytes, and a value at most ${textMaxLength} characters`
+const lengthLimitsMessage = `a name has at most ${maxNameBytes} bytes, and a value at most ${maxDatabaseValueLength} characters`
 
 /** Between two attempts to connect with a node that has stopped. */
-const retryMs = 1000
+const reconnectDelayMs = 1000
 
 /**
  * The shortest limit of an operating system (macOS). Node.js cuts longer paths without an error.
  */
-const socketPathMaxBytes = 103
+const maxSocketPathBytes = 103
 
 /** The unix socket of the node that runs with this data directory. */
-export function socketPath(dataDirectory: string): string {
+export function controlSocketPath(dataDirectory: string): string {
   const path = join(dataDirectory, 'control.sock')
-  if (Buffer.byteLength(path) <= socketPathMaxBytes) return path
+  if (Buffer.byteLength(path) <= maxSocketPathBytes) return path
   throw new LampfieldError(
     'data-directory-unusable',
     `the path ${dataDirectory} is too long for a unix socket: use at most 90 bytes`,
   )
 }
 
-export interface EventRequest {
+export interface EventSubscription {
   /** `*` matches any string. */
   readonly pattern?: string | undefined
   readonly channel?: string | undefined
@@ -96,11 +101,11 @@ export interface EventRequest {
 }
 
 /** After `reset` a snapshot follows: this reader was too slow, and events were lost. */
-type ReadEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
+type ReceivedEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
 
 type Query = Readonly<Record<string, string | number | undefined>>
 
-interface ControlRequest {
+interface ApiRequestOptions {
   readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
   readonly query?: Query
   /** It is sent as JSON. */
@@ -113,7 +118,7 @@ interface ControlRequest {
  * Asks a running node. Every method rejects with a `LampfieldError`, with `not-running` if no node
  * answers.
  */
-export class ControlClient {
+export class ApiClient {
   /** Without `remote` it is the node on this machine that runs with the data directory. */
   constructor(
     readonly dataDirectory: string,
@@ -137,7 +142,8 @@ export class ControlClient {
     this.#request('/logLevel', { method: 'PUT', query: { level } })
 
   /** The servers where a device can be reached now, the best one first. */
-  where = (device: string): Promise<Place[]> => this.#request(`/where/${pathOf(device)}`)
+  locateDevice = (device: string): Promise<DeviceLocation[]> =>
+    this.#request(`/where/${encodeKeyForPath(device)}`)
 
   /** What a server reports, or what it reported last if it is dead. By its name or entity ID. */
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
@@ -147,7 +153,7 @@ export class ControlClient {
    * this name.
    */
   forget = (server: string): Promise<boolean> =>
-    this.#requestSlow(`/members/${pathOf(server)}`, { method: 'DELETE' }).then(
+    this.#requestSlow(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
       () => true,
       ifNotFound(false),
     )
@@ -160,74 +166,76 @@ export class ControlClient {
     this.#request('/roundTrips', {
       method: 'POST',
       query: { changes },
-      timeoutMs: clusterMaxMs + changes * changeMaxMs,
+      timeoutMs: clusterRequestTimeoutMs + changes * timeoutPerChangeMs,
     })
 
   explain = (channel: string, key: string): Promise<Explanation> =>
-    this.#request(`/explain/${pathOf(key)}`, { query: { channel } })
+    this.#request(`/explain/${encodeKeyForPath(key)}`, { query: { channel } })
 
   /** What the servers reported for the key since a time. Default: all that the node still knows. */
   history = (channel: string, key: string, since?: Date): Promise<History> =>
-    this.#request(`/history/${pathOf(key)}`, {
+    this.#request(`/history/${encodeKeyForPath(key)}`, {
       query: { channel, since: since?.toISOString() },
     })
 
   deviceStates = (pattern?: string): Promise<DeviceState[]> =>
     this.#request('/deviceStates', { query: { pattern } })
   deviceState = (name: string): Promise<DeviceState> =>
-    this.#request(`/deviceStates/${pathOf(name)}`)
+    this.#request(`/deviceStates/${encodeKeyForPath(name)}`)
   setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
-    this.#request(`/deviceStates/${pathOf(name)}`, {
+    this.#request(`/deviceStates/${encodeKeyForPath(name)}`, {
       method: 'PUT',
       query: { deviceState, ttlMs },
     })
   /** False if this server had not set the device. */
   unsetDeviceState = (name: string): Promise<boolean> =>
-    this.#remove(`/deviceStates/${pathOf(name)}`)
+    this.#deleteIfExists(`/deviceStates/${encodeKeyForPath(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> =>
     this.#requestSlow('/db', { query: { family } })
   /** Undefined if there is no such key. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
-    this.#request<DatabaseValue>(`/db/${pathOf(key)}`).catch(ifNotFound(undefined))
+    this.#request<DatabaseValue>(`/db/${encodeKeyForPath(key)}`).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
-    this.#request(`/db/${pathOf(key)}`, { method: 'PUT', query: { value, ttlMs } })
+    this.#request(`/db/${encodeKeyForPath(key)}`, { method: 'PUT', query: { value, ttlMs } })
   /** False if there was no such key. */
-  deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${pathOf(key)}`)
+  deleteValue = (key: string): Promise<boolean> =>
+    this.#deleteIfExists(`/db/${encodeKeyForPath(key)}`)
   /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
   importValues = (
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
-  ): Promise<Progress> => this.#bulk({ method: 'POST', body: { values } }, onProgress)
+  ): Promise<Progress> => this.#requestBulk({ method: 'POST', body: { values } }, onProgress)
   /** Makes these values the whole content of a family. */
   replaceValues = (
     family: string,
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> =>
-    this.#bulk({ method: 'PUT', query: { family }, body: { values } }, onProgress)
+    this.#requestBulk({ method: 'PUT', query: { family }, body: { values } }, onProgress)
   deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
-    this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
+    this.#requestBulk({ method: 'DELETE', query: { family } }, onProgress)
 
   mailboxes = (): Promise<Mailbox[]> => this.#request('/mailboxes')
   /** Undefined if no counts are known for the mailbox. */
   mailbox = (name: string): Promise<Mailbox | undefined> =>
-    this.#request<Mailbox>(`/mailboxes/${pathOf(name)}`).catch(ifNotFound(undefined))
+    this.#request<Mailbox>(`/mailboxes/${encodeKeyForPath(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
-    this.#request(`/mailboxes/${pathOf(name)}`, {
+    this.#request(`/mailboxes/${encodeKeyForPath(name)}`, {
       method: 'PUT',
       query: { newMessages, oldMessages },
     })
   /** Deletes a mailbox on all servers. False if no server had set it. */
-  unsetMailbox = (name: string): Promise<boolean> => this.#remove(`/mailboxes/${pathOf(name)}`)
+  unsetMailbox = (name: string): Promise<boolean> =>
+    this.#deleteIfExists(`/mailboxes/${encodeKeyForPath(name)}`)
 
   /**
    * Subscribes. When the promise resolves, no later event is missed. The events finish after `end`
    * when the node stops, finish at once when the signal is aborted, and throw if the connection
    * breaks.
    */
-  async events(wanted: EventRequest = {}): Promise<AsyncIterable<ReadEvent>> {
-    return this.#openEvents(wanted)
+  async events(subscription: EventSubscription = {}): Promise<AsyncIterable<ReceivedEvent>> {
+    return this.#openEventStream(subscription)
   }
 
   /**
@@ -235,34 +243,38 @@ export class ControlClient {
    * hears of each interruption and of its end. The event `reset` follows if events were lost.
    * Throws if the first connection fails, or if the node refuses one.
    */
-  async *follow(
-    wanted: EventRequest,
-    onConnection: (isConnected: boolean) => void,
-  ): AsyncGenerator<ReadEvent> {
+  async *followEvents(
+    subscription: EventSubscription,
+    onConnectionChange: (isConnected: boolean) => void,
+  ): AsyncGenerator<ReceivedEvent> {
     let lastEventId: string | undefined
     let hasBeenConnected = false
-    for (let isConnected = true; ; await sleep(retryMs)) {
+    for (let isConnected = true; ; await sleep(reconnectDelayMs)) {
       try {
-        const events = await this.#openEvents(wanted, lastEventId, (id) => (lastEventId = id))
-        if (!isConnected) onConnection((isConnected = true))
+        const events = await this.#openEventStream(
+          subscription,
+          lastEventId,
+          (id) => (lastEventId = id),
+        )
+        if (!isConnected) onConnectionChange((isConnected = true))
         hasBeenConnected = true
         yield* events
       } catch (error) {
-        const isAway =
+        const isUnreachable =
           error instanceof LampfieldError &&
           (error.code === 'not-running' || error.code === 'peer-unreachable')
-        if (!hasBeenConnected || !isAway) throw error
+        if (!hasBeenConnected || !isUnreachable) throw error
       }
-      if (wanted.signal?.aborted === true) return
-      if (isConnected) onConnection((isConnected = false))
+      if (subscription.signal?.aborted === true) return
+      if (isConnected) onConnectionChange((isConnected = false))
     }
   }
 
-  async #openEvents(
-    { pattern, channel, types, snapshot, signal }: EventRequest,
+  async #openEventStream(
+    { pattern, channel, types, snapshot, signal }: EventSubscription,
     lastEventId?: string,
-    onId = (_id: string): void => {},
-  ): Promise<AsyncIterable<ReadEvent>> {
+    onEventId = (_id: string): void => {},
+  ): Promise<AsyncIterable<ReceivedEvent>> {
     const query = {
       pattern,
       channel,
@@ -270,33 +282,33 @@ export class ControlClient {
       snapshot: snapshot === true ? 'true' : undefined,
       lastEventId,
     }
-    const response = await this.#open('/events', { query }, signal)
+    const response = await this.#sendRequest('/events', { query }, signal)
     if (response.statusCode !== 200) {
       throw problemError(JSON.parse(await readAll(response)) as Problem)
     }
-    return readEvents(response, signal, onId)
+    return readEvents(response, signal, onEventId)
   }
 
-  async #bulk(
-    options: ControlRequest,
+  async #requestBulk(
+    options: ApiRequestOptions,
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> {
-    const response = await this.#whileJoining(() =>
-      this.#open('/db', { ...options, timeoutMs: bulkMaxMs }),
+    const response = await this.#withJoinNotice(() =>
+      this.#sendRequest('/db', { ...options, timeoutMs: bulkTimeoutMs }),
     )
-    let last: Progress | Problem | undefined
+    let lastReport: Progress | Problem | undefined
     let cause: unknown
     try {
       for await (const line of createInterface({ input: response })) {
-        last = JSON.parse(line) as Progress | Problem
-        if ('done' in last) onProgress?.(last)
+        lastReport = JSON.parse(line) as Progress | Problem
+        if ('done' in lastReport) onProgress?.(lastReport)
       }
     } catch (error) {
       // The connection broke. The last line says how far the node got.
       cause = error
     }
-    if (last !== undefined && 'detail' in last) throw problemError(last)
-    if (last !== undefined && last.done === last.total) return last
+    if (lastReport !== undefined && 'detail' in lastReport) throw problemError(lastReport)
+    if (lastReport !== undefined && lastReport.done === lastReport.total) return lastReport
 
     const reason = cause === undefined ? '' : ` (${messageOf(cause)})`
     throw new LampfieldError(
@@ -306,55 +318,57 @@ export class ControlClient {
     )
   }
 
-  #remove(path: string): Promise<boolean> {
+  #deleteIfExists(path: string): Promise<boolean> {
     return this.#request(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
   }
 
   /** For a request in which the node waits for others. */
-  #requestSlow<Result>(path: string, options: ControlRequest = {}): Promise<Result> {
-    return this.#whileJoining(() => this.#request(path, { ...options, timeoutMs: clusterMaxMs }))
+  #requestSlow<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
+    return this.#withJoinNotice(() =>
+      this.#request(path, { ...options, timeoutMs: clusterRequestTimeoutMs }),
+    )
   }
 
   /** A quick request first notices if the node hangs, and learns what the slow one may wait for. */
-  async #whileJoining<Result>(send: () => Promise<Result>): Promise<Result> {
+  async #withJoinNotice<Result>(send: () => Promise<Result>): Promise<Result> {
     const { waitingFor } = await this.node()
     if (waitingFor === undefined) return send()
 
-    const notice = setTimeout(() => this.onWait?.(waitingFor), noticeMs)
-    return send().finally(() => clearTimeout(notice))
+    const noticeTimer = setTimeout(() => this.onWait?.(waitingFor), waitNoticeDelayMs)
+    return send().finally(() => clearTimeout(noticeTimer))
   }
 
-  async #request<Result>(path: string, options: ControlRequest = {}): Promise<Result> {
-    const response = await this.#open(path, { timeoutMs: responseMaxMs, ...options })
+  async #request<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
+    const response = await this.#sendRequest(path, { timeoutMs: responseTimeoutMs, ...options })
     const text = await readAll(response).catch((error: NodeJS.ErrnoException) => {
-      throw this.#unreachable(error)
+      throw this.#unreachableError(error)
     })
     const result: unknown = text === '' ? undefined : JSON.parse(text)
     if ((response.statusCode ?? 500) >= 400) throw problemError(result as Problem)
     return result as Result
   }
 
-  #open(
+  #sendRequest(
     path: string,
-    { method = 'GET', query = {}, body, timeoutMs = 0 }: ControlRequest,
+    { method = 'GET', query = {}, body, timeoutMs = 0 }: ApiRequestOptions,
     signal?: AbortSignal,
   ): Promise<IncomingMessage> {
-    const search = new URLSearchParams()
+    const searchParams = new URLSearchParams()
     for (const [name, value] of Object.entries(query)) {
-      if (value !== undefined) search.set(name, String(value))
+      if (value !== undefined) searchParams.set(name, String(value))
     }
-    const target = `${apiRoot}${path}?${search.toString()}`
+    const target = `${apiRoot}${path}?${searchParams.toString()}`
     const { dataDirectory, remote } = this
     return new Promise((resolve, reject) => {
       const options = { method, agent: false, signal, timeout: timeoutMs }
       const outgoing =
         remote === undefined
-          ? requestLocal(socketPath(dataDirectory), target, options)
+          ? requestLocal(controlSocketPath(dataDirectory), target, options)
           : requestRemote(remote, target, options)
 
       let incoming: IncomingMessage | undefined
       outgoing.on('timeout', () => (incoming ?? outgoing).destroy(timeoutError(timeoutMs)))
-      outgoing.on('error', (error) => reject(this.#unreachable(error)))
+      outgoing.on('error', (error) => reject(this.#unreachableError(error)))
       outgoing.on('response', (response) => {
         incoming = response
         const { statusCode, headers } = response
@@ -366,7 +380,7 @@ export class ControlClient {
             headers['content-type']?.startsWith('application/problem') === true)
         if (isFromNode) return resolve(response)
         response.destroy()
-        reject(this.#unexpected(response))
+        reject(this.#unexpectedResponseError(response))
       })
       if (body !== undefined) outgoing.setHeader('content-type', 'application/json')
       outgoing.end(body && JSON.stringify(body))
@@ -374,20 +388,24 @@ export class ControlClient {
   }
 
   /** A response that does not come from the routes of this version. */
-  #unexpected({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
-    if (headers['lampfield-api'] !== undefined) return otherVersion(headers)
+  #unexpectedResponseError({
+    statusCode,
+    statusMessage,
+    headers,
+  }: IncomingMessage): LampfieldError {
+    if (headers['lampfield-api'] !== undefined) return versionMismatchError(headers)
     if (statusCode === 414 || statusCode === 431) {
-      return invalid(`the request is too long for the node: ${lengthLimits}`)
+      return invalidArgument(`the request is too long for the node: ${lengthLimitsMessage}`)
     }
-    if (this.remote !== undefined) return refusal(this.remote, statusCode)
+    if (this.remote !== undefined) return remoteStatusError(this.remote, statusCode)
     return new LampfieldError(
       'peer-unreachable',
       `the node in ${this.dataDirectory} answers with HTTP ${statusCode} (${statusMessage})`,
     )
   }
 
-  #unreachable(cause: NodeJS.ErrnoException): LampfieldError {
-    if (this.remote !== undefined) return unreachable(this.remote, cause)
+  #unreachableError(cause: NodeJS.ErrnoException): LampfieldError {
+    if (this.remote !== undefined) return remoteUnreachableError(this.remote, cause)
     const directory = this.dataDirectory
     const { code = '' } = cause
     // No directory, no socket, or only the socket of a process that was killed.
@@ -418,7 +436,7 @@ export class ControlClient {
 const timeoutError = (ms: number): Error =>
   Object.assign(new Error(`timeout after ${ms / 1000} s without data`), { code: 'ETIMEDOUT' })
 
-function otherVersion(headers: IncomingHttpHeaders): LampfieldError {
+function versionMismatchError(headers: IncomingHttpHeaders): LampfieldError {
   const version = String(headers['lampfield-version'] ?? 'of an unknown version')
   const reason = `the running node (${version}) and this command have different control interfaces: restart the node`
   return new LampfieldError('peer-unreachable', reason)
@@ -435,21 +453,21 @@ const problemError = ({ code, detail }: Problem): LampfieldError =>
 async function* readEvents(
   response: IncomingMessage,
   signal: AbortSignal | undefined,
-  onId: (id: string) => void,
-): AsyncGenerator<ReadEvent> {
+  onEventId: (id: string) => void,
+): AsyncGenerator<ReceivedEvent> {
   let cause: unknown
-  let rest = ''
+  let incompleteBlock = ''
   response.setEncoding('utf8')
   try {
-    for await (const part of response) {
-      const blocks = (rest + part).split('\n\n')
-      rest = blocks.pop() ?? ''
+    for await (const chunk of response) {
+      const blocks = (incompleteBlock + chunk).split('\n\n')
+      incompleteBlock = blocks.pop() ?? ''
       for (const block of blocks) {
         const [, id] = /^id: (.*)$/m.exec(block) ?? []
-        if (id !== undefined) onId(id)
+        if (id !== undefined) onEventId(id)
         const data = /^data: (.*)$/m.exec(block)?.[1]
         if (data === undefined) continue
-        const event = JSON.parse(data) as ReadEvent
+        const event = JSON.parse(data) as ReceivedEvent
         yield event
         if (event.type === 'end') return
       }

@@ -1,7 +1,7 @@
 /** Handlers for `catch` that turn an expected failure of a request into a result. */
 import { LampfieldError } from '../../model/error.ts'
 
-const fallbackFor =
+const createFallback =
   (...codes: readonly string[]) =>
   <Result>(result: Result) =>
   (error: unknown): Result => {
@@ -9,13 +9,13 @@ const fallbackFor =
     throw error
   }
 
-export const ifNotFound = fallbackFor('not-found')
+export const ifNotFound = createFallback('not-found')
 
 /** The node does not subscribe to the channel. */
-export const ifUnsubscribed = fallbackFor('channel-closed')
+export const ifUnsubscribed = createFallback('channel-closed')
 
 /** No node runs, or it belongs to another user or has another control interface. */
-export const ifUnreachable = fallbackFor(
+export const ifUnreachable = createFallback(
   'not-running',
   'data-directory-unusable',
   'peer-unreachable',

@@ -1,6 +1,6 @@
 /** Reaches the HTTP interface of a node on another machine. */
 import type { ClientRequest, RequestOptions } from 'node:http'
-import { invalid, LampfieldError } from '../../model/error.ts'
+import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { readTokenFile } from '../token.ts'
 import { requestUrl } from './request.ts'
 
@@ -15,7 +15,7 @@ export interface RemoteNode {
 export function parseRemoteNode(text: string, tokenFile?: string): RemoteNode {
   const url = URL.parse(/^https?:\/\//i.test(text) ? text : `http://${text}`)
   if (url === null || text === '') {
-    throw invalid(
+    throw invalidArgument(
       `"${text.slice(0, 80)}" is not the address of a node: write it as in a browser, such as https://pbx2:8090`,
     )
   }
@@ -34,26 +34,30 @@ export function requestRemote(
 }
 
 /** Why the connection failed. */
-export function unreachable({ url }: RemoteNode, cause: NodeJS.ErrnoException): LampfieldError {
+export function remoteUnreachableError(
+  { url }: RemoteNode,
+  cause: NodeJS.ErrnoException,
+): LampfieldError {
   const { code = '', message } = cause
-  const closed = `closed the connection (${message}): check the network and the log of its node`
-  const reasons: Readonly<Record<string, string>> = {
+  const closedReason = `closed the connection (${message}): check the network and the log of its node`
+  const reasonByErrorCode: Readonly<Record<string, string>> = {
     ETIMEDOUT: `does not answer: ${message}`,
-    ECONNRESET: closed,
-    EPIPE: closed,
+    ECONNRESET: closedReason,
+    EPIPE: closedReason,
     EPROTO: 'does not answer over TLS: write http:// in place of https://',
   }
   const reason =
-    reasons[code] ?? `cannot be reached (${message}): its node must run there with the setting http`
+    reasonByErrorCode[code] ??
+    `cannot be reached (${message}): its node must run there with the setting http`
   return new LampfieldError('not-running', `${url.origin} ${reason}`, { cause })
 }
 
 /** A response that comes from in front of the routes: from a proxy, or from another program. */
-export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError {
+export function remoteStatusError({ url, token }: RemoteNode, status = 0): LampfieldError {
   const proxy = `the reverse proxy at ${url.origin}`
   switch (status) {
     case 401:
-      return invalid(
+      return invalidArgument(
         token === undefined
           ? `${url.origin} asks for a token: give its token file with --token-file`
           : `${url.origin} does not accept the token in this file`,
@@ -64,7 +68,7 @@ export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError 
         `the upload to ${url.origin} stalled and timed out (HTTP 408): check the network, and repeat the command`,
       )
     case 413:
-      return invalid(
+      return invalidArgument(
         `${proxy} refuses a request of this size (HTTP 413): raise client_max_body_size in nginx, or LimitRequestBody in Apache`,
       )
     case 502:
@@ -75,7 +79,7 @@ export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError 
         `${proxy} gets no answer from its node (HTTP ${status}): check that the node runs, and that the proxy has the address of its setting http`,
       )
     default:
-      return invalid(
+      return invalidArgument(
         `no Lampfield node answers at ${url.href} (HTTP ${status}): use the address of its page`,
       )
   }

@@ -8,20 +8,20 @@ import type { EventType } from '../schemas.ts'
 type EventOf<Type extends EventType> = Type extends EventType
   ? {
       readonly type: Type
-      readonly number: number
+      readonly sequence: number
       readonly timeMs: number
       readonly detail: NodeEvents[Type]
     }
   : never
 
 /** An event of the node with its number, which grows by one. */
-export type KeptEvent = EventOf<EventType>
+export type RecordedEvent = EventOf<EventType>
 
 export class EventRing {
   /** The number of the latest event. The first one is 1. */
-  last = 0
+  lastSequence = 0
   /** The time of the latest event that was overwritten. */
-  lostMs = 0
+  lastOverwrittenAt = 0
   readonly #types: EventType[] = []
   readonly #timesMs: number[] = []
   readonly #channels: string[] = []
@@ -30,62 +30,62 @@ export class EventRing {
   /** The new value, or the whole detail of an event without a key. */
   readonly #values: unknown[] = []
   /** The earlier value of a change, and the time of an entry. */
-  readonly #befores: unknown[] = []
+  readonly #previousValues: unknown[] = []
   readonly #entryTimes: number[] = []
 
   constructor(readonly capacity: number) {}
 
   /** The number of the oldest event. */
-  get first(): number {
-    return Math.max(1, this.last - this.capacity + 1)
+  get firstSequence(): number {
+    return Math.max(1, this.lastSequence - this.capacity + 1)
   }
 
   addChange({ channel, key, by, before, after }: NodeEvents['change'], timeMs: number): void {
-    this.#add('change', timeMs, after, channel, key, by, before)
+    this.#append('change', timeMs, after, channel, key, by, before)
   }
 
   addEntry({ channel, key, entity, value, time }: NodeEvents['entry'], timeMs: number): void {
-    this.#add('entry', timeMs, value, channel, key, entity, undefined, time)
+    this.#append('entry', timeMs, value, channel, key, entity, undefined, time)
   }
 
-  addOther<Type extends 'member' | 'alarm'>(
+  addMemberOrAlarm<Type extends 'member' | 'alarm'>(
     type: Type,
     detail: NodeEvents[Type],
     timeMs: number,
   ): void {
-    this.#add(type, timeMs, detail)
+    this.#append(type, timeMs, detail)
   }
 
   /** The event with a number from `first` to `last`. */
-  get(number: number): KeptEvent {
-    const at = (number - 1) % this.capacity
-    const type = this.#types[at]!
-    const timeMs = this.#timesMs[at]!
-    const channel = this.#channels[at]!
-    const key = this.#keys[at]!
-    const entity = this.#entities[at]!
-    const value = this.#values[at]
+  get(sequence: number): RecordedEvent {
+    const slot = (sequence - 1) % this.capacity
+    const type = this.#types[slot]!
+    const timeMs = this.#timesMs[slot]!
+    const channel = this.#channels[slot]!
+    const key = this.#keys[slot]!
+    const entity = this.#entities[slot]!
+    const value = this.#values[slot]
 
     if (type === 'change') {
-      const detail = { channel, key, before: this.#befores[at], after: value, by: entity }
-      return { type, number, timeMs, detail }
+      const detail = { channel, key, before: this.#previousValues[slot], after: value, by: entity }
+      return { type, sequence, timeMs, detail }
     }
     if (type === 'entry') {
-      const detail = { channel, key, entity, value, time: this.#entryTimes[at]! }
-      return { type, number, timeMs, detail }
+      const detail = { channel, key, entity, value, time: this.#entryTimes[slot]! }
+      return { type, sequence, timeMs, detail }
     }
-    return { type, number, timeMs, detail: value } as KeptEvent
+    return { type, sequence, timeMs, detail: value } as RecordedEvent
   }
 
   /** The changes and entries of a key, the oldest first. */
-  *of(channel: string, key: string): Generator<KeptEvent> {
-    for (let number = this.first; number <= this.last; number += 1) {
-      const at = (number - 1) % this.capacity
-      if (this.#keys[at] === key && this.#channels[at] === channel) yield this.get(number)
+  *eventsOfKey(channel: string, key: string): Generator<RecordedEvent> {
+    for (let sequence = this.firstSequence; sequence <= this.lastSequence; sequence += 1) {
+      const slot = (sequence - 1) % this.capacity
+      if (this.#keys[slot] === key && this.#channels[slot] === channel) yield this.get(sequence)
     }
   }
 
-  #add(
+  #append(
     type: EventType,
     timeMs: number,
     value: unknown,
@@ -95,16 +95,16 @@ export class EventRing {
     before?: unknown,
     entryTime = 0,
   ): void {
-    const at = this.last % this.capacity
-    if (this.last >= this.capacity) this.lostMs = this.#timesMs[at]!
-    this.last += 1
-    this.#types[at] = type
-    this.#timesMs[at] = timeMs
-    this.#channels[at] = channel
-    this.#keys[at] = key
-    this.#entities[at] = entity
-    this.#values[at] = value
-    this.#befores[at] = before
-    this.#entryTimes[at] = entryTime
+    const slot = this.lastSequence % this.capacity
+    if (this.lastSequence >= this.capacity) this.lastOverwrittenAt = this.#timesMs[slot]!
+    this.lastSequence += 1
+    this.#types[slot] = type
+    this.#timesMs[slot] = timeMs
+    this.#channels[slot] = channel
+    this.#keys[slot] = key
+    this.#entities[slot] = entity
+    this.#values[slot] = value
+    this.#previousValues[slot] = before
+    this.#entryTimes[slot] = entryTime
   }
 }

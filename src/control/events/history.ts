@@ -6,131 +6,131 @@ import type { Clock } from '../../cluster/environment.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { NodeEvents } from '../../cluster/views.ts'
-import { EventRing, type KeptEvent } from './event-ring.ts'
+import { EventRing, type RecordedEvent } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
  * Some 15 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which
  * 28 lamps change each second. Quieter clusters have a longer history.
  */
-const keptEvents = 200_000
+const maxRecordedEvents = 200_000
 
-export class History {
-  readonly #events = new EventRing(keptEvents)
-  readonly #names = new Map<string, string>()
-  readonly #waiting = new Set<() => void>()
-  readonly #closing = new AbortController()
-  readonly #startedMs: number
+export class EventHistory {
+  readonly #events = new EventRing(maxRecordedEvents)
+  readonly #namesByEntity = new Map<string, string>()
+  readonly #waiters = new Set<() => void>()
+  readonly #abortController = new AbortController()
+  readonly #startedAt: number
 
   constructor(
     node: Node,
     readonly clock: Clock,
   ) {
-    this.#startedMs = clock.wallMs()
-    for (const { entity, name } of node.members()) this.#names.set(entity, name)
-    const { signal } = this.#closing
+    this.#startedAt = clock.wallMs()
+    for (const { entity, name } of node.members()) this.#namesByEntity.set(entity, name)
+    const { signal } = this.#abortController
     node.addEventListener(
       'member',
-      ({ detail }) => void this.#names.set(detail.entity, detail.name),
+      ({ detail }) => void this.#namesByEntity.set(detail.entity, detail.name),
       { signal },
     )
-    const keep = <Type extends EventType>(
+    const recordEvents = <Type extends EventType>(
       type: Type,
-      add: (detail: NodeEvents[Type], timeMs: number) => void,
+      addToRing: (detail: NodeEvents[Type], timeMs: number) => void,
     ): void => {
       const listener = ({ detail }: NodeEvent<NodeEvents[Type]>): void => {
-        add(detail, clock.wallMs())
-        if (this.#waiting.size > 0) this.wake()
+        addToRing(detail, clock.wallMs())
+        if (this.#waiters.size > 0) this.wakeWaiters()
       }
       node.addEventListener(type, listener, { signal })
     }
-    keep('entry', (detail, timeMs) => this.#events.addEntry(detail, timeMs))
-    keep('change', (detail, timeMs) => this.#events.addChange(detail, timeMs))
+    recordEvents('entry', (detail, timeMs) => this.#events.addEntry(detail, timeMs))
+    recordEvents('change', (detail, timeMs) => this.#events.addChange(detail, timeMs))
     for (const type of ['member', 'alarm'] as const) {
-      keep(type, (detail, timeMs) => this.#events.addOther(type, detail, timeMs))
+      recordEvents(type, (detail, timeMs) => this.#events.addMemberOrAlarm(type, detail, timeMs))
     }
   }
 
   /** The number of the latest event. */
-  get last(): number {
-    return this.#events.last
+  get lastSequence(): number {
+    return this.#events.lastSequence
   }
 
   /** Aborted when the node stops: no event follows. */
   get closing(): AbortSignal {
-    return this.#closing.signal
+    return this.#abortController.signal
   }
 
   close(): void {
-    this.#closing.abort()
-    this.wake()
+    this.#abortController.abort()
+    this.wakeWaiters()
   }
 
   /**
    * At most `count` events that follow a number. Undefined if some of them are no longer known, or
    * if the number was never given.
    */
-  after(number: number, count: number): KeptEvent[] | undefined {
-    const { first, last } = this.#events
-    if (number + 1 < first || number > last) return undefined
-    return Array.from({ length: Math.min(count, last - number) }, (_, index) =>
-      this.#events.get(number + 1 + index),
+  eventsAfter(sequence: number, count: number): RecordedEvent[] | undefined {
+    const { firstSequence, lastSequence } = this.#events
+    if (sequence + 1 < firstSequence || sequence > lastSequence) return undefined
+    return Array.from({ length: Math.min(count, lastSequence - sequence) }, (_, index) =>
+      this.#events.get(sequence + 1 + index),
     )
   }
 
   /** The last `count` events that are wanted, the oldest first. */
-  latest(count: number, isWanted: (event: KeptEvent) => boolean): KeptEvent[] {
-    const found: KeptEvent[] = []
+  latestEvents(count: number, isWanted: (event: RecordedEvent) => boolean): RecordedEvent[] {
+    const matchingEvents: RecordedEvent[] = []
     for (
-      let number = this.last;
-      number >= this.#events.first && found.length < count;
-      number -= 1
+      let sequence = this.lastSequence;
+      sequence >= this.#events.firstSequence && matchingEvents.length < count;
+      sequence -= 1
     ) {
-      const event = this.#events.get(number)
-      if (isWanted(event)) found.push(event)
+      const event = this.#events.get(sequence)
+      if (isWanted(event)) matchingEvents.push(event)
     }
-    return found.reverse()
+    return matchingEvents.reverse()
   }
 
   /** Resolves at the next event, at the latest after `maxMs`. */
-  next(maxMs: number): Promise<void> {
+  waitForNextEvent(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
-      const end = (): void => {
-        cancel()
-        this.#waiting.delete(end)
+      const resume = (): void => {
+        cancelTimeout()
+        this.#waiters.delete(resume)
         resolve()
       }
-      const cancel = this.clock.after(maxMs, end)
-      this.#waiting.add(end)
+      const cancelTimeout = this.clock.after(timeoutMs, resume)
+      this.#waiters.add(resume)
     })
   }
 
   /** Lets everyone go on who waits for the next event. */
-  wake(): void {
-    for (const end of this.#waiting) end()
+  wakeWaiters(): void {
+    for (const resume of this.#waiters) resume()
   }
 
   /** What the servers reported for a key, and how its cluster state changed. */
-  of(channel: string, key: string, sinceMs = 0): HistoryView {
-    const events = [...this.#events.of(channel, key)]
+  historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {
+    const events = [...this.#events.eventsOfKey(channel, key)]
       .filter(({ timeMs }) => timeMs >= sinceMs)
-      .map((event) => this.view(event) as HistoryView['events'][number])
+      .map((event) => this.toStreamedEvent(event) as HistoryView['events'][number])
     return {
       channel,
       key,
-      since: isoTime(Math.max(sinceMs, this.#startedMs, this.#events.lostMs)),
+      since: formatIsoTime(Math.max(sinceMs, this.#startedAt, this.#events.lastOverwrittenAt)),
       events,
     }
   }
 
   /** The name of a server, also when it has left. */
   nameOf(entity: string): string {
-    return this.#names.get(entity) ?? entity
+    return this.#namesByEntity.get(entity) ?? entity
   }
 
   /** The event as JSON. */
-  view({ type, timeMs, detail }: KeptEvent): StreamedEvent {
-    const timestamp = isoTime(timeMs)
+  toStreamedEvent({ type, timeMs, detail }: RecordedEvent): StreamedEvent {
+    const timestamp = formatIsoTime(timeMs)
     switch (type) {
       case 'change':
         return {
@@ -157,4 +157,4 @@ export class History {
   }
 }
 
-const isoTime = (ms: number): string => new Date(ms).toISOString()
+const formatIsoTime = (ms: number): string => new Date(ms).toISOString()

@@ -1,27 +1,27 @@
 /** Streams of server-sent events. */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
-import { pause, type Clock } from '../../cluster/environment.ts'
+import { sleep, type Clock } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { LampfieldError } from '../../model/error.ts'
-import { matcher } from '../../model/name.ts'
-import type { KeptEvent } from './event-ring.ts'
-import type { History } from './history.ts'
+import { createGlobMatcher } from '../../model/name.ts'
+import type { RecordedEvent } from './event-ring.ts'
+import type { EventHistory } from './history.ts'
 import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from '../schemas.ts'
 
 /** A few people have a page and a script open. */
-const streamsMax = 64
+const maxStreams = 64
 /**
  * A browser opens no more than 6 connections to a server, for all its tabs. The tab whose stream
  * ends connects again after a moment, so any number of tabs take turns.
  */
-const streamsOfReaderMax = 4
+const maxStreamsPerReader = 4
 /**
  * A stream without events sends a line this often, so that server and proxies keep the connection.
  */
-const quietMaxMs = 15_000
+const keepAliveIntervalMs = 15_000
 /** Between two parts other work of the process has its turn. */
-const partMax = { events: 1000, keys: 500 }
+const batchLimits = { events: 1000, keys: 500 }
 
 export interface StreamRequest {
   readonly types: ReadonlySet<EventType>
@@ -42,8 +42,8 @@ export interface StreamRequest {
   readonly reader?: string | undefined
 }
 
-interface Stream extends StreamRequest {
-  readonly matches: (key: string) => boolean
+interface OpenStream extends StreamRequest {
+  readonly matchesKey: (key: string) => boolean
   /** Newer streams of the same reader took its place. */
   isReplaced: boolean
 }
@@ -54,16 +54,16 @@ interface Stream extends StreamRequest {
  * `reset` and the cluster state.
  */
 export class EventStreams {
-  readonly #streams = new Set<Stream>()
+  readonly #streams = new Set<OpenStream>()
   /** Part of each event ID, because numbers start again when the node restarts. */
-  readonly #run: string
+  readonly #incarnationId: string
 
   constructor(
     readonly node: Node,
-    readonly history: History,
+    readonly history: EventHistory,
     readonly clock: Clock,
   ) {
-    this.#run = Math.floor(clock.wallMs()).toString(36)
+    this.#incarnationId = Math.floor(clock.wallMs()).toString(36)
   }
 
   get size(): number {
@@ -71,9 +71,9 @@ export class EventStreams {
   }
 
   /** How many streams report changes of one of the devices. */
-  watchersOf(devices: readonly string[]): number {
-    const isWatching = ({ types, channel = 'device_state', matches }: Stream): boolean =>
-      types.has('change') && channel === 'device_state' && devices.some(matches)
+  countWatchers(devices: readonly string[]): number {
+    const isWatching = ({ types, channel = 'device_state', matchesKey }: OpenStream): boolean =>
+      types.has('change') && channel === 'device_state' && devices.some(matchesKey)
     return [...this.#streams].filter(isWatching).length
   }
 
@@ -82,64 +82,72 @@ export class EventStreams {
    * subscribe to the channel.
    */
   open(request: StreamRequest, response: ServerResponse): Readable {
-    if (this.#streams.size >= streamsMax) {
+    if (this.#streams.size >= maxStreams) {
       throw new LampfieldError(
         'limit-reached',
-        `${streamsMax} event streams are open: close one of them first`,
+        `${maxStreams} event streams are open: close one of them first`,
       )
     }
     if (request.channel !== undefined) this.node.snapshot(request.channel)
-    const stream = { ...request, matches: matcher(request.pattern), isReplaced: false }
+    const stream = { ...request, matchesKey: createGlobMatcher(request.pattern), isReplaced: false }
     this.#streams.add(stream)
-    if (request.reader !== undefined) this.#endOldestOf(request.reader)
+    if (request.reader !== undefined) this.#evictOldestStream(request.reader)
     response.once('close', () => this.#streams.delete(stream))
-    return Readable.from(this.#read(stream), { objectMode: false })
+    return Readable.from(this.#generateEvents(stream), { objectMode: false })
   }
 
-  #endOldestOf(reader: string): void {
-    const [oldest, ...others] = [...this.#streams].filter(
+  #evictOldestStream(reader: string): void {
+    const [oldest, ...newerStreams] = [...this.#streams].filter(
       (stream) => stream.reader === reader && !stream.isReplaced,
     )
-    if (others.length < streamsOfReaderMax) return
+    if (newerStreams.length < maxStreamsPerReader) return
     oldest!.isReplaced = true
-    this.history.wake()
+    this.history.wakeWaiters()
   }
 
-  async *#read(stream: Stream): AsyncGenerator<string> {
+  async *#generateEvents(stream: OpenStream): AsyncGenerator<string> {
     const { history, clock } = this
     let position =
-      stream.lastEventId === undefined ? history.last : this.#numberOf(stream.lastEventId)
-    let needsState = stream.snapshot && stream.lastEventId === undefined
-    let sentMs = clock.now()
+      stream.lastEventId === undefined
+        ? history.lastSequence
+        : this.#parseEventId(stream.lastEventId)
+    let needsSnapshot = stream.snapshot && stream.lastEventId === undefined
+    let lastSentAt = clock.now()
     // A reader that breaks off before it has the cluster state must ask for it again, so it gets no
     // ID yet.
-    yield `retry: 1000\n${position === undefined || needsState ? '' : this.#idLine(position)}\n`
-    const past = history.latest(stream.past, (event) => isWanted(event, stream))
-    if (past.length > 0) yield past.map((event) => block(history.view(event))).join('')
+    yield `retry: 1000\n${position === undefined || needsSnapshot ? '' : this.#formatIdLine(position)}\n`
+    const pastEvents = history.latestEvents(stream.past, (event) => isWanted(event, stream))
+    if (pastEvents.length > 0) {
+      yield pastEvents.map((event) => formatEventBlock(history.toStreamedEvent(event))).join('')
+    }
     while (!stream.isReplaced) {
-      const events = position === undefined ? undefined : history.after(position, partMax.events)
-      if (events === undefined || needsState) {
-        if (events === undefined) yield block({ type: 'reset' })
-        needsState = false
-        position = history.last
-        yield* this.#snapshot(stream, position)
+      const events =
+        position === undefined ? undefined : history.eventsAfter(position, batchLimits.events)
+      if (events === undefined || needsSnapshot) {
+        if (events === undefined) yield formatEventBlock({ type: 'reset' })
+        needsSnapshot = false
+        position = history.lastSequence
+        yield* this.#generateSnapshot(stream, position)
       } else if (events.length > 0) {
-        position = events.at(-1)!.number
+        position = events.at(-1)!.sequence
         const text = events
           .map((event) =>
-            isWanted(event, stream) ? this.#idLine(event.number) + block(history.view(event)) : '',
+            isWanted(event, stream)
+              ? this.#formatIdLine(event.sequence) +
+                formatEventBlock(history.toStreamedEvent(event))
+              : '',
           )
           .join('')
-        if (text === '' && clock.now() - sentMs < quietMaxMs) continue
-        yield text === '' ? `${this.#idLine(position)}\n` : text
-        sentMs = clock.now()
-        await pause(clock, stream.gatherMs)
+        if (text === '' && clock.now() - lastSentAt < keepAliveIntervalMs) continue
+        yield text === '' ? `${this.#formatIdLine(position)}\n` : text
+        lastSentAt = clock.now()
+        await sleep(clock, stream.gatherMs)
       } else if (history.closing.aborted) {
-        yield block({ type: 'end' })
+        yield formatEventBlock({ type: 'end' })
         return
       } else {
-        await history.next(quietMaxMs)
-        if (history.last === position) yield `${this.#idLine(position)}\n`
+        await history.waitForNextEvent(keepAliveIntervalMs)
+        if (history.lastSequence === position) yield `${this.#formatIdLine(position)}\n`
       }
     }
   }
@@ -148,7 +156,10 @@ export class EventStreams {
    * The cluster state after event `position`. Only its last part has an ID, so a reader that breaks
    * off before gets all of it again.
    */
-  async *#snapshot({ channel, matches }: Stream, position: number): AsyncGenerator<string> {
+  async *#generateSnapshot(
+    { channel, matchesKey }: OpenStream,
+    position: number,
+  ): AsyncGenerator<string> {
     const channels = this.node
       .channels()
       .filter((view) => view.subscribe && (channel ?? view.channel) === view.channel)
@@ -157,19 +168,19 @@ export class EventStreams {
       state: this.node.snapshot(view.channel),
     }))
     for (const { channel, state } of states) {
-      const newest = await this.#newestReports(channel)
+      const newestReporters = await this.#findNewestReporters(channel)
       const values = [...state]
-        .filter(([key]) => matches(key))
-        .map(([key, value]) => ({ key, value, by: newest.get(key) ?? null }))
-      for (let from = 0; from === 0 || from < values.length; from += partMax.keys) {
-        const more = from + partMax.keys < values.length
+        .filter(([key]) => matchesKey(key))
+        .map(([key, value]) => ({ key, value, by: newestReporters.get(key) ?? null }))
+      for (let offset = 0; offset === 0 || offset < values.length; offset += batchLimits.keys) {
+        const more = offset + batchLimits.keys < values.length
         const isLast = !more && channel === states.at(-1)!.channel
         yield (
-          (isLast ? this.#idLine(position) : '') +
-            block({
+          (isLast ? this.#formatIdLine(position) : '') +
+            formatEventBlock({
               type: 'snapshot',
               channel,
-              values: values.slice(from, from + partMax.keys),
+              values: values.slice(offset, offset + batchLimits.keys),
               more,
             })
         )
@@ -178,36 +189,41 @@ export class EventStreams {
   }
 
   /** For each key the server with the newest report. */
-  async #newestReports(channel: string): Promise<Map<string, string>> {
-    const newest = new Map<string, { readonly entity: string; readonly time: number }>()
+  async #findNewestReporters(channel: string): Promise<Map<string, string>> {
+    const newestByKey = new Map<string, { readonly entity: string; readonly time: number }>()
     let count = 0
     for (const entry of this.node.entries(channel)) {
-      if (entry.time >= (newest.get(entry.key)?.time ?? 0)) newest.set(entry.key, entry)
+      if (entry.time >= (newestByKey.get(entry.key)?.time ?? 0)) newestByKey.set(entry.key, entry)
       count += 1
-      if (count % partMax.events === 0) await pause(this.clock, 0)
+      if (count % batchLimits.events === 0) await sleep(this.clock, 0)
     }
-    return new Map([...newest].map(([key, { entity }]) => [key, entity]))
+    return new Map([...newestByKey].map(([key, { entity }]) => [key, entity]))
   }
 
-  #idLine(number: number): string {
-    return `id: ${this.#run}-${number}\n`
+  #formatIdLine(sequence: number): string {
+    return `id: ${this.#incarnationId}-${sequence}\n`
   }
 
-  #numberOf(id: string): number | undefined {
-    const [run, number] = id.split('-')
-    return run === this.#run && /^\d{1,15}$/.test(number ?? '') ? Number(number) : undefined
+  #parseEventId(id: string): number | undefined {
+    const [incarnationId, sequence] = id.split('-')
+    return incarnationId === this.#incarnationId && /^\d{1,15}$/.test(sequence ?? '')
+      ? Number(sequence)
+      : undefined
   }
 }
 
-function isWanted({ type, detail }: KeptEvent, { types, channel, matches }: Stream): boolean {
+function isWanted(
+  { type, detail }: RecordedEvent,
+  { types, channel, matchesKey }: OpenStream,
+): boolean {
   if (!types.has(type)) return false
   return (
     type === 'member' ||
     type === 'alarm' ||
-    ((channel ?? detail.channel) === detail.channel && matches(detail.key))
+    ((channel ?? detail.channel) === detail.channel && matchesKey(detail.key))
   )
 }
 
-const block = (
-  event: ReturnType<History['view']> | SnapshotEvent | ResetEvent | EndEvent,
+const formatEventBlock = (
+  event: ReturnType<EventHistory['toStreamedEvent']> | SnapshotEvent | ResetEvent | EndEvent,
 ): string => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`

@@ -10,47 +10,56 @@ import { userFeatures } from '../../model/user-features.ts'
 import { isReachablePhone } from './same-number.ts'
 
 /** A lamp of FreePBX for a feature such as DND, of a user or of one of her phones. */
-const switchLamp = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\d+)$/
-const userMailbox = /^(?<number>\d+)@[\w-]+$/
-const numberedPhone = /^[^:/]+\/(?<number>\d+)$/
+const featureLampPattern = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\d+)$/
+const userMailboxPattern = /^(?<number>\d+)@[\w-]+$/
+const numberedPhonePattern = /^[^:/]+\/(?<number>\d+)$/
 
-const notesMax = 5
+const maxNotes = 5
 
 /**
  * Messages about states that one server reports for a number whose phone is on another one: for
  * one key, or for all.
  */
-export function leftoverNotes(node: Node, only?: string): string[] {
-  if (only !== undefined && !switchLamp.test(only) && !userMailbox.test(only)) return []
+export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
+  if (
+    onlyKey !== undefined &&
+    !featureLampPattern.test(onlyKey) &&
+    !userMailboxPattern.test(onlyKey)
+  ) {
+    return []
+  }
 
   const devices = entriesOf(node, 'device_state')
   const mailboxes = entriesOf(node, 'mwi')
-  const phones = new Phones(node, devices)
-  const isAsked = ({ key, counted }: EntryView): boolean => counted && (only ?? key) === key
+  const phones = new PhoneIndex(node, devices)
+  const isSelected = ({ key, counted }: EntryView): boolean => counted && (onlyKey ?? key) === key
 
-  const lampNotes = devices.filter(isAsked).flatMap((entry) => {
-    const { ofPhone, family, number = '' } = switchLamp.exec(entry.key)?.groups ?? {}
+  const lampNotes = devices.filter(isSelected).flatMap((entry) => {
+    const { ofPhone, family, number = '' } = featureLampPattern.exec(entry.key)?.groups ?? {}
     const lamp = userFeatures.find((feature) => feature.family === family)?.lamp
     if (lamp === undefined || entry.value !== lamp.on) return []
 
-    const home = phones.elsewhere(number, entry)
+    const remotePhone = phones.findPhoneElsewhere(number, entry)
     // The setting follow lights the lamps of a user on all its servers.
-    if (home === undefined || isFollowed(node, `${family}/${number}`)) return []
+    if (remotePhone === undefined || isFollowed(node, `${family}/${number}`)) return []
 
     // Calls follow the key in Asterisk's database, so the lamp alone would leave a new user with
     // this number unreachable.
     const clearKey = ofPhone === undefined ? [`database del ${family} ${number}`] : []
     const clearLamp = `devstate change ${entry.key} ${lamp.off}`
     const commands = [...clearKey, clearLamp].map((command) => `asterisk -rx "${command}"`)
-    return note(entry, `${entry.key} as ${lamp.on}`, home, commands.join('; '))
+    return formatLeftoverNote(entry, `${entry.key} as ${lamp.on}`, remotePhone, commands.join('; '))
   })
 
-  const reporters = new Set(mailboxes.map(({ key, entity }) => `${entity} ${key}`))
-  const mailboxNotes = mailboxes.filter(isAsked).flatMap((entry) => {
+  const reportedMailboxes = new Set(mailboxes.map(({ key, entity }) => `${entity} ${key}`))
+  const mailboxNotes = mailboxes.filter(isSelected).flatMap((entry) => {
     const { key } = entry
-    const home = phones.elsewhere(userMailbox.exec(key)?.groups?.['number'] ?? '', entry)
+    const remotePhone = phones.findPhoneElsewhere(
+      userMailboxPattern.exec(key)?.groups?.['number'] ?? '',
+      entry,
+    )
     if (
-      home === undefined ||
+      remotePhone === undefined ||
       !hasNewMessages(entry.value) ||
       !hasNewMessages(node.get('mwi', key))
     ) {
@@ -58,38 +67,47 @@ export function leftoverNotes(node: Node, only?: string): string[] {
     }
 
     // A voicemail server has the messages of all phones, whose servers have no mailboxes.
-    const isDoubtful = only !== undefined || reporters.has(`${home.entity} ${key}`)
-    return isDoubtful
-      ? note(entry, `new messages in ${key}`, home, `lampfield mwi set ${key} 0 0`)
+    const isLikelyLeftover =
+      onlyKey !== undefined || reportedMailboxes.has(`${remotePhone.entity} ${key}`)
+    return isLikelyLeftover
+      ? formatLeftoverNote(
+          entry,
+          `new messages in ${key}`,
+          remotePhone,
+          `lampfield mwi set ${key} 0 0`,
+        )
       : []
   })
 
-  return [...lampNotes, ...mailboxNotes].slice(0, notesMax)
+  return [...lampNotes, ...mailboxNotes].slice(0, maxNotes)
 }
 
 /** Which servers have which phones. */
-class Phones {
+class PhoneIndex {
   /** The entries of the phones that can be reached, by number. */
-  readonly #reachable = new Map<string, EntryView[]>()
+  readonly #reachablePhonesByNumber = new Map<string, EntryView[]>()
   /** The numbers that each server has, also those whose phone is not registered there. */
-  readonly #configured = new Map<EntityId, Set<string>>()
+  readonly #numbersByServer = new Map<EntityId, Set<string>>()
   /** The servers with the setting follow. */
-  readonly #following: ReadonlySet<EntityId>
+  readonly #followingServers: ReadonlySet<EntityId>
 
   constructor(node: Node, devices: readonly EntryView[]) {
-    this.#following = new Set(
+    this.#followingServers = new Set(
       node.members().flatMap(({ entity, facts }) => (facts['follow'] === undefined ? [] : entity)),
     )
 
     for (const entry of devices) {
-      const number = numberedPhone.exec(entry.key)?.groups?.['number']
+      const number = numberedPhonePattern.exec(entry.key)?.groups?.['number']
       if (number === undefined || entry.value === 'INVALID') continue
-      this.#configured.set(
+      this.#numbersByServer.set(
         entry.entity,
-        (this.#configured.get(entry.entity) ?? new Set<string>()).add(number),
+        (this.#numbersByServer.get(entry.entity) ?? new Set<string>()).add(number),
       )
       if (isReachablePhone(entry)) {
-        this.#reachable.set(number, [...(this.#reachable.get(number) ?? []), entry])
+        this.#reachablePhonesByNumber.set(number, [
+          ...(this.#reachablePhonesByNumber.get(number) ?? []),
+          entry,
+        ])
       }
     }
   }
@@ -98,29 +116,36 @@ class Phones {
    * The phone with this number, if it is neither on the server of the entry nor on the other server
    * of its active pair.
    */
-  elsewhere(number: string, { entity }: EntryView): EntryView | undefined {
-    const phones = this.#reachable.get(number) ?? []
-    const isAtHome = phones.some(
-      (phone) => phone.entity === entity || this.#isPair(entity, phone.entity, number),
+  findPhoneElsewhere(number: string, { entity }: EntryView): EntryView | undefined {
+    const phones = this.#reachablePhonesByNumber.get(number) ?? []
+    const isOnSameServerOrPair = phones.some(
+      (phone) => phone.entity === entity || this.#isActivePair(entity, phone.entity, number),
     )
-    return isAtHome ? undefined : phones[0]
+    return isOnSameServerOrPair ? undefined : phones[0]
   }
 
   /**
    * The servers of an active pair have the same users, so each can have states of a user who is
    * registered at the other.
    */
-  #isPair(server: EntityId, home: EntityId, number: string): boolean {
-    if (this.#following.has(server) && this.#following.has(home)) return true
+  #isActivePair(server: EntityId, phoneServer: EntityId, number: string): boolean {
+    if (this.#followingServers.has(server) && this.#followingServers.has(phoneServer)) return true
 
-    const otherUsers = [...(this.#configured.get(home) ?? [])].filter((other) => other !== number)
-    const common = otherUsers.filter((other) => this.#configured.get(server)?.has(other))
-    return common.length > otherUsers.length / 2
+    const otherUsers = [...(this.#numbersByServer.get(phoneServer) ?? [])].filter(
+      (user) => user !== number,
+    )
+    const commonUsers = otherUsers.filter((user) => this.#numbersByServer.get(server)?.has(user))
+    return commonUsers.length > otherUsers.length / 2
   }
 }
 
-function note({ name }: EntryView, what: string, home: EntryView, command: string): string {
-  const finding = `${name} reports ${what}, but the phone ${home.key} is on ${home.name}.`
+function formatLeftoverNote(
+  { name }: EntryView,
+  reportedState: string,
+  remotePhone: EntryView,
+  command: string,
+): string {
+  const finding = `${name} reports ${reportedState}, but the phone ${remotePhone.key} is on ${remotePhone.name}.`
   return `${finding} If the extension was deleted on ${name}, run there: ${command}`
 }
 

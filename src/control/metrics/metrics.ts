@@ -1,15 +1,15 @@
 /** Metrics for Prometheus, with the meaning of each. */
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
 import type { MemberView } from '../../cluster/views.ts'
-import { Delays } from './delays.ts'
-import type { App, Sources } from '../routes/route.ts'
+import { DelayHistogram } from './delays.ts'
+import type { App, RouteDependencies } from '../routes/route.ts'
 
 /** A more precise measurement of the event loop would wake an idle process more often. */
 const eventLoopMonitoringPrecision = 500
-const statuses: readonly MemberView['status'][] = ['self', 'alive', 'suspect', 'dead', 'left']
+const memberStatuses: readonly MemberView['status'][] = ['self', 'alive', 'suspect', 'dead', 'left']
 
 /** The numbers of `/api/v1/stats` that only grow. */
-const totals: Readonly<Record<string, string>> = {
+const counterHelp: Readonly<Record<string, string>> = {
   messages_in: 'Gossip messages received.',
   messages_out: 'Gossip messages published.',
   bytes_in: 'Bytes received in gossip messages and sync responses, without encryption and framing.',
@@ -35,7 +35,7 @@ const totals: Readonly<Record<string, string>> = {
 }
 
 /** The numbers of `/api/v1/stats` that can also fall. */
-const gauges: Readonly<Record<string, string>> = {
+const gaugeHelp: Readonly<Record<string, string>> = {
   members_alive: 'Servers that are alive, including this one.',
   connections: 'Servers with a direct connection to this one.',
   entries: 'States that all live servers report together.',
@@ -45,52 +45,57 @@ const gauges: Readonly<Record<string, string>> = {
   event_streams: 'Open streams of server-sent events.',
 }
 
-type Row = readonly [labels: Readonly<Record<string, string>>, value: number]
+type Sample = readonly [labels: Readonly<Record<string, string>>, value: number]
 
 /**
  * `/metrics` for Prometheus: each number of `/api/v1/stats` as `lampfield_NAME`, the members as
  * this node sees them, how long changes take, and the process. `grafana-dashboard.json` shows them.
  */
-export function metricsRoute(app: App, { node, history, program, stats }: Sources): void {
-  const lasting = new Registry()
-  collectDefaultMetrics({ register: lasting, eventLoopMonitoringPrecision })
-  const delays = new Delays(node, history)
+export function addMetricsRoute(
+  app: App,
+  { node, history, daemon, stats }: RouteDependencies,
+): void {
+  const processRegistry = new Registry()
+  collectDefaultMetrics({ register: processRegistry, eventLoopMonitoringPrecision })
+  const delayHistogram = new DelayHistogram(node, history)
   app.get(
     '/metrics',
     { schema: { operationId: 'getMetrics', summary: 'Metrics for Prometheus' } },
     async (_request, reply) => {
       const registry = new Registry()
-      const add = (name: string, help: string, rows: readonly Row[]): void => {
+      const addGauge = (name: string, help: string, samples: readonly Sample[]): void => {
         const gauge = new Gauge({
           name: `lampfield_${name}`,
           help,
-          labelNames: Object.keys(rows[0]?.[0] ?? {}),
+          labelNames: Object.keys(samples[0]?.[0] ?? {}),
           registers: [registry],
         })
-        for (const [labels, value] of rows) gauge.set(labels, value)
+        for (const [labels, value] of samples) gauge.set(labels, value)
       }
       const { name, entity, cluster, keyed } = node
-      add('info', 'This node.', [[{ name, entity, cluster, version: program.version }, 1]])
-      add('open_cluster', '1 if everyone on the network can join the cluster.', [
+      addGauge('info', 'This node.', [[{ name, entity, cluster, version: daemon.version }, 1]])
+      addGauge('open_cluster', '1 if everyone on the network can join the cluster.', [
         [{}, keyed ? 0 : 1],
       ])
       for (const [stat, value] of Object.entries(stats())) {
-        const total = totals[stat]
-        if (total !== undefined) {
-          new Counter({ name: `lampfield_${stat}_total`, help: total, registers: [registry] }).inc(
-            value,
-          )
+        const helpOfCounter = counterHelp[stat]
+        if (helpOfCounter !== undefined) {
+          new Counter({
+            name: `lampfield_${stat}_total`,
+            help: helpOfCounter,
+            registers: [registry],
+          }).inc(value)
         }
         // Earlier releases have no other names for the totals.
-        add(
+        addGauge(
           stat,
-          gauges[stat] ??
-            `The same as ${total === undefined ? `${stat} in /api/v1/stats` : `lampfield_${stat}_total`}.`,
+          gaugeHelp[stat] ??
+            `The same as ${helpOfCounter === undefined ? `${stat} in /api/v1/stats` : `lampfield_${stat}_total`}.`,
           [[{}, value]],
         )
       }
 
-      add(
+      addGauge(
         'condition',
         '1 for each current condition, by its kind, severity and server.',
         node.monitor
@@ -99,49 +104,59 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
       )
 
       const members = node.members()
-      const known = [
+      const serverStatuses = [
         ...members.map(({ status }) => status),
         ...node.missingServers().map(() => 'dead'),
       ]
-      const countOf = (status: string): number => known.filter((each) => each === status).length
-      add(
+      const countWithStatus = (status: string): number =>
+        serverStatuses.filter((serverStatus) => serverStatus === status).length
+      addGauge(
         'members',
         'Servers by status. A server stays dead until it returns or is forgotten.',
-        statuses.map((status) => [{ status }, countOf(status)]),
+        memberStatuses.map((status) => [{ status }, countWithStatus(status)]),
       )
-      const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')
-      const addEach = (name: string, help: string, valueOf: (member: MemberView) => number): void =>
-        add(
+      const liveMembers = members.filter(({ status }) => status === 'alive' || status === 'suspect')
+      const addMemberGauge = (
+        name: string,
+        help: string,
+        valueOf: (member: MemberView) => number,
+      ): void =>
+        addGauge(
           name,
           help,
-          others.map((member) => [{ member: member.name, entity: member.entity }, valueOf(member)]),
+          liveMembers.map((member) => [
+            { member: member.name, entity: member.entity },
+            valueOf(member),
+          ]),
         )
-      addEach('member_complete', '1 if this node has all states of the server.', ({ complete }) =>
-        Number(complete),
+      addMemberGauge(
+        'member_complete',
+        '1 if this node has all states of the server.',
+        ({ complete }) => Number(complete),
       )
-      addEach('member_entries', 'States that the server reports.', ({ entries }) => entries)
-      addEach('member_far', '1 if the server is across a WAN link.', ({ distance }) =>
+      addMemberGauge('member_entries', 'States that the server reports.', ({ entries }) => entries)
+      addMemberGauge('member_far', '1 if the server is across a WAN link.', ({ distance }) =>
         Number(distance === 'far'),
       )
-      addEach(
+      addMemberGauge(
         'member_silence_max_seconds',
         'How long the server can be silent before its states are dropped.',
         ({ silenceMaxMs }) => silenceMaxMs / 1000,
       )
-      addEach(
+      addMemberGauge(
         'member_round_trip_seconds',
         'The round-trip time of a sync request.',
         ({ roundTripMs = Number.NaN }) => roundTripMs / 1000,
       )
       // The library for the process calls some gauges totals. Prometheus accepts this only where
       // the type is open.
-      const ofProcess = (await lasting.metrics()).replaceAll(
+      const processMetrics = (await processRegistry.metrics()).replaceAll(
         /^(# TYPE \w+_total) gauge$/gm,
         '$1 untyped',
       )
       return reply
         .type(registry.contentType)
-        .send(`${await registry.metrics()}\n${ofProcess}\n${delays.text()}`)
+        .send(`${await registry.metrics()}\n${processMetrics}\n${delayHistogram.formatMetrics()}`)
     },
   )
 }

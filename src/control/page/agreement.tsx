@@ -1,35 +1,35 @@
 /** Whether the servers agree, as `lampfield check` finds it: a button in the header, and details. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { sentencesOf, type Condition } from '../../model/condition.ts'
+import { formatConditions, type Condition } from '../../model/condition.ts'
 import type { Check } from '../schemas.ts'
-import { useAnswer, type Result } from './api.ts'
-import { CheckResult } from './dialogs/check.tsx'
-import { isHere, type Live } from './live.ts'
-import { clockTime, counted } from './words.ts'
+import { useQuery, type QueryResult } from './api.ts'
+import { CheckDialog } from './dialogs/check.tsx'
+import { isLiveMember, type LiveCluster } from './live.ts'
+import { formatTime, formatCount } from './words.ts'
 
 /** A check syncs with every server, so it is repeated rarely while no member changes. */
-const checkEveryMs = 30_000
-const checkMaxMs = 15_000
+const checkIntervalMs = 30_000
+const checkTimeoutMs = 15_000
 
-export function Agreement({ live }: { readonly live: Live }): JSX.Element {
+export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.Element {
   const [isOpen, setOpen] = useState(false)
-  const [clicks, setClicks] = useState(0)
+  const [clickCount, setClickCount] = useState(0)
   const members = live.members.map(({ peer, status }) => [peer, status])
   const conditions = live.node?.conditions?.map(({ kind, subject, severity }) => [
     kind,
     subject,
     severity,
   ])
-  const result = useAnswer<Check>('/check', {
-    validFor: JSON.stringify([members, conditions, clicks]),
-    refreshOn: [Math.floor(live.heardAt / checkEveryMs)],
-    waitMs: checkMaxMs,
+  const result = useQuery<Check>('/check', {
+    resetKey: JSON.stringify([members, conditions, clickCount]),
+    refreshOn: [Math.floor(live.lastSeenAt / checkIntervalMs)],
+    timeoutMs: checkTimeoutMs,
   })
 
-  const { tone, text } = summaryOf(live, result)
-  const open = (): void => {
-    setClicks(clicks + 1)
+  const { tone, text } = summarizeAgreement(live, result)
+  const openDialog = (): void => {
+    setClickCount(clickCount + 1)
     setOpen(true)
   }
   return (
@@ -40,50 +40,60 @@ export function Agreement({ live }: { readonly live: Live }): JSX.Element {
         id="agreement"
         data-tone={tone}
         title="Compare all servers now"
-        onClick={open}
+        onClick={openDialog}
       >
         {text}
       </button>
-      {isOpen && <CheckResult {...result} onClose={() => setOpen(false)} />}
+      {isOpen && <CheckDialog {...result} onClose={() => setOpen(false)} />}
     </>
   )
 }
 
-interface Summary {
+interface AgreementSummary {
   readonly tone?: 'good' | 'warn' | 'bad'
   readonly text: string
 }
 
-function summaryOf(
-  { node, members, connection, heardAt }: Live,
-  { answer, error }: Result<Check>,
-): Summary {
-  const here = members.filter(isHere).length
+function summarizeAgreement(
+  { node, members, connection, lastSeenAt }: LiveCluster,
+  { data, error }: QueryResult<Check>,
+): AgreementSummary {
+  const liveCount = members.filter(isLiveMember).length
   const hasDead = node?.conditions?.some(({ kind }) => kind === 'server-dead') === true
 
-  if (connection !== 'live') return { text: `${counted(here, 'server')} at ${clockTime(heardAt)}` }
-  if (here < 2) return { tone: 'warn', text: hasDead ? 'All others unreachable' : 'Single server' }
+  if (connection !== 'live') {
+    return { text: `${formatCount(liveCount, 'server')} at ${formatTime(lastSeenAt)}` }
+  }
+  if (liveCount < 2) {
+    return { tone: 'warn', text: hasDead ? 'All others unreachable' : 'Single server' }
+  }
   if (error !== undefined) return { tone: 'warn', text: 'Comparison failed' }
-  return answer === undefined ? { text: 'Comparing servers…' } : verdictOf(answer, node?.conditions)
+  return data === undefined
+    ? { text: 'Comparing servers…' }
+    : summarizeCheck(data, node?.conditions)
 }
 
-function verdictOf(
+function summarizeCheck(
   { agreed, members, alarms }: Check,
   conditions: readonly Condition[] = [],
-): Summary {
+): AgreementSummary {
   const total = members.length + 1
-  const agreeing = members.filter(({ verdict }) => verdict === 'agrees').length + 1
+  const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees').length + 1
 
-  if (agreed && agreeing === total) return { tone: 'good', text: `${total} servers agree` }
+  if (agreed && agreeingCount === total) return { tone: 'good', text: `${total} servers agree` }
   // A check does not compare servers that are reached only through relays.
-  if (agreed) return { tone: 'good', text: `No difference, ${total - agreeing} not compared` }
+  if (agreed) return { tone: 'good', text: `No difference, ${total - agreeingCount} not compared` }
   if (members.some(({ verdict }) => verdict === 'differs')) {
     return { tone: 'bad', text: 'Servers differ' }
   }
 
-  const pending = sentencesOf(conditions.filter(({ severity }) => severity === 'pending'))
-  const raised = alarms.filter((message) => !pending.includes(message))
-  if (raised.length > 0) return { tone: 'bad', text: counted(raised.length, 'alarm') }
+  const pendingMessages = formatConditions(
+    conditions.filter(({ severity }) => severity === 'pending'),
+  )
+  const raisedAlarms = alarms.filter((message) => !pendingMessages.includes(message))
+  if (raisedAlarms.length > 0) {
+    return { tone: 'bad', text: formatCount(raisedAlarms.length, 'alarm') }
+  }
   if (alarms.length > 0) return { tone: 'warn', text: `${alarms.length} pending` }
-  return { tone: 'warn', text: `${agreeing} of ${total} servers agree` }
+  return { tone: 'warn', text: `${agreeingCount} of ${total} servers agree` }
 }

@@ -1,6 +1,6 @@
 /** What the page uses of the browser beside the network. A browser can refuse its storage. */
 
-export function recall(name: string): string | undefined {
+export function readLocalStorage(name: string): string | undefined {
   try {
     return localStorage.getItem(name) ?? undefined
   } catch (error) {
@@ -9,7 +9,7 @@ export function recall(name: string): string | undefined {
   }
 }
 
-export function remember(name: string, value: string): void {
+export function writeLocalStorage(name: string, value: string): void {
   try {
     localStorage.setItem(name, value)
   } catch (error) {

@@ -1,76 +1,79 @@
 /** The page's connection with its node: an event stream, and polls for what comes with no event. */
 import type { DatabaseValue, EntryView, Hint, Member, NodeInfo, StreamedEvent } from '../schemas.ts'
-import { ask, Refusal, send } from './api.ts'
+import { fetchJson, UnauthorizedError, sendRequest } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
 import { isDeparture, withEvent } from './recent-events.ts'
-import type { Lamps, States } from './states.ts'
+import type { LampStates, StateStore } from './states.ts'
 
 /** A poll also finds out that a silent connection is dead. */
-const pollEveryMs = 2000
-const hintsEveryMs = 30_000
+const pollIntervalMs = 2000
+const hintsPollIntervalMs = 30_000
 /**
  * A new expiry of an unchanged value comes with no event. The node reads all values to
  * answer, so with 100,000 it is asked every 30 s.
  */
-const expiriesEveryMsPerValue = 0.3
+const expiryPollIntervalMsPerValue = 0.3
 
 /** All that the page knows beside the cluster state. A change makes a new one. */
-export interface Overview {
+export interface ClusterOverview {
   readonly node?: NodeInfo
   readonly members: readonly Member[]
   readonly hints: readonly Hint[]
   /** Newest first. */
-  readonly feed: readonly StreamedEvent[]
+  readonly recentEvents: readonly StreamedEvent[]
   /** `refused`: the node wants another token. */
   readonly connection: 'connecting' | 'live' | 'lost' | 'refused'
   /** When the node last answered. */
-  readonly heardAt: number
+  readonly lastSeenAt: number
   /** False with the read-only token. */
   readonly canWrite: boolean
 }
 
-export class Connection {
-  overview: Overview = {
+export class NodeConnection {
+  overview: ClusterOverview = {
     members: [],
     hints: [],
-    feed: [],
+    recentEvents: [],
     connection: 'connecting',
-    heardAt: Date.now(),
+    lastSeenAt: Date.now(),
     canWrite: false,
   }
   readonly #stream = new EventStream({
-    onStatus: (connection) => this.#update({ connection }),
+    onStatus: (connection) => this.#updateOverview({ connection }),
     onSnapshot: (channel, values) => {
-      this.states.takeSnapshot(channel, values)
-      this.#update({ heardAt: Date.now() })
+      this.states.applySnapshot(channel, values)
+      this.#updateOverview({ lastSeenAt: Date.now() })
     },
     onEvent: (event, { isPast }) => {
-      if (!isPast) this.#apply(event)
-      this.#update({ feed: withEvent(this.overview.feed, event), heardAt: Date.now() })
+      if (!isPast) this.#applyEvent(event)
+      this.#updateOverview({
+        recentEvents: withEvent(this.overview.recentEvents, event),
+        lastSeenAt: Date.now(),
+      })
     },
   })
-  readonly #askedAt = { hints: -Infinity, expiries: -Infinity }
+  readonly #lastFetchedAt = { hints: -Infinity, expiries: -Infinity }
   #isPolling = false
-  #failures = 0
+  #consecutiveFailures = 0
   #onChange = (): void => {}
 
-  constructor(readonly states: States) {}
+  constructor(readonly states: StateStore) {}
 
   /** Keeps the overview and the states current. Returns the function that ends it. */
   start(onChange: () => void): () => void {
     this.#onChange = onChange
     // A browser opens few connections to one server, so a hidden tab must not keep one.
-    const look = (): void => (document.hidden ? this.#stream.close() : void this.#poll())
-    const timer = setInterval(look, pollEveryMs)
-    document.addEventListener('visibilitychange', look)
+    const pollIfVisible = (): void => (document.hidden ? this.#stream.close() : void this.#poll())
+    const timer = setInterval(pollIfVisible, pollIntervalMs)
+    document.addEventListener('visibilitychange', pollIfVisible)
 
     // Everyone who sees the page is logged in.
-    if (!document.hidden) this.#stream.open({ withPast: true })
+    if (!document.hidden) this.#stream.open({ withPastEvents: true })
     void this.#poll()
     return () => {
       clearInterval(timer)
-      document.removeEventListener('visibilitychange', look)
+      document.removeEventListener('visibilitychange', pollIfVisible)
       this.#stream.close()
     }
   }
@@ -78,29 +81,32 @@ export class Connection {
   /** Asks the node now. */
   async refresh(): Promise<void> {
     const { withdrawn } = this.states
-    const [response, members] = await Promise.all([send('/node'), ask<Member[]>('/members')])
+    const [response, members] = await Promise.all([
+      sendRequest('/node'),
+      fetchJson<Member[]>('/members'),
+    ])
     const node = (await response.json()) as NodeInfo
     const canWrite = response.headers.get('lampfield-access') !== 'read'
-    this.#update({ node, members, canWrite, heardAt: Date.now() })
+    this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
 
-    if (performance.now() - this.#askedAt.hints > hintsEveryMs) {
-      this.#update({ hints: await ask<Hint[]>('/hints') })
-      this.#askedAt.hints = performance.now()
+    if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
+      this.#updateOverview({ hints: await fetchJson<Hint[]>('/hints') })
+      this.#lastFetchedAt.hints = performance.now()
     }
 
-    const lastKnown = new Map<string, Lamps>()
+    const lastKnown = new Map<string, LampStates>()
     for (const member of members.filter(({ status }) => status === 'dead')) {
       lastKnown.set(
         member.peer,
-        this.states.lastKnown.get(member.peer) ?? (await lastLampsOf(member)),
+        this.states.lastKnown.get(member.peer) ?? (await fetchLastKnownLamps(member)),
       )
     }
-    this.states.takePoll(lastKnown, withdrawn)
-    this.#update({})
-    void this.#askExpiries()
+    this.states.applyPoll(lastKnown, withdrawn)
+    this.#updateOverview({})
+    void this.#refreshExpiries()
   }
 
-  #update(changes: Partial<Overview>): void {
+  #updateOverview(changes: Partial<ClusterOverview>): void {
     this.overview = { ...this.overview, ...changes }
     this.#onChange()
   }
@@ -111,49 +117,56 @@ export class Connection {
     this.#isPolling = true
     try {
       await this.refresh()
-      this.#failures = 0
+      this.#consecutiveFailures = 0
       const mustOpen = !stream.isOpen || stream.needsSnapshot
-      if (mustOpen && !document.hidden) stream.open({ withPast: this.overview.feed.length === 0 })
+      if (mustOpen && !document.hidden) {
+        stream.open({ withPastEvents: this.overview.recentEvents.length === 0 })
+      }
     } catch (error) {
-      this.#failures += 1
-      if (error instanceof Refusal || this.#failures > 1 || !stream.isOpen) {
+      this.#consecutiveFailures += 1
+      if (error instanceof UnauthorizedError || this.#consecutiveFailures > 1 || !stream.isOpen) {
         stream.close()
-        this.#update({ connection: error instanceof Refusal ? 'refused' : 'lost' })
+        this.#updateOverview({
+          connection: error instanceof UnauthorizedError ? 'refused' : 'lost',
+        })
       }
     }
     this.#isPolling = false
   }
 
-  #apply(event: StreamedEvent): void {
-    if (event.type === 'change') return this.states.takeChange(event)
+  #applyEvent(event: StreamedEvent): void {
+    if (event.type === 'change') return this.states.applyChange(event)
 
     // Lamps that others report too are still under its name. A new snapshot names the others.
     if (isDeparture(event)) this.#stream.needsSnapshot = true
     void this.#poll()
   }
 
-  async #askExpiries(): Promise<void> {
+  async #refreshExpiries(): Promise<void> {
     const { size } = this.states.stateOf('shared_db')
-    if (size === 0 || performance.now() - this.#askedAt.expiries < size * expiriesEveryMsPerValue) {
+    if (
+      size === 0 ||
+      performance.now() - this.#lastFetchedAt.expiries < size * expiryPollIntervalMsPerValue
+    ) {
       return
     }
-    this.#askedAt.expiries = performance.now()
-    const values = await ask<DatabaseValue[]>('/db?expiring=true').catch((error: unknown) =>
+    this.#lastFetchedAt.expiries = performance.now()
+    const values = await fetchJson<DatabaseValue[]>('/db?expiring=true').catch((error: unknown) =>
       logFailure('the expiry times were not loaded', error),
     )
     if (values === undefined) return
     this.states.expiries = new Map(values.map(({ key, expiresAt }) => [key, expiresAt]))
-    this.#update({})
+    this.#updateOverview({})
   }
 }
 
-async function lastLampsOf({ entity, heardAgoMs }: Member): Promise<Lamps> {
-  const lastAt = Date.now() - heardAgoMs
-  const entries = await ask<EntryView[]>(`/entries?server=${entity}&channel=device_state`).catch(
-    (error: unknown) => {
-      logFailure('the last known states were not loaded', error)
-      return []
-    },
-  )
-  return new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastAt }]))
+async function fetchLastKnownLamps({ entity, heardAgoMs }: Member): Promise<LampStates> {
+  const lastKnownAt = Date.now() - heardAgoMs
+  const entries = await fetchJson<EntryView[]>(
+    `/entries?server=${entity}&channel=device_state`,
+  ).catch((error: unknown) => {
+    logFailure('the last known states were not loaded', error)
+    return []
+  })
+  return new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastKnownAt }]))
 }

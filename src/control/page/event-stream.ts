@@ -1,18 +1,18 @@
 /** The server-sent events of the node. A new connection continues after the last one that arrived. */
 import type { EndEvent, ResetEvent, SnapshotEvent, StreamedEvent } from '../schemas.ts'
-import { root } from './api.ts'
-import { recall, remember } from './browser.ts'
+import { apiBaseUrl } from './api.ts'
+import { readLocalStorage, writeLocalStorage } from './browser.ts'
 
 /** In a storm the page gets ten parts a second. People see no more, and the node has other work. */
 const gatherMs = 100
 /** The feed begins with this many past events, the most that a node sends. */
-const pastEvents = 1000
+const pastEventCount = 1000
 
 export interface StreamHandlers {
   onStatus(status: 'live' | 'lost'): void
   onSnapshot(channel: string, values: SnapshotEvent['values']): void
   /** A past event happened before the snapshot that will follow. */
-  onEvent(event: StreamedEvent, age: { readonly isPast: boolean }): void
+  onEvent(event: StreamedEvent, timing: { readonly isPast: boolean }): void
 }
 
 export class EventStream {
@@ -27,19 +27,19 @@ export class EventStream {
     return this.#source !== undefined
   }
 
-  open({ withPast }: { readonly withPast: boolean }): void {
+  open({ withPastEvents }: { readonly withPastEvents: boolean }): void {
     const isFresh = this.#lastEventId === '' || this.needsSnapshot
-    const from = isFresh
-      ? `snapshot=true&past=${withPast ? pastEvents : 0}`
+    const startQuery = isFresh
+      ? `snapshot=true&past=${withPastEvents ? pastEventCount : 0}`
       : `lastEventId=${this.#lastEventId}`
     this.close()
     this.needsSnapshot = false
     this.#source = new EventSource(
-      `${root}/events?gatherMs=${gatherMs}&reader=${browserId()}&${from}`,
+      `${apiBaseUrl}/events?gatherMs=${gatherMs}&reader=${ensureBrowserId()}&${startQuery}`,
     )
 
     this.#watchStatus(this.#source)
-    this.#read(this.#source, { isPast: isFresh })
+    this.#dispatchEvents(this.#source, { isPast: isFresh })
   }
 
   close(): void {
@@ -62,9 +62,9 @@ export class EventStream {
     })
   }
 
-  #read(source: EventSource, { isPast }: { readonly isPast: boolean }): void {
+  #dispatchEvents(source: EventSource, { isPast }: { readonly isPast: boolean }): void {
     // No other event comes between the parts of a snapshot.
-    const parts: SnapshotEvent['values'][] = []
+    const snapshotParts: SnapshotEvent['values'][] = []
 
     const onMessage = ({ data, lastEventId }: MessageEvent<string>): void => {
       const event = JSON.parse(data) as StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
@@ -72,11 +72,11 @@ export class EventStream {
       switch (event.type) {
         case 'snapshot':
           isPast = false
-          parts.push(event.values)
-          if (!event.more) this.handlers.onSnapshot(event.channel, parts.splice(0).flat())
+          snapshotParts.push(event.values)
+          if (!event.more) this.handlers.onSnapshot(event.channel, snapshotParts.splice(0).flat())
           return
         case 'reset':
-          parts.length = 0
+          snapshotParts.length = 0
           return
         case 'end':
           this.close()
@@ -95,8 +95,8 @@ export class EventStream {
 }
 
 /** The same in all tabs. Without the storage of the browser each tab has its own. */
-function browserId(): string {
-  const id = recall('browser') ?? crypto.getRandomValues(new Uint32Array(2)).join('-')
-  remember('browser', id)
+function ensureBrowserId(): string {
+  const id = readLocalStorage('browser') ?? crypto.getRandomValues(new Uint32Array(2)).join('-')
+  writeLocalStorage('browser', id)
   return id
 }

@@ -2,32 +2,34 @@
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import {
-  arrange,
+  layOutRows,
   headingHeight,
-  lastKnown,
+  lastKnownState,
   rowHeights,
   shortNameOf,
-  type Row,
+  type LampRow,
 } from './lamp-rows.ts'
-import type { Live } from './live.ts'
-import type { Known } from './states.ts'
-import { colourOf, Mark, Name } from './marks.tsx'
-import type { Search } from './search.ts'
-import type { View } from './view.ts'
-import { shortTime, wordOf, words } from './words.ts'
+import type { LiveCluster } from './live.ts'
+import type { KeyState } from './states.ts'
+import { stateColourStyle, StateIcon, IsolatedText } from './marks.tsx'
+import type { SearchFilter } from './search.ts'
+import type { ViewSettings } from './view.ts'
+import { formatShortTime, stateLabelOf, stateLabels } from './words.ts'
 
-interface FieldProps {
-  readonly live: Live
-  readonly search: Search
-  readonly view: View
+interface LampGridProps {
+  readonly live: LiveCluster
+  readonly search: SearchFilter
+  readonly view: ViewSettings
   readonly onChoose: (device: string) => void
 }
 
-export function Lamps({
-  onView,
-  ...field
-}: FieldProps & { readonly onView: (change: Partial<View>) => void }): JSX.Element {
-  const { live, view } = field
+export function LampPanel({
+  onViewChange,
+  ...gridProps
+}: LampGridProps & {
+  readonly onViewChange: (change: Partial<ViewSettings>) => void
+}): JSX.Element {
+  const { live, view } = gridProps
   const isDense = view.density === 'dense'
   return (
     <section class="field" aria-labelledby="lamps">
@@ -41,7 +43,7 @@ export function Lamps({
             id="grouping"
             value={view.group}
             onChange={({ currentTarget }) =>
-              onView({ group: currentTarget.value as View['group'] })
+              onViewChange({ group: currentTarget.value as ViewSettings['group'] })
             }
           >
             <option value="kind">Kind</option>
@@ -53,43 +55,47 @@ export function Lamps({
           type="button"
           id="density"
           aria-pressed={isDense}
-          onClick={() => onView({ density: isDense ? 'normal' : 'dense' })}
+          onClick={() => onViewChange({ density: isDense ? 'normal' : 'dense' })}
         >
           Dense
         </button>
       </div>
-      <Legend live={live} chosen={view.state} onChoose={(state) => onView({ state })} />
-      <Field {...field} />
+      <Legend
+        live={live}
+        selectedState={view.state}
+        onChoose={(state) => onViewChange({ state })}
+      />
+      <LampGrid {...gridProps} />
     </section>
   )
 }
 
 interface LegendProps {
-  readonly live: Live
-  readonly chosen: string
+  readonly live: LiveCluster
+  readonly selectedState: string
   readonly onChoose: (state: string) => void
 }
 
 /** How many lamps are in each state. A click shows only these. */
-function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
+function Legend({ live, selectedState, onChoose }: LegendProps): JSX.Element {
   const counts = new Map<unknown, number>()
   for (const { value } of live.states.devices.values()) {
     counts.set(value, (counts.get(value) ?? 0) + 1)
   }
-  counts.set(lastKnown, live.states.sortedDevices.length - live.states.devices.size)
+  counts.set(lastKnownState, live.states.sortedDevices.length - live.states.devices.size)
   return (
     <div class="bar legend" role="group" aria-label="Show only one state">
-      {[...Object.entries(words), [lastKnown, 'Last known'] as const]
-        .filter(([state]) => (counts.get(state) ?? 0) > 0 || state === chosen)
-        .map(([state, word]) => (
+      {[...Object.entries(stateLabels), [lastKnownState, 'Last known'] as const]
+        .filter(([state]) => (counts.get(state) ?? 0) > 0 || state === selectedState)
+        .map(([state, label]) => (
           <button
             type="button"
             class="pill"
             key={state}
-            aria-pressed={state === chosen}
-            onClick={() => onChoose(state === chosen ? '' : state)}
+            aria-pressed={state === selectedState}
+            onClick={() => onChoose(state === selectedState ? '' : state)}
           >
-            {state !== lastKnown && <Mark state={state} />} {word}{' '}
+            {state !== lastKnownState && <StateIcon state={state} />} {label}{' '}
             <b>{(counts.get(state) ?? 0).toLocaleString()}</b>
           </button>
         ))}
@@ -98,23 +104,23 @@ function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
 }
 
 /** The part of a list that is in sight. Call the function when the list was scrolled. */
-function useSight(
-  list: RefObject<HTMLElement | null>,
+function useViewport(
+  listRef: RefObject<HTMLElement | null>,
 ): readonly [
   { readonly top: number; readonly height: number; readonly width: number },
   () => void,
 ] {
-  const [sight, setSight] = useState({ top: 0, height: 0, width: 0 })
+  const [viewport, setViewport] = useState({ top: 0, height: 0, width: 0 })
   const measure = (): void => {
-    const { scrollTop: top, clientHeight: height, clientWidth: width } = list.current!
-    setSight({ top, height, width })
+    const { scrollTop: top, clientHeight: height, clientWidth: width } = listRef.current!
+    setViewport({ top, height, width })
   }
   useEffect(() => {
     const observer = new ResizeObserver(measure)
-    observer.observe(list.current!)
+    observer.observe(listRef.current!)
     return () => observer.disconnect()
   }, [])
-  return [sight, measure]
+  return [viewport, measure]
 }
 
 /**
@@ -122,47 +128,53 @@ function useSight(
  * the focus and names its active lamp, because a lamp that is scrolled out of sight cannot keep the
  * focus.
  */
-function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
-  const [active, setActive] = useState<string>()
-  const list = useRef<HTMLDivElement>(null)
-  const [sight, measure] = useSight(list)
+function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element {
+  const [activeDevice, setActiveDevice] = useState<string>()
+  const listRef = useRef<HTMLDivElement>(null)
+  const [viewport, measure] = useViewport(listRef)
   const isDense = view.density === 'dense'
   const height = rowHeights[view.density]
-  const rows = arrange(live, search, view, sight.width)
-  const last = rows.at(-1)
-  const count = last === undefined ? 0 : last.first + last.devices.length
-  const inSight = rows.filter(
-    ({ top }) => top > sight.top - 5 * height && top < sight.top + sight.height + 5 * height,
+  const rows = layOutRows(live, search, view, viewport.width)
+  const lastRow = rows.at(-1)
+  const lampCount = lastRow === undefined ? 0 : lastRow.firstIndex + lastRow.devices.length
+  const visibleRows = rows.filter(
+    ({ top }) =>
+      top > viewport.top - 5 * height && top < viewport.top + viewport.height + 5 * height,
   )
-  const heading = rows.findLast(({ top }) => top <= sight.top)
+  const topRow = rows.findLast(({ top }) => top <= viewport.top)
 
-  const move = (event: KeyboardEvent): void => {
-    const columns = rows.find(({ devices }) => devices.includes(active ?? ''))?.columns ?? 1
-    const page = columns * Math.max(1, Math.floor(sight.height / height) - 1)
-    const steps = {
+  const onKeyDown = (event: KeyboardEvent): void => {
+    const columns = rows.find(({ devices }) => devices.includes(activeDevice ?? ''))?.columns ?? 1
+    const lampsPerPage = columns * Math.max(1, Math.floor(viewport.height / height) - 1)
+    const stepByKey = {
       ArrowRight: 1,
       ArrowLeft: -1,
       ArrowDown: columns,
       ArrowUp: -columns,
-      PageDown: page,
-      PageUp: -page,
-      Home: -count,
-      End: count,
+      PageDown: lampsPerPage,
+      PageUp: -lampsPerPage,
+      Home: -lampCount,
+      End: lampCount,
     }
-    const step = steps[event.key as keyof typeof steps]
-    if (event.key === 'Enter' && active !== undefined) onChoose(active)
-    if (step === undefined || count === 0 || event.ctrlKey || event.metaKey || event.altKey) return
+    const step = stepByKey[event.key as keyof typeof stepByKey]
+    if (event.key === 'Enter' && activeDevice !== undefined) onChoose(activeDevice)
+    if (step === undefined || lampCount === 0 || event.ctrlKey || event.metaKey || event.altKey) {
+      return
+    }
     event.preventDefault()
     const devices = rows.flatMap((row) => row.devices)
     const index = Math.max(
       0,
-      Math.min(count - 1, active === undefined ? 0 : devices.indexOf(active) + step),
+      Math.min(
+        lampCount - 1,
+        activeDevice === undefined ? 0 : devices.indexOf(activeDevice) + step,
+      ),
     )
-    setActive(devices[index])
-    const { top } = rows.findLast((row) => row.devices.length > 0 && row.first <= index)!
-    list.current!.scrollTop = Math.min(
+    setActiveDevice(devices[index])
+    const { top } = rows.findLast((row) => row.devices.length > 0 && row.firstIndex <= index)!
+    listRef.current!.scrollTop = Math.min(
       top - headingHeight,
-      Math.max(sight.top, top + height - sight.height),
+      Math.max(viewport.top, top + height - viewport.height),
     )
   }
 
@@ -170,21 +182,23 @@ function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
     <div
       id="field"
       class={isDense ? 'lamps dense' : 'lamps'}
-      ref={list}
+      ref={listRef}
       role="listbox"
       tabIndex={0}
       aria-label="Lamps. Arrow keys move, Enter explains."
       aria-activedescendant={
-        inSight.some(({ devices }) => devices.includes(active ?? '')) ? 'active-lamp' : undefined
+        visibleRows.some(({ devices }) => devices.includes(activeDevice ?? ''))
+          ? 'active-lamp'
+          : undefined
       }
-      onKeyDown={move}
+      onKeyDown={onKeyDown}
       onScroll={measure}
     >
-      {heading && heading.group !== '' && <Heading {...heading} top={0} />}
-      <div role="none" style={{ height: `${last === undefined ? 0 : last.top + height}px` }}>
-        {inSight.map((row) =>
+      {topRow && topRow.group !== '' && <GroupHeading {...topRow} top={0} />}
+      <div role="none" style={{ height: `${lastRow === undefined ? 0 : lastRow.top + height}px` }}>
+        {visibleRows.map((row) =>
           row.devices.length === 0 ? (
-            <Heading key={`heading ${row.group}`} {...row} />
+            <GroupHeading key={`heading ${row.group}`} {...row} />
           ) : (
             <div
               role="none"
@@ -200,10 +214,10 @@ function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
                   key={device}
                   device={device}
                   label={isDense ? shortNameOf(device) : device}
-                  known={live.states.lamp(device)!}
-                  isActive={device === active}
-                  position={[row.first + index + 1, count]}
-                  onClick={() => (setActive(device), onChoose(device))}
+                  lampState={live.states.lampStateOf(device)!}
+                  isActive={device === activeDevice}
+                  position={[row.firstIndex + index + 1, lampCount]}
+                  onClick={() => (setActiveDevice(device), onChoose(device))}
                 />
               ))}
             </div>
@@ -215,21 +229,21 @@ function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
           No server reports a device yet. Try <code>lampfield set Custom:mystate INUSE</code>
         </p>
       )}
-      {live.states.sortedDevices.length > 0 && count === 0 && <p>No lamp matches.</p>}
+      {live.states.sortedDevices.length > 0 && lampCount === 0 && <p>No lamp matches.</p>}
     </div>
   )
 }
 
-const Heading = ({ group, size, top }: Row): JSX.Element => (
+const GroupHeading = ({ group, groupSize, top }: LampRow): JSX.Element => (
   <h3 role="none" style={{ top: `${top}px` }}>
-    <Name>{group}</Name> <small>{size.toLocaleString()}</small>
+    <IsolatedText>{group}</IsolatedText> <small>{groupSize.toLocaleString()}</small>
   </h3>
 )
 
 interface LampProps {
   readonly device: string
   readonly label: string
-  readonly known: Known
+  readonly lampState: KeyState
   readonly isActive: boolean
   /** Among how many lamps. */
   readonly position: readonly [number, number]
@@ -239,31 +253,31 @@ interface LampProps {
 function Lamp({
   device,
   label,
-  known: { value, lastAt },
+  lampState: { value, lastKnownAt },
   isActive,
   position,
   onClick,
 }: LampProps): JSX.Element {
-  const isPast = lastAt !== undefined
-  const text = isPast ? `Last known at ${shortTime(lastAt)}` : wordOf(value)
+  const isLastKnown = lastKnownAt !== undefined
+  const text = isLastKnown ? `Last known at ${formatShortTime(lastKnownAt)}` : stateLabelOf(value)
   return (
     <div
       role="option"
-      class={isPast ? 'lamp past' : 'lamp'}
+      class={isLastKnown ? 'lamp past' : 'lamp'}
       id={isActive ? 'active-lamp' : undefined}
       aria-selected={isActive}
       aria-posinset={position[0]}
       aria-setsize={position[1]}
       data-device={device}
-      data-state={isPast ? lastKnown : value}
-      style={colourOf(isPast ? undefined : value)}
-      title={isPast ? `${device}: ${wordOf(value)}. ${text}` : `${device}: ${text}`}
+      data-state={isLastKnown ? lastKnownState : value}
+      style={stateColourStyle(isLastKnown ? undefined : value)}
+      title={isLastKnown ? `${device}: ${stateLabelOf(value)}. ${text}` : `${device}: ${text}`}
       onClick={onClick}
     >
-      <Mark state={value} />
+      <StateIcon state={value} />
       <span>
         <b>
-          <Name>{label}</Name>
+          <IsolatedText>{label}</IsolatedText>
         </b>{' '}
         <small>{text}</small>
       </span>

@@ -3,21 +3,21 @@
 import { render, type JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import type { Member } from '../schemas.ts'
-import { Agreement } from './agreement.tsx'
+import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
-import { recall, remember } from './browser.ts'
-import { Feed } from './cards/feed.tsx'
-import { Hints } from './cards/hints.tsx'
-import { Mailboxes } from './cards/mailboxes.tsx'
-import { Servers } from './cards/servers.tsx'
-import { SetState } from './cards/set-state.tsx'
-import { Values } from './cards/values.tsx'
-import { Explain } from './dialogs/explain.tsx'
-import { Forget } from './dialogs/forget.tsx'
-import { Lamps } from './lamps.tsx'
-import { useLive } from './live.ts'
-import { searchFor } from './search.ts'
-import { useView } from './view.ts'
+import { readLocalStorage, writeLocalStorage } from './browser.ts'
+import { FeedCard } from './cards/feed.tsx'
+import { HintsCard } from './cards/hints.tsx'
+import { MailboxesCard } from './cards/mailboxes.tsx'
+import { ServersCard } from './cards/servers.tsx'
+import { SetStateCard } from './cards/set-state.tsx'
+import { ValuesCard } from './cards/values.tsx'
+import { ExplainDialog } from './dialogs/explain.tsx'
+import { ForgetDialog } from './dialogs/forget.tsx'
+import { LampPanel } from './lamps.tsx'
+import { useLiveCluster } from './live.ts'
+import { createSearchFilter } from './search.ts'
+import { useViewSettings } from './view.ts'
 
 const connectionPills = {
   connecting: { tone: 'warn', text: 'Connecting' },
@@ -25,32 +25,32 @@ const connectionPills = {
   lost: { tone: 'bad', text: 'Reconnecting' },
   refused: { tone: 'bad', text: 'Logged out' },
 }
-const noticeMs = 6000
+const noticeDurationMs = 6000
 
 function App(): JSX.Element {
-  const live = useLive()
-  const [device, setDevice] = useState<string>()
-  const [forgotten, setForgotten] = useState<Member>()
-  const [view, changeView] = useView()
-  const side = useRef<HTMLDivElement>(null)
+  const live = useLiveCluster()
+  const [explainedDevice, setExplainedDevice] = useState<string>()
+  const [serverToForget, setServerToForget] = useState<Member>()
+  const [view, changeView] = useViewSettings()
+  const sidebarRef = useRef<HTMLDivElement>(null)
   const [notice, setNotice] = useState('')
-  const silence = useRef<ReturnType<typeof setTimeout>>(undefined)
-  const tell = (sentence: string): void => {
-    setNotice(sentence)
-    clearTimeout(silence.current)
-    silence.current = setTimeout(() => setNotice(''), noticeMs)
+  const noticeTimer = useRef<ReturnType<typeof setTimeout>>(undefined)
+  const showNotice = (message: string): void => {
+    setNotice(message)
+    clearTimeout(noticeTimer.current)
+    noticeTimer.current = setTimeout(() => setNotice(''), noticeDurationMs)
   }
 
   const { node, members, connection, canWrite } = live
   document.title = node === undefined ? 'Lampfield' : `${node.name} · Lampfield`
 
-  const search = searchFor(view.search)
-  const find = (text: string): void => {
+  const search = createSearchFilter(view.search)
+  const setSearchText = (text: string): void => {
     changeView({ search: text })
-    side.current!.scrollTo(0, 0)
+    sidebarRef.current!.scrollTo(0, 0)
   }
   const showServer = (name: string): void => {
-    find(name)
+    setSearchText(name)
     document.getElementById('lamps')!.scrollIntoView({ block: 'nearest' })
   }
 
@@ -71,30 +71,36 @@ function App(): JSX.Element {
           aria-label="Search lamps, hints, mailboxes, values and the feed"
           title="Names, PJSIP/*, servers and states, in any order"
           value={view.search}
-          onInput={({ currentTarget }) => find(currentTarget.value)}
+          onInput={({ currentTarget }) => setSearchText(currentTarget.value)}
         />
         <span class="pill" id="connection" data-tone={connectionPills[connection].tone}>
           {connectionPills[connection].text}
         </span>
         {node && !canWrite && <span class="pill">Read-only</span>}
-        {node && <Agreement live={live} />}
-        <Theme />
+        {node && <AgreementButton live={live} />}
+        <ThemeButton />
       </header>
       <main class={view.search.trim() === '' ? undefined : 'searching'}>
-        <Lamps live={live} search={search} view={view} onView={changeView} onChoose={setDevice} />
-        <div class="side" ref={side}>
+        <LampPanel
+          live={live}
+          search={search}
+          view={view}
+          onViewChange={changeView}
+          onChoose={setExplainedDevice}
+        />
+        <div class="side" ref={sidebarRef}>
           <Banners live={live} />
-          <Servers
+          <ServersCard
             members={members}
             canWrite={canWrite}
             onChoose={showServer}
-            onForget={setForgotten}
+            onForget={setServerToForget}
           />
-          <Feed live={live} search={search} />
-          {canWrite && <SetState tell={tell} />}
-          <Values live={live} search={search} tell={tell} />
-          <Mailboxes live={live} search={search} />
-          <Hints live={live} search={search} onChoose={setDevice} />
+          <FeedCard live={live} search={search} />
+          {canWrite && <SetStateCard showNotice={showNotice} />}
+          <ValuesCard live={live} search={search} showNotice={showNotice} />
+          <MailboxesCard live={live} search={search} />
+          <HintsCard live={live} search={search} onChoose={setExplainedDevice} />
         </div>
       </main>
       <nav aria-label="Parts of the page">
@@ -105,15 +111,19 @@ function App(): JSX.Element {
         <a href="#mailboxes">MWI</a>
         <a href="#hints">Hints</a>
       </nav>
-      {device !== undefined && (
-        <Explain device={device} live={live} onClose={() => setDevice(undefined)} />
-      )}
-      {forgotten !== undefined && (
-        <Forget
-          server={forgotten}
+      {explainedDevice !== undefined && (
+        <ExplainDialog
+          device={explainedDevice}
           live={live}
-          tell={tell}
-          onClose={() => setForgotten(undefined)}
+          onClose={() => setExplainedDevice(undefined)}
+        />
+      )}
+      {serverToForget !== undefined && (
+        <ForgetDialog
+          server={serverToForget}
+          live={live}
+          showNotice={showNotice}
+          onClose={() => setServerToForget(undefined)}
         />
       )}
       <p id="notice" role="status">
@@ -124,19 +134,19 @@ function App(): JSX.Element {
 }
 
 /** Colours as in the system, light or dark. */
-function Theme(): JSX.Element {
+function ThemeButton(): JSX.Element {
   const themes = ['system', 'light', 'dark'] as const
   const [theme, setTheme] = useState(
-    () => themes.find((each) => each === recall('theme')) ?? 'system',
+    () => themes.find((candidate) => candidate === readLocalStorage('theme')) ?? 'system',
   )
   document.documentElement.dataset['theme'] = theme
-  const change = (): void => {
-    const next = themes[(themes.indexOf(theme) + 1) % themes.length]!
-    remember('theme', next)
-    setTheme(next)
+  const cycleTheme = (): void => {
+    const nextTheme = themes[(themes.indexOf(theme) + 1) % themes.length]!
+    writeLocalStorage('theme', nextTheme)
+    setTheme(nextTheme)
   }
   return (
-    <button type="button" id="theme" aria-label={`Colours: ${theme}`} onClick={change}>
+    <button type="button" id="theme" aria-label={`Colours: ${theme}`} onClick={cycleTheme}>
       {{ system: '◐', light: '☀', dark: '☾' }[theme]}
     </button>
   )

@@ -2,13 +2,13 @@
 import type { CSSProperties, JSX } from 'preact'
 
 /** For the style of an element: makes the colour of a state its `--state`. */
-export const colourOf = (state: unknown): CSSProperties => ({
+export const stateColourStyle = (state: unknown): CSSProperties => ({
   '--state': `var(--${String(state ?? 'INVALID')})`,
 })
 
 /** The shape of a state in its colour. */
-export const Mark = ({ state }: { readonly state: unknown }): JSX.Element => (
-  <svg class="mark" style={colourOf(state)} aria-hidden="true">
+export const StateIcon = ({ state }: { readonly state: unknown }): JSX.Element => (
+  <svg class="mark" style={stateColourStyle(state)} aria-hidden="true">
     <use href={`#${String(state ?? 'INVALID')}`} />
   </svg>
 )
@@ -17,7 +17,7 @@ export const Mark = ({ state }: { readonly state: unknown }): JSX.Element => (
  * The name of a device, mailbox or server as text of its own: it neither turns the text around it
  * nor hides its own order.
  */
-export const Name = ({ children }: { readonly children: string }): JSX.Element => (
+export const IsolatedText = ({ children }: { readonly children: string }): JSX.Element => (
   <bdi dir="ltr">
     {children.replaceAll(/[\u061C\u200E\u200F\u202A-\u202E\u2066-\u2069]/g, '\uFFFD')}
   </bdi>

@@ -2,44 +2,55 @@
 import type { MemberEvent, StreamedEvent } from '../schemas.ts'
 
 /** Older lines are in `lampfield watch` and in the log. */
-const linesMax = 200
+const maxRecentEvents = 200
 
 /**
  * A node begins to discard the states of a server just before it reports the new status, and goes
  * on in steps afterwards.
  */
-const discardMs = { before: 250, after: 5000 }
+const discardWindowMs = { before: 250, after: 5000 }
 
 export const isDeparture = (event: StreamedEvent): boolean =>
   event.type === 'member' && (event.to === 'dead' || event.to === 'left')
 
 export function withEvent(
-  feed: readonly StreamedEvent[],
+  recentEvents: readonly StreamedEvent[],
   event: StreamedEvent,
 ): readonly StreamedEvent[] {
   if (event.type === 'change') {
-    const status = lastStatusOf(event.by, feed)
-    if (status !== undefined && isDiscardedBy(status, event)) return feed
+    const statusEvent = lastStatusEventOf(event.by, recentEvents)
+    if (statusEvent !== undefined && isDiscardedBy(statusEvent, event)) return recentEvents
   }
 
-  const kept = event.type === 'member' && isDeparture(event) ? withoutPrelude(feed, event) : feed
-  return [event, ...kept.slice(0, linesMax - 1)]
+  const remaining =
+    event.type === 'member' && isDeparture(event)
+      ? withoutSupersededEvents(recentEvents, event)
+      : recentEvents
+  return [event, ...remaining.slice(0, maxRecentEvents - 1)]
 }
 
 /** Removes the lines that a departure replaces: the suspicion, and the first discarded states. */
-function withoutPrelude(feed: readonly StreamedEvent[], departure: MemberEvent): StreamedEvent[] {
-  const status = lastStatusOf(departure.entity, feed)
-  const suspicion = status?.to === 'suspect' ? status : undefined
-  return feed.filter((event) => event !== suspicion && !isDiscardedBy(departure, event))
+function withoutSupersededEvents(
+  recentEvents: readonly StreamedEvent[],
+  departure: MemberEvent,
+): StreamedEvent[] {
+  const statusEvent = lastStatusEventOf(departure.entity, recentEvents)
+  const suspicion = statusEvent?.to === 'suspect' ? statusEvent : undefined
+  return recentEvents.filter((event) => event !== suspicion && !isDiscardedBy(departure, event))
 }
 
-const lastStatusOf = (entity: string, feed: readonly StreamedEvent[]): MemberEvent | undefined =>
-  feed.find((event): event is MemberEvent => event.type === 'member' && event.entity === entity)
+const lastStatusEventOf = (
+  entity: string,
+  recentEvents: readonly StreamedEvent[],
+): MemberEvent | undefined =>
+  recentEvents.find(
+    (event): event is MemberEvent => event.type === 'member' && event.entity === entity,
+  )
 
-function isDiscardedBy(status: MemberEvent, event: StreamedEvent): boolean {
-  if (!isDeparture(status) || event.type !== 'change') return false
-  if (event.channel !== 'device_state' || event.by !== status.entity) return false
+function isDiscardedBy(statusEvent: MemberEvent, event: StreamedEvent): boolean {
+  if (!isDeparture(statusEvent) || event.type !== 'change') return false
+  if (event.channel !== 'device_state' || event.by !== statusEvent.entity) return false
 
-  const delayMs = Date.parse(event.timestamp) - Date.parse(status.timestamp)
-  return delayMs >= -discardMs.before && delayMs <= discardMs.after
+  const delayMs = Date.parse(event.timestamp) - Date.parse(statusEvent.timestamp)
+  return delayMs >= -discardWindowMs.before && delayMs <= discardWindowMs.after
 }

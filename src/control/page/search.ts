@@ -1,17 +1,17 @@
 /** The search field of the page. */
-import { matcher } from '../../model/name.ts'
-import { words } from './words.ts'
+import { createGlobMatcher } from '../../model/name.ts'
+import { stateLabels } from './words.ts'
 
 /** What a line of the page can be found by. */
-export interface Findable {
+export interface Searchable {
   readonly names: readonly string[]
   readonly server?: string
   readonly state?: unknown
 }
-export type Search = (line: Findable) => boolean
+export type SearchFilter = (item: Searchable) => boolean
 
 /** Words for states. Those that contain another one are first. */
-const phrases = Object.entries(words)
+const statePhrases = Object.entries(stateLabels)
   .flatMap(([state, word]) =>
     [state, word].map((phrase) => ({ state, phrase: phrase.toLowerCase() })),
   )
@@ -21,22 +21,22 @@ const phrases = Object.entries(words)
  * A test for what people type: parts of names, `PJSIP/*` for whole names, names of servers and
  * words for states, in any order and case. A line must fit all of them.
  */
-export function searchFor(text: string): Search {
-  let rest = ` ${text.toLowerCase().replaceAll(/\s+/g, ' ')} `
-  const tests: Search[] = []
-  for (const { state, phrase } of phrases) {
-    if (!rest.includes(` ${phrase} `)) continue
-    rest = rest.replace(` ${phrase} `, ' ')
-    tests.push(
-      (line) =>
-        line.state === state || line.names.some((name) => name.toLowerCase().includes(phrase)),
+export function createSearchFilter(text: string): SearchFilter {
+  let remainingText = ` ${text.toLowerCase().replaceAll(/\s+/g, ' ')} `
+  const filters: SearchFilter[] = []
+  for (const { state, phrase } of statePhrases) {
+    if (!remainingText.includes(` ${phrase} `)) continue
+    remainingText = remainingText.replace(` ${phrase} `, ' ')
+    filters.push(
+      (item) =>
+        item.state === state || item.names.some((name) => name.toLowerCase().includes(phrase)),
     )
   }
-  for (const word of rest.split(' ').filter((each) => each !== '')) {
-    const isWhole = matcher(word)
-    const fits = (name: string): boolean =>
-      word.includes('*') ? isWhole(name.toLowerCase()) : name.toLowerCase().includes(word)
-    tests.push(({ names, server = '' }) => names.some(fits) || fits(server))
+  for (const word of remainingText.split(' ').filter((term) => term !== '')) {
+    const matchesGlob = createGlobMatcher(word)
+    const matchesWord = (name: string): boolean =>
+      word.includes('*') ? matchesGlob(name.toLowerCase()) : name.toLowerCase().includes(word)
+    filters.push(({ names, server = '' }) => names.some(matchesWord) || matchesWord(server))
   }
-  return (line) => tests.every((test) => test(line))
+  return (item) => filters.every((filter) => filter(item))
 }

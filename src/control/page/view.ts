@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks'
 
 const groupings = ['kind', 'server', 'none'] as const
 
-export interface View {
+export interface ViewSettings {
   readonly search: string
   readonly group: (typeof groupings)[number]
   readonly density: 'normal' | 'dense'
@@ -11,19 +11,22 @@ export interface View {
   readonly state: string
 }
 
-const defaults: View = { search: '', group: 'kind', density: 'normal', state: '' }
+const defaults: ViewSettings = { search: '', group: 'kind', density: 'normal', state: '' }
 
-export function useView(): readonly [View, (change: Partial<View>) => void] {
-  const [view, setView] = useState(readUrl)
-  const changeView = (change: Partial<View>): void => {
+export function useViewSettings(): readonly [
+  ViewSettings,
+  (change: Partial<ViewSettings>) => void,
+] {
+  const [view, setView] = useState(readViewFromUrl)
+  const changeView = (change: Partial<ViewSettings>): void => {
     const next = { ...view, ...change }
     setView(next)
-    writeUrl(next)
+    writeViewToUrl(next)
   }
   return [view, changeView]
 }
 
-function readUrl(): View {
+function readViewFromUrl(): ViewSettings {
   const query = new URLSearchParams(location.search)
   return {
     search: query.get('search') ?? defaults.search,
@@ -33,9 +36,9 @@ function readUrl(): View {
   }
 }
 
-function writeUrl(view: View): void {
+function writeViewToUrl(view: ViewSettings): void {
   const changed = Object.entries(view).filter(
-    ([name, value]) => value !== defaults[name as keyof View],
+    ([name, value]) => value !== defaults[name as keyof ViewSettings],
   )
   // Unlike `location`, this keeps a name and a password, which `replaceState` must not change.
   const url = new URL(document.URL)

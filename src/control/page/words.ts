@@ -1,9 +1,9 @@
 /** The words and times that the page shows. */
-import { builtInChannel } from '../../model/built-in-channels.ts'
+import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 
 /** The words for the states. Those that need attention are first. */
-export const words: Readonly<Record<DeviceState, string>> = {
+export const stateLabels: Readonly<Record<DeviceState, string>> = {
   RINGING: 'Ringing',
   RINGINUSE: 'Ringing, in use',
   INUSE: 'In use',
@@ -14,52 +14,56 @@ export const words: Readonly<Record<DeviceState, string>> = {
   UNKNOWN: 'Unknown',
   INVALID: 'Invalid',
 }
-export const wordOf = (state: unknown): string => words[state as DeviceState] ?? 'No state'
+export const stateLabelOf = (state: unknown): string =>
+  stateLabels[state as DeviceState] ?? 'No state'
 
 /** A value of any channel. Null stands for a key without a value. */
-export function valueText(channel: string, value: unknown): string {
-  if (channel === 'device_state') return wordOf(value)
+export function formatValue(channel: string, value: unknown): string {
+  if (channel === 'device_state') return stateLabelOf(value)
   if (value === null) return 'Deleted'
-  return builtInChannel(channel)?.format(value) ?? JSON.stringify(value)
+  return findBuiltInChannel(channel)?.format(value) ?? JSON.stringify(value)
 }
 
 /** Such as "dead: its port is closed". */
-export const statusText = (status: string, reason: string | undefined): string =>
+export const formatStatus = (status: string, reason: string | undefined): string =>
   reason === undefined ? status : `${status}: ${reason}`
 
 /** Such as "1 server" and "3 servers". */
-export const counted = (count: number, noun: string): string =>
+export const formatCount = (count: number, noun: string): string =>
   `${count.toLocaleString()} ${noun}${count === 1 ? '' : 's'}`
 
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hour12: false })
-const minutes = new Intl.DateTimeFormat(undefined, { timeStyle: 'short', hour12: false })
-const day = new Intl.DateTimeFormat(undefined, { month: 'short', day: 'numeric' })
+const timeWithSecondsFormat = new Intl.DateTimeFormat(undefined, {
+  timeStyle: 'medium',
+  hour12: false,
+})
+const shortTimeFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'short', hour12: false })
+const dayFormat = new Intl.DateTimeFormat(undefined, { month: 'short', day: 'numeric' })
 
 /** The time of day, with the date if it was not today. */
-function timeWith(format: Intl.DateTimeFormat, time: string | number): string {
+function formatTimeWith(format: Intl.DateTimeFormat, time: string | number): string {
   const date = new Date(time)
   return date.toDateString() === new Date().toDateString()
     ? format.format(date)
-    : `${day.format(date)} ${format.format(date)}`
+    : `${dayFormat.format(date)} ${format.format(date)}`
 }
 /** With seconds. */
-export const clockTime = (time: string | number): string => timeWith(clock, time)
+export const formatTime = (time: string | number): string =>
+  formatTimeWith(timeWithSecondsFormat, time)
 /** With minutes only. */
-export const shortTime = (time: string | number): string => timeWith(minutes, time)
+export const formatShortTime = (time: string | number): string =>
+  formatTimeWith(shortTimeFormat, time)
 
 /** Follows the other details of a value. It is empty for one that does not expire. */
-export const expiryNote = (expiresAt: number | undefined): string =>
-  expiresAt === undefined ? '' : ` · expires ${clockTime(expiresAt)}`
+export const formatExpiryNote = (expiresAt: number | undefined): string =>
+  expiresAt === undefined ? '' : ` · expires ${formatTime(expiresAt)}`
 
 /** A duration for people. */
-export function span(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 1000) return `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`
-  const [days, hours, minutes] = [ms / 86_400_000, ms / 3_600_000, ms / 60_000].map(Math.floor) as [
-    number,
-    number,
-    number,
-  ]
+  const [days, hours, wholeMinutes] = [ms / 86_400_000, ms / 3_600_000, ms / 60_000].map(
+    Math.floor,
+  ) as [number, number, number]
   if (days > 0) return `${days} d ${hours % 24} h`
-  if (hours > 0) return `${hours} h ${minutes % 60} min`
-  return minutes > 0 ? `${minutes} min` : `${Math.round(ms / 1000)} s`
+  if (hours > 0) return `${hours} h ${wholeMinutes % 60} min`
+  return wholeMinutes > 0 ? `${wholeMinutes} min` : `${Math.round(ms / 1000)} s`
 }

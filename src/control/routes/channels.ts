@@ -1,37 +1,44 @@
 /** The routes that read any channel: `/channels`, `/entries`, `/explain`, `/history`. */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
-import { builtInChannel } from '../../model/built-in-channels.ts'
-import { leftoverNotes } from '../inspection/leftovers.ts'
-import { sameNumberNote } from '../inspection/same-number.ts'
+import { findBuiltInChannel } from '../../model/built-in-channels.ts'
+import { findLeftoverNotes } from '../inspection/leftovers.ts'
+import { findDuplicatePhonesNote } from '../inspection/same-number.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { about, keyOf, notFound, pathEnd, type App, type Sources } from './route.ts'
+import {
+  describeRoute,
+  resolveKey,
+  notFoundError,
+  wildcardParams,
+  type App,
+  type RouteDependencies,
+} from './route.ts'
 
 /**
  * Every node has the built-in channels that are not events of Asterisk. They are listed only where
  * they have keys, so that other clusters get the answers that their scripts know.
  */
-export function isListed(node: Node, channel: string): boolean {
-  const isAlwaysOpen = builtInChannel(channel)?.isEvent === false
-  return !isAlwaysOpen || node.channels().some((own) => own.channel === channel && own.keys > 0)
+export function isChannelListed(node: Node, channel: string): boolean {
+  const isAlwaysOpen = findBuiltInChannel(channel)?.isEvent === false
+  return !isAlwaysOpen || node.channels().some((view) => view.channel === channel && view.keys > 0)
 }
 
-export function channelRoutes(app: App, { node, history }: Sources): void {
-  const params = pathEnd('The device, mailbox or other key')
+export function addChannelRoutes(app: App, { node, history }: RouteDependencies): void {
+  const params = wildcardParams('The device, mailbox or other key')
   const channel = Type.String({ default: 'device_state' })
 
   app.get(
     '/channels',
-    about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
+    describeRoute('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
     // "lampfield join" must also learn of a channel that has only deletions left.
     () =>
       node
         .channels()
-        .filter(({ channel, deletions = 0 }) => deletions > 0 || isListed(node, channel)),
+        .filter(({ channel, deletions = 0 }) => deletions > 0 || isChannelListed(node, channel)),
   )
 
-  const search = {
+  const entriesRequest = {
     querystring: Type.Object({
       channel,
       pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
@@ -44,10 +51,15 @@ export function channelRoutes(app: App, { node, history }: Sources): void {
   }
   app.get(
     '/entries',
-    about('listEntries', 'What each server reports', listOf(schemas.EntryView), search),
+    describeRoute(
+      'listEntries',
+      'What each server reports',
+      listOf(schemas.EntryView),
+      entriesRequest,
+    ),
     ({ query: { channel, pattern, server } }) => {
       if (server !== undefined && !isMember(node, server)) {
-        throw notFound(`there is no server ${server}`)
+        throw notFoundError(`there is no server ${server}`)
       }
       return [...node.entries(channel, pattern, { server })].sort((a, b) =>
         a.key < b.key ? -1 : Number(a.key > b.key),
@@ -55,19 +67,20 @@ export function channelRoutes(app: App, { node, history }: Sources): void {
     },
   )
 
-  const key = { params, querystring: Type.Object({ channel }) }
+  const explainRequest = { params, querystring: Type.Object({ channel }) }
   app.get(
     '/explain/*',
-    about(
+    describeRoute(
       'explain',
       'What each server reports for a key, and which rule decided',
       schemas.Explanation,
-      key,
+      explainRequest,
     ),
-    ({ params, query }) => explain(node, query.channel, keyOf(node, query.channel, params['*'])),
+    ({ params, query }) =>
+      explainWithNotes(node, query.channel, resolveKey(node, query.channel, params['*'])),
   )
 
-  const past = {
+  const historyRequest = {
     params,
     querystring: Type.Object({
       channel,
@@ -76,12 +89,17 @@ export function channelRoutes(app: App, { node, history }: Sources): void {
   }
   app.get(
     '/history/*',
-    about('getHistory', 'What each server reported for a key, and when', schemas.History, past),
+    describeRoute(
+      'getHistory',
+      'What each server reported for a key, and when',
+      schemas.History,
+      historyRequest,
+    ),
     ({ params, query }) => {
-      const name = keyOf(node, query.channel, params['*'])
+      const name = resolveKey(node, query.channel, params['*'])
       // Throws if this node does not subscribe to the channel.
       node.get(query.channel, name)
-      return history.of(
+      return history.historyOfKey(
         query.channel,
         name,
         query.since === undefined ? 0 : Date.parse(query.since),
@@ -95,11 +113,13 @@ function isMember(node: Node, server: string): boolean {
   return names.some((name) => name.toLowerCase() === server.toLowerCase())
 }
 
-function explain(node: Node, channel: string, key: string): schemas.Explanation {
+function explainWithNotes(node: Node, channel: string, key: string): schemas.Explanation {
   const explanation = node.explain(channel, key)
   const note =
-    channel === 'device_state' ? sameNumberNote(explanation.entries, node.members()) : undefined
-  const messages = [explanation.rule, note, ...leftoverNotes(node, explanation.key)]
+    channel === 'device_state'
+      ? findDuplicatePhonesNote(explanation.entries, node.members())
+      : undefined
+  const messages = [explanation.rule, note, ...findLeftoverNotes(node, explanation.key)]
 
   const rule = messages.filter((message) => message !== undefined).join(' ')
   return { ...explanation, rule, value: explanation.value ?? null }

@@ -1,13 +1,13 @@
 /** Changes many shared values at once: checks all of them, and then writes them in steps. */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
-import { fullPart } from '../../cluster/replication/entry-limit.ts'
+import { fullRatio } from '../../cluster/replication/entry-limit.ts'
 import { throwIfAborted } from '../../cluster/waiting.ts'
-import { databaseChannel, keyFaultOf } from '../../model/channel.ts'
-import { databaseTextFault } from '../../model/database.ts'
-import { isCallTarget } from '../../model/user-features.ts'
-import { invalid, LampfieldError } from '../../model/error.ts'
-import { ttlMaxMs } from '../../model/crdt/version.ts'
+import { databaseChannel, keyErrorMessage } from '../../model/channel.ts'
+import { databaseValueErrorMessage } from '../../model/database.ts'
+import { isCallTargetKey } from '../../model/user-features.ts'
+import { invalidArgument, LampfieldError } from '../../model/error.ts'
+import { maxTtlMs } from '../../model/crdt/version.ts'
 import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
@@ -31,7 +31,7 @@ const valuesPerStep = 500
 /** `set` takes the time that is left, so an expiry reads back a little differently. */
 const expiryToleranceMs = 1000
 
-export type Report = (progress: Progress) => void
+export type ProgressReporter = (progress: Progress) => void
 
 /**
  * A family such as `desk` or `AMPUSER/100` has the keys below it, and the key of its own name.
@@ -41,15 +41,19 @@ export const isInFamily = (key: string, family: string | undefined): boolean =>
   family === undefined || `${key}/`.startsWith(`${family.replaceAll(/^\/|\/$/g, '')}/`)
 
 /** States why a node would refuse to import a value, or returns undefined. */
-export function importFault({ key, value, expiresAt = 0 }: DatabaseValue): string | undefined {
-  const isTooLate = expiresAt - Date.now() > ttlMaxMs
-  const expiryFault = isTooLate
+export function importErrorMessage({
+  key,
+  value,
+  expiresAt = 0,
+}: DatabaseValue): string | undefined {
+  const isExpiryTooFar = expiresAt - Date.now() > maxTtlMs
+  const expiryErrorMessage = isExpiryTooFar
     ? 'a value expires within 24 days: give an earlier time, or none'
     : undefined
   return (
-    keyFaultOf(databaseChannel, key)?.replace('a name', 'a key') ??
-    databaseTextFault(value) ??
-    expiryFault
+    keyErrorMessage(databaseChannel, key)?.replace('a name', 'a key') ??
+    databaseValueErrorMessage(value) ??
+    expiryErrorMessage
   )
 }
 
@@ -58,23 +62,27 @@ export function importFault({ key, value, expiresAt = 0 }: DatabaseValue): strin
  * Nothing has changed before the first report, and nothing begins once its client has gone.
  */
 export class BulkWriter {
-  #last: Promise<unknown> = Promise.resolve()
+  #lastOperation: Promise<unknown> = Promise.resolve()
 
   constructor(
     readonly node: Node,
-    readonly entriesMax: number,
+    readonly maxEntries: number,
   ) {}
 
   /** Writes all values anew, but for expired ones and forwardings, which HTTP must not set. */
-  import(values: readonly DatabaseValue[], report: Report, client: AbortSignal): Promise<void> {
-    return this.#inTurn(client, async () => {
-      const { current, skipped } = importable(values)
+  importValues(
+    values: readonly DatabaseValue[],
+    reportProgress: ProgressReporter,
+    clientSignal: AbortSignal,
+  ): Promise<void> {
+    return this.#runExclusively(clientSignal, async () => {
+      const { current, skipped } = selectWritableValues(values)
       this.#assertCapacity(current)
 
-      await changeAll(
+      await applyChangesInSteps(
         this.node,
-        current.map((value) => () => this.#set(value)),
-        (done) => report({ done, total: current.length, ...skipped }),
+        current.map((value) => () => this.#writeValue(value)),
+        (done) => reportProgress({ done, total: current.length, ...skipped }),
       )
     })
   }
@@ -83,52 +91,60 @@ export class BulkWriter {
   replaceFamily(
     family: string,
     values: readonly DatabaseValue[],
-    report: Report,
-    client: AbortSignal,
+    reportProgress: ProgressReporter,
+    clientSignal: AbortSignal,
   ): Promise<void> {
-    return this.#inTurn(client, async () => {
-      const { current, skipped } = importable(values)
-      const foreign = values.findIndex(({ key }) => !isInFamily(key, family))
-      if (foreign >= 0) {
-        throw invalid(`nothing was imported: value ${foreign + 1} is not in the family ${family}`)
+    return this.#runExclusively(clientSignal, async () => {
+      const { current, skipped } = selectWritableValues(values)
+      const foreignIndex = values.findIndex(({ key }) => !isInFamily(key, family))
+      if (foreignIndex >= 0) {
+        throw invalidArgument(
+          `nothing was imported: value ${foreignIndex + 1} is not in the family ${family}`,
+        )
       }
       if (current.length === 0) {
-        throw invalid(
+        throw invalidArgument(
           `nothing was imported: the family ${family} would be empty. Expired values and the family CF are skipped`,
         )
       }
 
-      await untilJoined(this.node, client)
-      const wanted = new Map(current.map((value) => [value.key, value]))
-      const present = new Map(this.#valuesOf(family).map((value) => [value.key, value]))
-      const changed = [...wanted.values()].filter((value) => !isSame(value, present.get(value.key)))
-      const obsolete = [...present.keys()].filter((key) => !wanted.has(key))
-      this.#assertCapacity(changed)
+      await untilJoined(this.node, clientSignal)
+      const desired = new Map(current.map((value) => [value.key, value]))
+      const existing = new Map(this.#valuesOf(family).map((value) => [value.key, value]))
+      const changedValues = [...desired.values()].filter(
+        (value) => !isUnchanged(value, existing.get(value.key)),
+      )
+      const obsoleteKeys = [...existing.keys()].filter((key) => !desired.has(key))
+      this.#assertCapacity(changedValues)
 
       const changes = [
-        ...changed.map((value) => () => this.#set(value)),
-        ...obsolete.map((key) => this.#deletionOf(key)),
+        ...changedValues.map((value) => () => this.#writeValue(value)),
+        ...obsoleteKeys.map((key) => this.#createDeletion(key)),
       ]
       const counts = {
         ...skipped,
-        deleted: obsolete.length,
-        unchanged: wanted.size - changed.length,
+        deleted: obsoleteKeys.length,
+        unchanged: desired.size - changedValues.length,
       }
-      await changeAll(this.node, changes, (done) =>
-        report({ done, total: changes.length, ...counts }),
+      await applyChangesInSteps(this.node, changes, (done) =>
+        reportProgress({ done, total: changes.length, ...counts }),
       )
     })
   }
 
-  deleteFamily(family: string, report: Report, client: AbortSignal): Promise<void> {
-    return this.#inTurn(client, async () => {
-      if (!/[^/]/.test(family)) throw invalid('specify the family to delete, such as desk')
-      await untilJoined(this.node, client)
+  deleteFamily(
+    family: string,
+    reportProgress: ProgressReporter,
+    clientSignal: AbortSignal,
+  ): Promise<void> {
+    return this.#runExclusively(clientSignal, async () => {
+      if (!/[^/]/.test(family)) throw invalidArgument('specify the family to delete, such as desk')
+      await untilJoined(this.node, clientSignal)
       const values = this.#valuesOf(family)
-      await changeAll(
+      await applyChangesInSteps(
         this.node,
-        values.map(({ key }) => this.#deletionOf(key)),
-        (done) => report({ done, total: values.length, expired: 0, forwardings: 0 }),
+        values.map(({ key }) => this.#createDeletion(key)),
+        (done) => reportProgress({ done, total: values.length, expired: 0, forwardings: 0 }),
       )
     })
   }
@@ -137,59 +153,61 @@ export class BulkWriter {
     return this.node.list(databaseChannel).filter(({ key }) => isInFamily(key, family))
   }
 
-  #set({ key, value, expiresAt }: DatabaseValue): Promise<void> {
+  #writeValue({ key, value, expiresAt }: DatabaseValue): Promise<void> {
     const options = expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }
     return this.node.set(databaseChannel, key, value, options)
   }
 
-  #deletionOf(key: string): () => Promise<unknown> {
+  #createDeletion(key: string): () => Promise<unknown> {
     return () => this.node.unset(databaseChannel, key)
   }
 
-  #inTurn(client: AbortSignal, work: () => Promise<void>): Promise<void> {
-    const turn = this.#last.then(() => throwIfAborted(client)).then(work)
+  #runExclusively(clientSignal: AbortSignal, operation: () => Promise<void>): Promise<void> {
+    const result = this.#lastOperation.then(() => throwIfAborted(clientSignal)).then(operation)
     // The caller gets the error from `turn`.
-    this.#last = turn.catch(() => {})
-    return turn
+    this.#lastOperation = result.catch(() => {})
+    return result
   }
 
   #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node } = this
     // A key that another server has set takes an entry on this one too.
-    const live = node.members().filter(({ status }) => status !== 'dead' && status !== 'left')
-    this.#assertRoom(
-      live.reduce((sum, { entries }) => sum + entries, 0),
+    const liveMembers = node
+      .members()
+      .filter(({ status }) => status !== 'dead' && status !== 'left')
+    this.#assertBelowEntryLimit(
+      liveMembers.reduce((sum, { entries }) => sum + entries, 0),
       values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
     )
 
     // The values of servers that have left are entries of no member.
-    this.#assertRoom(
+    this.#assertBelowEntryLimit(
       node.channels().reduce((sum, { keys }) => sum + keys, 0),
       values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,
     )
   }
 
-  #assertRoom(present: number, added: number): void {
-    const { entriesMax } = this
-    if (added === 0 || present + added < fullPart * entriesMax) return
+  #assertBelowEntryLimit(existingCount: number, addedCount: number): void {
+    const { maxEntries } = this
+    if (addedCount === 0 || existingCount + addedCount < fullRatio * maxEntries) return
     throw new LampfieldError(
       'limit-reached',
-      `nothing was imported: the cluster has ${present} entries, and ${added} more would reach ${fullPart * 100} % of entries_max (${entriesMax}). ` +
-        `Raise it above ${Math.ceil((present + added) / fullPart)} on all servers, and restart their nodes`,
+      `nothing was imported: the cluster has ${existingCount} entries, and ${addedCount} more would reach ${fullRatio * 100} % of entries_max (${maxEntries}). ` +
+        `Raise it above ${Math.ceil((existingCount + addedCount) / fullRatio)} on all servers, and restart their nodes`,
     )
   }
 }
 
 /** Returns the values to write and the numbers of skipped ones. Throws if any value is refused. */
-function importable(values: readonly DatabaseValue[]) {
-  for (const [at, value] of values.entries()) {
-    const fault = importFault(value)
-    if (fault !== undefined) {
-      throw invalid(`nothing was imported, because of value ${at + 1}: ${fault}`)
+function selectWritableValues(values: readonly DatabaseValue[]) {
+  for (const [index, value] of values.entries()) {
+    const errorMessage = importErrorMessage(value)
+    if (errorMessage !== undefined) {
+      throw invalidArgument(`nothing was imported, because of value ${index + 1}: ${errorMessage}`)
     }
   }
 
-  const allowed = values.filter(({ key }) => !isCallTarget(key))
+  const allowed = values.filter(({ key }) => !isCallTargetKey(key))
   const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
   const skipped = {
     expired: allowed.length - current.length,
@@ -198,22 +216,22 @@ function importable(values: readonly DatabaseValue[]) {
   return { current, skipped }
 }
 
-function isSame(wanted: DatabaseValue, present: DatabaseValue | undefined): boolean {
-  if (wanted.value !== present?.value) return false
-  return Math.abs((wanted.expiresAt ?? 0) - (present.expiresAt ?? 0)) < expiryToleranceMs
+function isUnchanged(desired: DatabaseValue, existing: DatabaseValue | undefined): boolean {
+  if (desired.value !== existing?.value) return false
+  return Math.abs((desired.expiresAt ?? 0) - (existing.expiresAt ?? 0)) < expiryToleranceMs
 }
 
 /**
  * A full disk does not stop it, because the node has such values in memory and writes them later.
  * Its error follows the last step.
  */
-async function changeAll(
+async function applyChangesInSteps(
   node: Node,
   changes: readonly (() => Promise<unknown>)[],
-  report: (done: number) => void,
+  reportProgress: (done: number) => void,
 ): Promise<void> {
-  let notKept: LampfieldError | undefined
-  report(0)
+  let persistError: LampfieldError | undefined
+  reportProgress(0)
   for (let done = 0; done < changes.length;) {
     const step = changes.slice(done, done + valuesPerStep)
     for (const result of await Promise.allSettled(step.map((change) => change()))) {
@@ -225,15 +243,15 @@ async function changeAll(
           `only some of the values were changed, so repeat the command: ${message}`,
         )
       }
-      notKept ??= new LampfieldError(
+      persistError ??= new LampfieldError(
         code,
         `all values were changed, but not on the disk of this server: ${message}`,
       )
     }
     done += step.length
-    report(done)
+    reportProgress(done)
     await setImmediate()
     if (done < changes.length) await node.drain()
   }
-  if (notKept !== undefined) throw notKept
+  if (persistError !== undefined) throw persistError
 }

@@ -1,14 +1,22 @@
 /** Asterisk's `/deviceStates`: reads the cluster state, and writes what this server reports. */
 import { Type } from 'typebox'
-import { deviceName } from '../../model/device-name.ts'
+import { normalizeDeviceName } from '../../model/device-name.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { about, does, keyOf, notFound, pathEnd, type App, type Sources } from './route.ts'
+import {
+  describeRoute,
+  describeNoContentRoute,
+  resolveKey,
+  notFoundError,
+  wildcardParams,
+  type App,
+  type RouteDependencies,
+} from './route.ts'
 
-export function deviceStateRoutes(app: App, { node }: Sources): void {
-  const params = pathEnd('The device, such as `Custom:night`')
-  const search = {
+export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): void {
+  const params = wildcardParams('The device, such as `Custom:night`')
+  const listRequest = {
     querystring: Type.Object({
       pattern: Type.Optional(Type.String({ description: '`*` matches any string.' })),
     }),
@@ -22,24 +30,29 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
   }
   app.get(
     '/deviceStates',
-    about(
+    describeRoute(
       'listDeviceStates',
       'The cluster state of all devices',
       listOf(schemas.DeviceState),
-      search,
+      listRequest,
     ),
     ({ query: { pattern = '*' } }) => {
-      const written = node.list('device_state', pattern)
-      const found = written.length > 0 ? written : node.list('device_state', deviceName(pattern))
+      const exactMatches = node.list('device_state', pattern)
+      const found =
+        exactMatches.length > 0
+          ? exactMatches
+          : node.list('device_state', normalizeDeviceName(pattern))
       return found.map(({ key, value }) => ({ name: key, state: value }))
     },
   )
 
   app.get(
     '/deviceStates/*',
-    about('getDeviceState', 'The cluster state of a device', schemas.DeviceState, { params }),
+    describeRoute('getDeviceState', 'The cluster state of a device', schemas.DeviceState, {
+      params,
+    }),
     ({ params }) => {
-      const name = keyOf(node, 'device_state', params['*'])
+      const name = resolveKey(node, 'device_state', params['*'])
       // As in Asterisk, a device that no live server reports is INVALID.
       return { name, state: node.get('device_state', name) ?? 'INVALID' }
     },
@@ -47,9 +60,9 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
 
   app.put(
     '/deviceStates/*',
-    does('setDeviceState', 'Sets what this server reports for a device', value),
+    describeNoContentRoute('setDeviceState', 'Sets what this server reports for a device', value),
     async ({ params, query }, reply) => {
-      const name = deviceName(params['*'])
+      const name = normalizeDeviceName(params['*'])
       await node.set('device_state', name, parseDeviceState(query.deviceState), {
         ttlMs: query.ttlMs,
       })
@@ -61,7 +74,7 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
 
   app.delete(
     '/deviceStates/*',
-    does(
+    describeNoContentRoute(
       'unsetDeviceState',
       'Withdraws what this server reports for a device. Under `latest`, deletes its state on all servers',
       {
@@ -70,11 +83,11 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
     ),
     async ({ params }, reply) => {
       const found = [
-        await node.unset('device_state', deviceName(params['*'])),
+        await node.unset('device_state', normalizeDeviceName(params['*'])),
         await node.cleanUp('device_state', params['*']),
       ]
       if (found.includes(true)) return reply.code(204).send(null)
-      throw notFound(`this server does not report the device ${params['*']}`)
+      throw notFoundError(`this server does not report the device ${params['*']}`)
     },
   )
 }

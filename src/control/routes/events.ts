@@ -1,11 +1,11 @@
 /** `/events`: what happens, as server-sent events. */
 import type { Readable } from 'node:stream'
 import { Type } from 'typebox'
-import { invalid } from '../../model/error.ts'
+import { invalidArgument } from '../../model/error.ts'
 import * as schemas from '../schemas.ts'
-import { failure, type App, type Sources } from './route.ts'
+import { errorResponse, type App, type RouteDependencies } from './route.ts'
 
-export function eventRoute(app: App, { streams }: Sources): void {
+export function addEventRoute(app: App, { streams }: RouteDependencies): void {
   const querystring = Type.Object({
     types: Type.String({
       default: 'change,member,alarm',
@@ -46,16 +46,16 @@ export function eventRoute(app: App, { streams }: Sources): void {
   const summary =
     'Server-sent events until the node stops: change, entry, member, alarm, snapshot, reset, end. With the ID of the last event that it has ' +
     'seen, a reader gets what it missed, or `reset` and the cluster state'
-  const event = Type.Union([
+  const eventSchema = Type.Union([
     schemas.ChangeEvent,
     schemas.EntryEvent,
     schemas.MemberEvent,
     schemas.AlarmEvent,
   ])
-  const stream = {
+  const streamResponse = {
     description:
       'The `data` of each event is JSON. It has this shape for change, entry, member and alarm.',
-    content: { 'text/event-stream': { schema: Type.Unsafe<Readable>(event) } },
+    content: { 'text/event-stream': { schema: Type.Unsafe<Readable>(eventSchema) } },
   }
   app.get(
     '/events',
@@ -64,14 +64,15 @@ export function eventRoute(app: App, { streams }: Sources): void {
         operationId: 'getEvents',
         summary,
         querystring,
-        response: { 200: stream, default: failure },
+        response: { 200: streamResponse, default: errorResponse },
       },
       exposeHeadRoute: false,
     },
     async ({ query, headers }, reply) => {
       const types = new Set(query.types.split(',').map(parseEventType))
-      const header = headers['last-event-id']
-      const lastEventId = query.lastEventId ?? (typeof header === 'string' ? header : undefined)
+      const lastEventIdHeader = headers['last-event-id']
+      const lastEventId =
+        query.lastEventId ?? (typeof lastEventIdHeader === 'string' ? lastEventIdHeader : undefined)
       reply.type('text/event-stream; charset=utf-8').header('x-accel-buffering', 'no')
       return reply.send(streams.open({ ...query, types, lastEventId }, reply.raw))
     },
@@ -79,9 +80,9 @@ export function eventRoute(app: App, { streams }: Sources): void {
 }
 
 function parseEventType(text: string): schemas.EventType {
-  const type = schemas.eventTypes.find((known) => known === text)
+  const type = schemas.eventTypes.find((knownType) => knownType === text)
   if (type !== undefined) return type
-  throw invalid(
+  throw invalidArgument(
     `"${text.slice(0, 40)}" is not a type of event: use ${schemas.eventTypes.join(', ')}`,
   )
 }

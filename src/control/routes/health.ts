@@ -4,17 +4,21 @@
  */
 import { Type } from 'typebox'
 import { LampfieldError } from '../../model/error.ts'
-import { about, type App, type Sources } from './route.ts'
+import { describeRoute, type App, type RouteDependencies } from './route.ts'
 
-export function healthRoutes(app: App, { node }: Sources): void {
-  const status = Type.Object({ status: Type.String() })
-  app.get('/healthz', about('getHealth', 'Whether the node answers', status), () => ({
+export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
+  const statusSchema = Type.Object({ status: Type.String() })
+  app.get('/healthz', describeRoute('getHealth', 'Whether the node answers', statusSchema), () => ({
     status: node.status,
   }))
 
   app.get(
     '/readyz',
-    about('getReadiness', 'Whether the node has the states of the other servers', status),
+    describeRoute(
+      'getReadiness',
+      'Whether the node has the states of the other servers',
+      statusSchema,
+    ),
     () => {
       if (node.status !== 'running') {
         throw new LampfieldError('not-running', `the node is ${node.status}`)

@@ -1,27 +1,27 @@
 /** `/hints`: extensions, and what phones show for them. */
-import { hintState } from '../../model/hint.ts'
+import { extensionStateOf } from '../../model/hint.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { about, keyOf, type App, type Sources } from './route.ts'
+import { describeRoute, resolveKey, type App, type RouteDependencies } from './route.ts'
 
-export function hintRoutes(app: App, { node, streams, program }: Sources): void {
+export function addHintRoutes(app: App, { node, streams, daemon }: RouteDependencies): void {
   app.get(
     '/hints',
-    about('listHints', 'Extensions, and what phones show for them', listOf(schemas.Hint)),
+    describeRoute('listHints', 'Extensions, and what phones show for them', listOf(schemas.Hint)),
     () =>
-      [...program.hints()].map(([extension, { devices }]) => {
-        const names = devices.map((name) => keyOf(node, 'device_state', name))
+      [...daemon.hints()].map(([extension, { devices }]) => {
+        const names = devices.map((name) => resolveKey(node, 'device_state', name))
         const states = names.map((name) => ({
           name,
           state: node.get('device_state', name) ?? 'INVALID',
         }))
-        const { text, code } = hintState(states.map(({ state }) => state))
+        const { text, code } = extensionStateOf(states.map(({ state }) => state))
         return {
           extension,
           devices: states,
           state: text,
           code,
-          watchers: streams.watchersOf(names),
+          watchers: streams.countWatchers(names),
         }
       }),
   )

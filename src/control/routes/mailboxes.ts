@@ -1,15 +1,28 @@
 /** Asterisk's `/mailboxes`: the message counts behind MWI lamps. */
 import { Type } from 'typebox'
-import { messagesMax, parseMailbox, type MailboxCounts } from '../../model/mailbox.ts'
+import { maxMessageCount, parseMailbox, type MailboxCounts } from '../../model/mailbox.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { about, does, notFound, pathEnd, type App, type Sources } from './route.ts'
+import {
+  describeRoute,
+  describeNoContentRoute,
+  notFoundError,
+  wildcardParams,
+  type App,
+  type RouteDependencies,
+} from './route.ts'
 
-export function mailboxRoutes(app: App, { node }: Sources): void {
-  const params = pathEnd('The mailbox, such as `100@default`')
-  const count = Type.Integer({ minimum: 0, maximum: messagesMax })
-  const counts = { params, querystring: Type.Object({ oldMessages: count, newMessages: count }) }
-  const view = (name: string, { oldMessages, newMessages }: MailboxCounts): schemas.Mailbox => ({
+export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
+  const params = wildcardParams('The mailbox, such as `100@default`')
+  const countSchema = Type.Integer({ minimum: 0, maximum: maxMessageCount })
+  const setMailboxRequest = {
+    params,
+    querystring: Type.Object({ oldMessages: countSchema, newMessages: countSchema }),
+  }
+  const toMailboxResponse = (
+    name: string,
+    { oldMessages, newMessages }: MailboxCounts,
+  ): schemas.Mailbox => ({
     name,
     old_messages: oldMessages,
     new_messages: newMessages,
@@ -17,24 +30,28 @@ export function mailboxRoutes(app: App, { node }: Sources): void {
 
   app.get(
     '/mailboxes',
-    about('listMailboxes', 'The message counts of all mailboxes', listOf(schemas.Mailbox)),
-    () => node.list('mwi').map(({ key, value }) => view(key, value)),
+    describeRoute('listMailboxes', 'The message counts of all mailboxes', listOf(schemas.Mailbox)),
+    () => node.list('mwi').map(({ key, value }) => toMailboxResponse(key, value)),
   )
 
   app.get(
     '/mailboxes/*',
-    about('getMailbox', 'The message counts of a mailbox', schemas.Mailbox, { params }),
+    describeRoute('getMailbox', 'The message counts of a mailbox', schemas.Mailbox, { params }),
     ({ params }) => {
       const name = parseMailbox(params['*'])
-      const known = node.get('mwi', name)
-      if (known !== undefined) return view(name, known)
-      throw notFound(`no live server reports the mailbox ${name}`)
+      const counts = node.get('mwi', name)
+      if (counts !== undefined) return toMailboxResponse(name, counts)
+      throw notFoundError(`no live server reports the mailbox ${name}`)
     },
   )
 
   app.put(
     '/mailboxes/*',
-    does('setMailbox', 'Sets what this server reports for a mailbox', counts),
+    describeNoContentRoute(
+      'setMailbox',
+      'Sets what this server reports for a mailbox',
+      setMailboxRequest,
+    ),
     async ({ params, query: { oldMessages, newMessages } }, reply) => {
       await node.set('mwi', parseMailbox(params['*']), { oldMessages, newMessages })
       return reply.code(204).send(null)
@@ -43,15 +60,19 @@ export function mailboxRoutes(app: App, { node }: Sources): void {
 
   app.delete(
     '/mailboxes/*',
-    does('unsetMailbox', 'Deletes the message counts of a mailbox on all servers', { params }),
+    describeNoContentRoute(
+      'unsetMailbox',
+      'Deletes the message counts of a mailbox on all servers',
+      { params },
+    ),
     async ({ params }, reply) => {
       // Earlier releases kept a mailbox without a context as it was written.
-      const found = [
+      const removalResults = [
         await node.unset('mwi', parseMailbox(params['*'])),
         await node.cleanUp('mwi', params['*']),
       ]
-      if (found.includes(true)) return reply.code(204).send(null)
-      throw notFound(`no server reports the mailbox ${params['*']}`)
+      if (removalResults.includes(true)) return reply.code(204).send(null)
+      throw notFoundError(`no server reports the mailbox ${params['*']}`)
     },
   )
 }

@@ -1,95 +1,111 @@
 /** The routes about the servers of the cluster: `/members`, `/check`, `/roundTrips`. */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
-import { isLibraryKind, sentencesOf, severities } from '../../model/condition.ts'
-import { connectionsOf } from '../inspection/connections.ts'
-import { leftoverNotes } from '../inspection/leftovers.ts'
-import { sameNumberNote } from '../inspection/same-number.ts'
+import { isLibraryConditionKind, formatConditions, severities } from '../../model/condition.ts'
+import { connectedPeersOf } from '../inspection/connections.ts'
+import { findLeftoverNotes } from '../inspection/leftovers.ts'
+import { findDuplicatePhonesNote } from '../inspection/same-number.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { isListed } from './channels.ts'
-import { about, notFound, pathEnd, type App, type Sources } from './route.ts'
-import { clientSignal, untilJoined } from './waits.ts'
+import { isChannelListed } from './channels.ts'
+import {
+  describeRoute,
+  notFoundError,
+  wildcardParams,
+  type App,
+  type RouteDependencies,
+} from './route.ts'
+import { createClientSignal, untilJoined } from './waits.ts'
 
 /** A check waits this long for other members, or as long as a far one can be silent. */
-const checkMaxMs = 10_000
+const checkTimeoutMs = 10_000
 
-export function memberRoutes(app: App, { node }: Sources): void {
+export function addMemberRoutes(app: App, { node }: RouteDependencies): void {
   app.get(
     '/members',
-    about('listMembers', 'All servers of the cluster', listOf(schemas.Member)),
-    () => membersOf(node),
+    describeRoute('listMembers', 'All servers of the cluster', listOf(schemas.Member)),
+    () => listMembers(node),
   )
 
-  const forget = about(
+  const forgetOptions = describeRoute(
     'forgetServer',
     'Removes a decommissioned server from the member lists of all nodes, and deletes the mailboxes that only it reported',
     Type.Null(),
-    { params: pathEnd('The name or entity ID of a server that is dead or has left') },
+    { params: wildcardParams('The name or entity ID of a server that is dead or has left') },
   )
 
-  app.delete('/members/*', forget, async ({ params: { '*': server } }, reply) => {
-    await untilJoined(node, clientSignal(reply))
+  app.delete('/members/*', forgetOptions, async ({ params: { '*': server } }, reply) => {
+    await untilJoined(node, createClientSignal(reply))
     if (await node.forget(server)) return null
-    throw notFound(`there is no server ${server}`)
+    throw notFoundError(`there is no server ${server}`)
   })
 
   app.get(
     '/check',
-    about('check', 'Compares this node with all other servers', schemas.Check),
-    () => check(node),
+    describeRoute('check', 'Compares this node with all other servers', schemas.Check),
+    () => runCheck(node),
   )
 
-  const changes = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
+  const roundTripsRequest = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
   app.post(
     '/roundTrips',
-    about(
+    describeRoute(
       'timeRoundTrips',
       'Measures how long changes take to each server',
       schemas.RoundTrips,
-      changes,
+      roundTripsRequest,
     ),
-    ({ query }, reply) => node.roundTrips({ changes: query.changes, signal: clientSignal(reply) }),
+    ({ query }, reply) =>
+      node.roundTrips({ changes: query.changes, signal: createClientSignal(reply) }),
   )
 }
 
-function membersOf(node: Node): schemas.Member[] {
+function listMembers(node: Node): schemas.Member[] {
   const members = node.members()
   return members.map((view) => {
     const { facts, roundTripMs = null, ...member } = view
     const { version = null, page = null, asterisk } = facts
     return {
       ...member,
-      channels: member.channels.filter(({ channel }) => isListed(node, channel)),
+      channels: member.channels.filter(({ channel }) => isChannelListed(node, channel)),
       roundTripMs,
       version,
       page,
       asterisk: asterisk === 'connected' || asterisk === 'silent' ? asterisk : null,
-      connections: connectionsOf(view, members),
+      connections: connectedPeersOf(view, members),
     }
   })
 }
 
-async function check(node: Node): Promise<schemas.Check> {
-  const far = node.members().filter(({ distance }) => distance === 'far')
-  const waitMs = Math.max(checkMaxMs, ...far.map(({ silenceMaxMs }) => silenceMaxMs))
-  const report = await node.check({ signal: AbortSignal.timeout(waitMs) })
+async function runCheck(node: Node): Promise<schemas.Check> {
+  const farMembers = node.members().filter(({ distance }) => distance === 'far')
+  const timeoutMs = Math.max(checkTimeoutMs, ...farMembers.map(({ silenceMaxMs }) => silenceMaxMs))
+  const report = await node.check({ signal: AbortSignal.timeout(timeoutMs) })
 
   const hasDevices = node
     .channels()
     .some((role) => role.channel === 'device_state' && role.subscribe)
-  const note = hasDevices ? sameNumberNote(node.entries('device_state'), node.members()) : undefined
-  const notes = [note, ...leftoverNotes(node)].filter((each) => each !== undefined)
+  const note = hasDevices
+    ? findDuplicatePhonesNote(node.entries('device_state'), node.members())
+    : undefined
+  const notes = [note, ...findLeftoverNotes(node)].filter((candidate) => candidate !== undefined)
 
   // The report already has dead servers as members, and the alarms of the library.
-  const added = node.monitor
+  const daemonConditions = node.monitor
     .conditions()
-    .filter(({ kind }) => kind !== 'server-dead' && !isLibraryKind(kind))
-  const faults = added.filter(({ severity }) => severities[severity].failsCheck)
+    .filter(({ kind }) => kind !== 'server-dead' && !isLibraryConditionKind(kind))
+  const failingConditions = daemonConditions.filter(
+    ({ severity }) => severities[severity].failsCheck,
+  )
   return {
-    agreed: report.agreed && faults.length === 0,
+    agreed: report.agreed && failingConditions.length === 0,
     members: report.members,
-    alarms: [...new Set([...report.alarms, ...sentencesOf(faults)])],
-    notes: [...notes, ...sentencesOf(added.filter((each) => !faults.includes(each)))],
+    alarms: [...new Set([...report.alarms, ...formatConditions(failingConditions)])],
+    notes: [
+      ...notes,
+      ...formatConditions(
+        daemonConditions.filter((candidate) => !failingConditions.includes(candidate)),
+      ),
+    ],
   }
 }

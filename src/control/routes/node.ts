@@ -1,12 +1,21 @@
 /** The routes of the node itself: `/node`, `/settings`, `/stats`, `/logLevel`, `/asterisk`. */
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { about, does, notFound, type App, type Sources } from './route.ts'
+import {
+  describeRoute,
+  describeNoContentRoute,
+  notFoundError,
+  type App,
+  type RouteDependencies,
+} from './route.ts'
 
-export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: Sources): void {
-  const { dataDirectory, version, settings, logLevel, asterisk } = program
+export function addNodeRoutes(
+  app: App,
+  { node, daemon, startedAt, stats, url }: RouteDependencies,
+): void {
+  const { dataDirectory, version, settings, logLevel, asterisk } = daemon
 
-  app.get('/node', about('getNode', 'This node', schemas.NodeInfo), () => {
+  app.get('/node', describeRoute('getNode', 'This node', schemas.NodeInfo), () => {
     const { entity, peer, name, cluster, keyed, status } = node
     return {
       entity,
@@ -31,20 +40,30 @@ export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: S
 
   app.get(
     '/settings',
-    about('listSettings', 'All settings, and where each value comes from', listOf(schemas.Setting)),
+    describeRoute(
+      'listSettings',
+      'All settings, and where each value comes from',
+      listOf(schemas.Setting),
+    ),
     () => settings(),
   )
 
-  app.get('/stats', about('getStats', 'All counters and gauges', schemas.Stats), () => stats())
+  app.get('/stats', describeRoute('getStats', 'All counters and gauges', schemas.Stats), () =>
+    stats(),
+  )
 
-  app.get('/logLevel', about('getLogLevel', 'The log level', schemas.LogLevelView), () => ({
+  app.get('/logLevel', describeRoute('getLogLevel', 'The log level', schemas.LogLevelView), () => ({
     level: logLevel.level,
   }))
 
-  const input = { querystring: schemas.LogLevelView }
+  const logLevelRequest = { querystring: schemas.LogLevelView }
   app.put(
     '/logLevel',
-    does('setLogLevel', 'Changes the log level, until the configuration is reloaded', input),
+    describeNoContentRoute(
+      'setLogLevel',
+      'Changes the log level, until the configuration is reloaded',
+      logLevelRequest,
+    ),
     async ({ query }, reply) => {
       logLevel.level = query.level
       return reply.code(204).send(null)
@@ -53,10 +72,10 @@ export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: S
 
   app.get(
     '/asterisk',
-    about('getAsterisk', 'The SIP bridge to the local Asterisk', schemas.Asterisk),
+    describeRoute('getAsterisk', 'The SIP bridge to the local Asterisk', schemas.Asterisk),
     () => {
       if (asterisk !== undefined) return { ...asterisk() }
-      throw notFound(
+      throw notFoundError(
         'this node has no bridge to an Asterisk: run "lampfield asterisk setup" on its server',
       )
     },

@@ -2,27 +2,27 @@
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 import type { FastifyRequest } from 'fastify'
-import { invalid, LampfieldError } from '../../model/error.ts'
+import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import type { App } from './route.ts'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
     /** Parses the fields of a JSON body or a form, before the validator coerces their types. */
-    readonly parseFields?: (fields: Fields) => Fields
+    readonly parseFields?: (fields: RequestFields) => RequestFields
   }
 }
 
-export type Fields = Readonly<Record<string, unknown>>
+export type RequestFields = Readonly<Record<string, unknown>>
 
 /** As in Asterisk, parameters can be in the query or in the body. Routes read both as the query. */
-export function acceptBodies(app: App): void {
+export function addBodyParsers(app: App): void {
   const parseJson = app.getDefaultJsonParser('error', 'error')
 
   app.addContentTypeParser<Buffer>(
     'application/json',
     { parseAs: 'buffer' },
     (request, bytes, done) => {
-      const text = decode(bytes, charsetOf(request))
+      const text = decodeBody(bytes, charsetOf(request))
       if (text.trim() === '') return done(null, undefined)
 
       refuseRoundedFractions(text)
@@ -41,22 +41,28 @@ export function acceptBodies(app: App): void {
     if (['PUT', 'POST'].includes(request.method)) refuseUndecodedQuery(request.url)
 
     const { parseFields = withoutNulls } = request.routeOptions.config
-    request.query = parseFields({ ...(request.body as Fields), ...(request.query as Fields) })
+    request.query = parseFields({
+      ...(request.body as RequestFields),
+      ...(request.query as RequestFields),
+    })
   })
 }
 
 /** Many clients send null for a field without a value. The validator would make it 0 or ''. */
-const withoutNulls = (fields: Fields): Fields =>
+const withoutNulls = (fields: RequestFields): RequestFields =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))
 
 /**
  * Parses the fields of a shared value. The validator makes a string of its `value`, also inside an
  * array, so this throws `refusal` for a null or a number that has lost digits.
  */
-export function parseValue(fields: Fields, refusal = 'the value is null or a long number'): Fields {
+export function parseValueFields(
+  fields: RequestFields,
+  errorMessage = 'the value is null or a long number',
+): RequestFields {
   const [value] = [fields['value']].flat()
   const isRounded = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER
-  if (value === null || isRounded) throw invalid(`${refusal}: send it as a string`)
+  if (value === null || isRounded) throw invalidArgument(`${errorMessage}: send it as a string`)
   return Object.values(fields).includes(null) ? withoutNulls(fields) : fields
 }
 
@@ -71,8 +77,8 @@ function charsetOf({ headers }: FastifyRequest): string {
   }
 }
 
-function decode(bytes: Buffer, charset: string): string {
-  const decoder = new TextDecoder(encodingOf(bytes, charset), { fatal: true })
+function decodeBody(bytes: Buffer, charset: string): string {
+  const decoder = new TextDecoder(detectEncoding(bytes, charset), { fatal: true })
   try {
     // Without `stream`, Node.js 20 takes Windows-1252 for Latin-1, which lacks the euro sign.
     return decoder.decode(bytes, { stream: true }) + decoder.decode()
@@ -85,7 +91,7 @@ function decode(bytes: Buffer, charset: string): string {
   }
 }
 
-function encodingOf(bytes: Buffer, charset: string): string {
+function detectEncoding(bytes: Buffer, charset: string): string {
   // Some clients declare Latin-1 or ASCII whatever they send. Both are read as Windows-1252, and
   // real text in it is almost never valid UTF-8, unless it is the same in both.
   if (charset === 'windows-1252' && isUtf8(bytes)) return 'utf-8'
@@ -99,7 +105,7 @@ function encodingOf(bytes: Buffer, charset: string): string {
 function parseForm(form: string, charset: string): Record<string, string> {
   const fields = form.split('&').map((field) => {
     const [name = '', ...value] = field.split('=')
-    return [name, value.join('=')].map((part) => decode(unescapeBytes(part), charset))
+    return [name, value.join('=')].map((part) => decodeBody(unescapeBytes(part), charset))
   })
   return Object.fromEntries(fields)
 }
@@ -114,7 +120,9 @@ function unescapeBytes(escaped: string): Buffer {
 /** Fastify leaves the escapes in a parameter that is not UTF-8, so `Zo%EB` would be stored. */
 function refuseUndecodedQuery(url: string): void {
   if (!isUtf8(unescapeBytes(url))) {
-    throw invalid('the query is not UTF-8: encode it as UTF-8, and write a percent sign as %25')
+    throw invalidArgument(
+      'the query is not UTF-8: encode it as UTF-8, and write a percent sign as %25',
+    )
   }
 }
 
@@ -122,6 +130,8 @@ function refuseUndecodedQuery(url: string): void {
 function refuseRoundedFractions(json: string): void {
   for (const [, digits = ''] of json.matchAll(/"value"\s*:\s*(-?(?=[\d.]{17})\d+\.\d+)/g)) {
     const isExact = String(Number(digits)) === digits.replace(/\.0+$|(?<=[1-9])0+$/, '')
-    if (!isExact) throw invalid('a value has more digits than a number holds: send it as a string')
+    if (!isExact) {
+      throw invalidArgument('a value has more digits than a number holds: send it as a string')
+    }
   }
 }

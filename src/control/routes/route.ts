@@ -5,9 +5,9 @@ import type { FastifyBaseLogger, FastifyInstance } from 'fastify'
 import { Type, type TSchema } from 'typebox'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
-import { builtInChannel } from '../../model/built-in-channels.ts'
+import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import type { Hint } from '../../model/hint.ts'
-import type { History } from '../events/history.ts'
+import type { EventHistory } from '../events/history.ts'
 import type { EventStreams } from '../events/streams.ts'
 import * as schemas from '../schemas.ts'
 
@@ -20,7 +20,7 @@ export type App = FastifyInstance<
 >
 
 /** What the daemon around the node reports about itself. */
-export interface Program {
+export interface DaemonContext {
   /**
    * Where the unix socket is made. The node locks the directory, so there is one server for each.
    */
@@ -41,11 +41,11 @@ export interface Program {
 }
 
 /** What the routes answer from. */
-export interface Sources {
+export interface RouteDependencies {
   readonly node: Node
-  readonly history: History
+  readonly history: EventHistory
   readonly streams: EventStreams
-  readonly program: Program
+  readonly daemon: DaemonContext
   /** When the program began to serve, as ISO 8601. */
   readonly startedAt: string
   stats(): schemas.Stats
@@ -53,51 +53,55 @@ export interface Sources {
   url(): string | undefined
 }
 
-interface Input {
+interface RequestSchemas {
   readonly params?: TSchema
   readonly querystring?: TSchema
 }
 
-export const failure = {
+export const errorResponse = {
   description:
     'It failed. For /where and /db the body is empty, unless the header Accept asks for JSON.',
   content: { 'application/problem+json': { schema: schemas.Problem } },
 }
 
 /** Describes a route for people, for programs, and for the check of its requests. */
-export const about = <Answer extends TSchema, Given extends Input>(
+export const describeRoute = <TResponse extends TSchema, TRequest extends RequestSchemas>(
   operationId: string,
   summary: string,
-  answer: Answer,
-  input?: Given,
+  responseSchema: TResponse,
+  requestSchemas?: TRequest,
 ) => ({
   schema: {
     operationId,
     summary,
-    response: { 200: answer, default: failure },
-    ...(input as Given),
+    response: { 200: responseSchema, default: errorResponse },
+    ...(requestSchemas as TRequest),
   },
 })
 /** The same for a route that answers with nothing. */
-export const does = <Given extends Input>(operationId: string, summary: string, input: Given) => ({
+export const describeNoContentRoute = <TRequest extends RequestSchemas>(
+  operationId: string,
+  summary: string,
+  requestSchemas: TRequest,
+) => ({
   schema: {
     operationId,
     summary,
-    response: { 204: Type.Null({ description: 'Done.' }), default: failure },
-    ...input,
+    response: { 204: Type.Null({ description: 'Done.' }), default: errorResponse },
+    ...requestSchemas,
   },
 })
-export const notFound = (message: string): Error =>
+export const notFoundError = (message: string): Error =>
   Object.assign(new Error(message), { statusCode: 404 })
 
 /** The end of a path. Names contain slashes, and not every client encodes them. */
-export const pathEnd = (what: string) =>
+export const wildcardParams = (description: string) =>
   Type.Object({
-    '*': Type.String({ description: `${what}. A slash can be written as it is or as %2F.` }),
+    '*': Type.String({ description: `${description}. A slash can be written as it is or as %2F.` }),
   })
 
 /** The key that people mean. A mailbox without a context is in `default`, as in Asterisk. */
-export function keyOf(node: Node, channel: string, written: string): string {
+export function resolveKey(node: Node, channel: string, input: string): string {
   const isKnown = (key: string): boolean => node.get(channel, key) !== undefined
-  return builtInChannel(channel)?.parseKey(written, isKnown) ?? written
+  return findBuiltInChannel(channel)?.parseKey(input, isKnown) ?? input
 }

@@ -3,12 +3,18 @@ import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import { apiRoot } from '../client/client.ts'
-import { about, keyOf, pathEnd, type App, type Sources } from './route.ts'
-import { endpointOf } from '../inspection/same-number.ts'
-import { listOf, Place } from '../schemas.ts'
+import {
+  describeRoute,
+  resolveKey,
+  wildcardParams,
+  type App,
+  type RouteDependencies,
+} from './route.ts'
+import { trunkEndpointOf } from '../inspection/same-number.ts'
+import { listOf, DeviceLocation } from '../schemas.ts'
 
 /** The states in which a call reaches a phone, the best one first. */
-const reachable: readonly DeviceState[] = [
+const reachableStates: readonly DeviceState[] = [
   'NOT_INUSE',
   'RINGING',
   'ONHOLD',
@@ -17,24 +23,26 @@ const reachable: readonly DeviceState[] = [
   'BUSY',
 ]
 
-const ringing: readonly DeviceState[] = ['RINGING', 'RINGINUSE']
+const ringingStates: readonly DeviceState[] = ['RINGING', 'RINGINUSE']
 
 /**
  * The servers where a device can be reached now: a free phone first, then this server, then the
  * newest report.
  */
-function placesOf(node: Node, written: string, mustRing = false): Place[] {
-  const rankOf = ({ state }: Place): number => reachable.indexOf(state)
+function locateDevice(node: Node, device: string, mustRing = false): DeviceLocation[] {
+  const rankOf = ({ state }: DeviceLocation): number => reachableStates.indexOf(state)
   return node
-    .explain('device_state', keyOf(node, 'device_state', written))
+    .explain('device_state', resolveKey(node, 'device_state', device))
     .entries.filter(({ counted }) => counted)
-    .map(({ entity, name, value, time }): Place => ({
+    .map(({ entity, name, value, time }): DeviceLocation => ({
       entity,
       name,
       state: value as DeviceState,
       since: time,
     }))
-    .filter((place) => rankOf(place) >= 0 && (!mustRing || ringing.includes(place.state)))
+    .filter(
+      (location) => rankOf(location) >= 0 && (!mustRing || ringingStates.includes(location.state)),
+    )
     .sort(
       (a, b) =>
         rankOf(a) - rankOf(b) ||
@@ -44,9 +52,9 @@ function placesOf(node: Node, written: string, mustRing = false): Place[] {
 }
 
 /** Which server has this phone: as JSON, and as text for Asterisk's dialplan function CURL. */
-export function whereRoutes(app: App, { node }: Sources): void {
-  const input = {
-    params: pathEnd('The device, such as `PJSIP/100`'),
+export function addWhereRoutes(app: App, { node }: RouteDependencies): void {
+  const locateRequest = {
+    params: wildcardParams('The device, such as `PJSIP/100`'),
     querystring: Type.Object({
       ringing: Type.Optional(
         Type.Boolean({ description: 'Only servers where it rings, to pick up the call.' }),
@@ -55,30 +63,32 @@ export function whereRoutes(app: App, { node }: Sources): void {
   }
   app.get(
     `${apiRoot}/where/*`,
-    about(
+    describeRoute(
       'whereIsDevice',
       'The servers where a device can be reached now, the best one first',
-      listOf(Place),
-      input,
+      listOf(DeviceLocation),
+      locateRequest,
     ),
-    ({ params, query }) => placesOf(node, params['*'], query.ringing),
+    ({ params, query }) => locateDevice(node, params['*'], query.ringing),
   )
-  const text = {
+  const textResponse = {
     description:
       'Names of servers, the best one first, separated by commas: `pbx2,pbx3`. `none` if the device can be reached nowhere.',
     content: { 'text/plain': { schema: Type.String() } },
   }
-  const { schema } = about(
+  const { schema } = describeRoute(
     'whereIsDeviceText',
     'The same as text, for a dialplan',
     Type.String(),
-    input,
+    locateRequest,
   )
   app.get(
     '/where/*',
-    { schema: { ...schema, response: { ...schema.response, 200: text } } },
+    { schema: { ...schema, response: { ...schema.response, 200: textResponse } } },
     async ({ params, query }, reply) => {
-      const names = placesOf(node, params['*'], query.ringing).map(({ name }) => endpointOf(name))
+      const names = locateDevice(node, params['*'], query.ringing).map(({ name }) =>
+        trunkEndpointOf(name),
+      )
       return reply.type('text/plain; charset=utf-8').send(names.join(',') || 'none')
     },
   )

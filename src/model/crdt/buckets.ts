@@ -4,8 +4,8 @@
  * differences from the top.
  */
 import { checksumOf } from '../checksum.ts'
-import type { Range } from './retired.ts'
-import { isLoose, type Version } from './version.ts'
+import type { DotRange } from './retired.ts'
+import { hasLooseExpiry, type Version } from './version.ts'
 
 export const fanOut = 64
 
@@ -14,46 +14,47 @@ export type KeyVersions = readonly [key: string, versions: readonly Version[]]
 /** The content of some buckets. Merge the versions first, so that no key is empty in between. */
 export interface Delta {
   readonly versions: readonly KeyVersions[]
-  readonly ranges: readonly Range[]
+  readonly ranges: readonly DotRange[]
 }
 
 interface Bucket {
   readonly versions: Map<string, readonly Version[]>
-  readonly ranges: Set<Range>
-  sum: number
+  readonly ranges: Set<DotRange>
+  checksum: number
   /** The number of its last change. */
-  mark: number
+  lastChangeNumber: number
 }
 
-const none: readonly Version[] = []
+const noVersions: readonly Version[] = []
 
-export class Buckets {
+export class MerkleTree {
   /** The checksum of the whole. */
-  sum = 0
-  readonly groupSums: Uint32Array = new Uint32Array(fanOut)
+  rootChecksum = 0
+  readonly groupChecksums: Uint32Array = new Uint32Array(fanOut)
   /** The number of the last change. */
-  mark = 0
+  lastChangeNumber = 0
   /** The number of the last change in each group. */
-  readonly groupMarks: Float64Array = new Float64Array(fanOut)
+  readonly groupChangeNumbers: Float64Array = new Float64Array(fanOut)
   /** How many keys have a version. */
   keyCount = 0
   readonly #buckets = new Map<number, Bucket>()
 
   get(key: string): readonly Version[] {
-    return this.#buckets.get(bucketOf(key))?.versions.get(key) ?? none
+    return this.#buckets.get(bucketIndexOf(key))?.versions.get(key) ?? noVersions
   }
 
   *entries(): Generator<KeyVersions> {
     for (const { versions } of this.#buckets.values()) yield* versions
   }
 
-  *ranges(): Generator<Range> {
+  *ranges(): Generator<DotRange> {
     for (const { ranges } of this.#buckets.values()) yield* ranges
   }
 
-  bucketSums(group: number): number[] {
-    const sumOf = (index: number): number => this.#buckets.get(group * fanOut + index)?.sum ?? 0
-    return Array.from({ length: fanOut }, (_, index) => sumOf(index))
+  bucketChecksums(group: number): number[] {
+    const checksumAt = (index: number): number =>
+      this.#buckets.get(group * fanOut + index)?.checksum ?? 0
+    return Array.from({ length: fanOut }, (_, index) => checksumAt(index))
   }
 
   /**
@@ -61,22 +62,28 @@ export class Buckets {
    * all others at `mark`. The buckets that have changed since then are included, so that each
    * retired version comes with the one that replaced it.
    */
-  delta(theirs: ReadonlyMap<number, readonly number[]>, mark: number): Delta {
-    const differing = [...this.#buckets].flatMap(([number, bucket]) => {
-      const sums = theirs.get(Math.floor(number / fanOut))
-      const differs = sums === undefined ? bucket.mark > mark : sums[number % fanOut] !== bucket.sum
+  delta(
+    remoteChecksumsByGroup: ReadonlyMap<number, readonly number[]>,
+    sinceChangeNumber: number,
+  ): Delta {
+    const differingBuckets = [...this.#buckets].flatMap(([bucketIndex, bucket]) => {
+      const remoteChecksums = remoteChecksumsByGroup.get(Math.floor(bucketIndex / fanOut))
+      const differs =
+        remoteChecksums === undefined
+          ? bucket.lastChangeNumber > sinceChangeNumber
+          : remoteChecksums[bucketIndex % fanOut] !== bucket.checksum
       return differs ? [bucket] : []
     })
     return {
-      versions: differing.flatMap(({ versions }) => [...versions]),
-      ranges: differing.flatMap(({ ranges }) => [...ranges]),
+      versions: differingBuckets.flatMap(({ versions }) => [...versions]),
+      ranges: differingBuckets.flatMap(({ ranges }) => [...ranges]),
     }
   }
 
   set(key: string, versions: readonly Version[]): void {
-    const bucket = this.#change(
-      bucketOf(key),
-      sumOfVersions(this.get(key)) ^ sumOfVersions(versions),
+    const bucket = this.#updateChecksums(
+      bucketIndexOf(key),
+      checksumOfVersions(this.get(key)) ^ checksumOfVersions(versions),
     )
     const countBefore = bucket.versions.size
     if (versions.length === 0) bucket.versions.delete(key)
@@ -84,45 +91,50 @@ export class Buckets {
     this.keyCount += bucket.versions.size - countBefore
   }
 
-  addRange(range: Range): void {
-    this.#changeRange(range).ranges.add(range)
+  addRange(range: DotRange): void {
+    this.#toggleRangeChecksum(range).ranges.add(range)
   }
 
-  deleteRange(range: Range): void {
-    this.#changeRange(range).ranges.delete(range)
+  deleteRange(range: DotRange): void {
+    this.#toggleRangeChecksum(range).ranges.delete(range)
   }
 
-  #changeRange({ writer, first, last }: Range): Bucket {
-    return this.#change(bucketOf(`${writer} ${first}`), checksumOf(`${writer},${first},${last}`))
+  #toggleRangeChecksum({ writer, first, last }: DotRange): Bucket {
+    return this.#updateChecksums(
+      bucketIndexOf(`${writer} ${first}`),
+      checksumOf(`${writer},${first},${last}`),
+    )
   }
 
   /** Applies a difference to all checksums above a bucket, and returns the bucket. */
-  #change(number: number, difference: number): Bucket {
-    const bucket = this.#buckets.get(number) ?? {
+  #updateChecksums(bucketIndex: number, checksumDelta: number): Bucket {
+    const bucket = this.#buckets.get(bucketIndex) ?? {
       versions: new Map(),
       ranges: new Set(),
-      sum: 0,
-      mark: 0,
+      checksum: 0,
+      lastChangeNumber: 0,
     }
-    this.#buckets.set(number, bucket)
+    this.#buckets.set(bucketIndex, bucket)
 
-    this.mark += 1
-    bucket.mark = this.mark
-    bucket.sum = (bucket.sum ^ difference) >>> 0
-    const group = Math.floor(number / fanOut)
-    this.groupMarks[group] = this.mark
-    this.groupSums[group]! ^= difference
-    this.sum = (this.sum ^ difference) >>> 0
+    this.lastChangeNumber += 1
+    bucket.lastChangeNumber = this.lastChangeNumber
+    bucket.checksum = (bucket.checksum ^ checksumDelta) >>> 0
+    const group = Math.floor(bucketIndex / fanOut)
+    this.groupChangeNumbers[group] = this.lastChangeNumber
+    this.groupChecksums[group]! ^= checksumDelta
+    this.rootChecksum = (this.rootChecksum ^ checksumDelta) >>> 0
     return bucket
   }
 }
 
-const bucketOf = (text: string): number => checksumOf(text) % (fanOut * fanOut)
+const bucketIndexOf = (text: string): number => checksumOf(text) % (fanOut * fanOut)
 
-function sumOfVersions(versions: readonly Version[]): number {
-  let sum = 0
+function checksumOfVersions(versions: readonly Version[]): number {
+  let checksum = 0
   for (const version of versions) {
-    sum ^= checksumOf(`${version.hash} ${version.writer} ${version.serial} ${isLoose(version)}`)
+    checksum ^= checksumOf(
+      `${version.hash} ${version.writer} ${version.serial} ${hasLooseExpiry(version)}`,
+    )
   }
-  return sum
+  return checksum
 }

@@ -18,12 +18,12 @@
  * the same time are all kept for the reader.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { Buckets } from './buckets.ts'
-import { gapsOf, RetiredDots, type Growth, type Range } from './retired.ts'
-import { compareVersions, noWriter, type Dot, type Version } from './version.ts'
+import { MerkleTree } from './buckets.ts'
+import { newlyCoveredRanges, CausalContext, type RangeMerge, type DotRange } from './retired.ts'
+import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
 /** Deletions are retired by their time, as if that were a serial number of this writer. */
-export const deleter = '-'
+export const tombstoneWriter = '-'
 
 export class Registers {
   /**
@@ -33,13 +33,13 @@ export class Registers {
    *
    * Invariant: no version is retired, except while a call of `retire` is paused.
    */
-  readonly buckets: Buckets = new Buckets()
+  readonly merkleTree: MerkleTree = new MerkleTree()
   /**
    * The causal context.
    *
    * Invariant: `buckets` contains exactly these ranges, so that a sync finds and sends them.
    */
-  readonly #retired = new RetiredDots()
+  readonly #causalContext = new CausalContext()
   /**
    * The key of each value, by its writer and serial number.
    *
@@ -52,155 +52,165 @@ export class Registers {
    *
    * Invariant: it lists exactly the tombstones in `buckets`.
    */
-  readonly #deletions = new Map<string, number>()
-  #growths: Growth[] = []
+  readonly #tombstoneTimes = new Map<string, number>()
+  #rangeMerges: RangeMerge[] = []
 
   /**
    * Versions up to this time can have been forgotten. A new write must be later, or a copy of one
    * of them could defeat it.
    */
-  get horizon(): number {
-    return this.#retired.lastOf(deleter) ?? Number.NEGATIVE_INFINITY
+  get tombstoneHorizon(): number {
+    return this.#causalContext.lastSerialOf(tombstoneWriter) ?? Number.NEGATIVE_INFINITY
   }
 
   get valueCount(): number {
-    return this.buckets.keyCount - this.#deletions.size
+    return this.merkleTree.keyCount - this.#tombstoneTimes.size
   }
 
-  get deletionCount(): number {
-    return this.#deletions.size
+  get tombstoneCount(): number {
+    return this.#tombstoneTimes.size
   }
 
   /** The newest versions of a key. All have the same time. */
   get(key: string): readonly Version[] {
-    return this.buckets.get(key)
+    return this.merkleTree.get(key)
   }
 
-  hasRetired({ writer, serial }: Dot): boolean {
-    return this.#retired.has(writer, serial)
+  isDotSuperseded({ writer, serial }: Dot): boolean {
+    return this.#causalContext.has(writer, serial)
   }
 
   /** The range that forgets all but the newest `count` deletions, if there are more. */
-  surplus(count: number): Range | undefined {
-    if (this.#deletions.size <= count) return undefined
+  excessTombstoneRange(maxTombstones: number): DotRange | undefined {
+    if (this.#tombstoneTimes.size <= maxTombstones) return undefined
 
-    const times = Float64Array.from(this.#deletions.values()).sort()
-    return { writer: deleter, first: -Number.MAX_VALUE, last: times.at(-count - 1)! }
+    const times = Float64Array.from(this.#tombstoneTimes.values()).sort()
+    return {
+      writer: tombstoneWriter,
+      first: -Number.MAX_VALUE,
+      last: times.at(-maxTombstones - 1)!,
+    }
   }
 
   /** Returns whether the key has other versions than before. */
   add(key: string, version: Version): boolean {
-    const held = this.get(key)
-    const rival = held.find((each) => ['wins', 'same'].includes(compareVersions(each, version)))
-    if (rival !== undefined) {
-      this.#defeat(version, rival)
+    const currentVersions = this.get(key)
+    const winner = currentVersions.find((existing) =>
+      ['wins', 'same'].includes(compareVersions(existing, version)),
+    )
+    if (winner !== undefined) {
+      this.#supersedeLoser(version, winner)
       return false
     }
 
-    const tied = held.filter((each) => compareVersions(version, each) === 'tie')
-    const losers = held.filter((each) => !tied.includes(each))
-    for (const loser of losers) this.#defeat(loser, version)
+    const tied = currentVersions.filter((existing) => compareVersions(version, existing) === 'tie')
+    const losers = currentVersions.filter((existing) => !tied.includes(existing))
+    for (const loser of losers) this.#supersedeLoser(loser, version)
 
     // A retired version still defeats older ones, since what retired it was newer than both.
-    const isRetired = this.#isRetired(version)
-    if (isRetired && losers.length === 0) return false
+    const isSuperseded = this.#isSuperseded(version)
+    if (isSuperseded && losers.length === 0) return false
 
     // A spread would reserve room for 16 more versions of each key.
-    this.#set(key, isRetired ? tied : tied.concat(version))
+    this.#setVersions(key, isSuperseded ? tied : tied.concat(version))
     return true
   }
 
   /** Retires a range, and yields each key that loses a version by it. */
-  *retire(range: Range): Generator<string> {
-    const growth = this.#cover(range)
-    if (growth === undefined) return
+  *supersedeRange(range: DotRange): Generator<string> {
+    const merge = this.#addToCausalContext(range)
+    if (merge === undefined) return
 
-    for (const key of this.#keysIn(growth)) {
-      const held = this.get(key)
-      const kept = held.filter((version) => !this.#isRetired(version))
-      if (kept.length === held.length) continue
+    for (const key of this.#keysAffectedBy(merge)) {
+      const currentVersions = this.get(key)
+      const remaining = currentVersions.filter((version) => !this.#isSuperseded(version))
+      if (remaining.length === currentVersions.length) continue
 
-      this.#set(key, kept)
+      this.#setVersions(key, remaining)
       yield key
     }
   }
 
   /** How the retired ranges have changed since the last call, for the disk. */
-  takeGrowths(): Growth[] {
-    const growths = this.#growths
-    if (growths.length > 0) this.#growths = []
-    return growths
+  drainRangeMerges(): RangeMerge[] {
+    const merges = this.#rangeMerges
+    if (merges.length > 0) this.#rangeMerges = []
+    return merges
   }
 
   /** Describes each invariant of the fields that does not hold. Only tests call it. */
   *invariantViolations(): Generator<string> {
-    yield* this.#retired.invariantViolations()
+    yield* this.#causalContext.invariantViolations()
 
-    const ranges = this.#retired.all()
-    const rangesInTree = new Set(this.buckets.ranges())
+    const ranges = this.#causalContext.all()
+    const rangesInTree = new Set(this.merkleTree.ranges())
     if (ranges.length !== rangesInTree.size || !ranges.every((range) => rangesInTree.has(range))) {
       yield 'the Merkle tree and the causal context have different ranges'
     }
 
     const deletions = new Map<string, number>()
     const keysByDot = new Map<string, Map<number, string>>()
-    for (const [key, versions] of this.buckets.entries()) {
+    for (const [key, versions] of this.merkleTree.entries()) {
       for (const version of versions) {
         const { kind, writer, serial, time } = version
         const ties = (other: Version): boolean => compareVersions(version, other) === 'tie'
         if (!versions.every((other) => other === version || ties(other))) {
           yield `${key} has versions that do not tie`
         }
-        if (this.#isRetired(version)) yield `${key} has the retired version ${writer}:${serial}`
+        if (this.#isSuperseded(version)) yield `${key} has the retired version ${writer}:${serial}`
 
         if (kind === 'deletion') deletions.set(key, time)
         else keysByDot.set(writer, (keysByDot.get(writer) ?? new Map()).set(serial, key))
       }
     }
-    if (!isDeepStrictEqual(this.#deletions, deletions)) yield 'the index of tombstones is wrong'
+    if (!isDeepStrictEqual(this.#tombstoneTimes, deletions)) {
+      yield 'the index of tombstones is wrong'
+    }
     if (!isDeepStrictEqual(this.#keysByDot, keysByDot)) yield 'the index of dots is wrong'
   }
 
-  #defeat(loser: Version, winner: Version): void {
-    if (loser.kind === 'deletion' || isCopy(loser, winner)) return
+  #supersedeLoser(loser: Version, winner: Version): void {
+    if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
     // A version without a stamp takes a range of its own. An earlier release that goes on writing
     // would make these without end, so only a stamped winner retires it.
-    if (loser.writer === noWriter && winner.writer === noWriter) return
+    if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
 
-    this.#cover({ writer: loser.writer, first: loser.serial, last: loser.serial })
+    this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })
   }
 
-  #isRetired({ kind, writer, serial, time }: Version): boolean {
-    return kind === 'deletion' ? time <= this.horizon : this.#retired.has(writer, serial)
+  #isSuperseded({ kind, writer, serial, time }: Version): boolean {
+    return kind === 'deletion'
+      ? time <= this.tombstoneHorizon
+      : this.#causalContext.has(writer, serial)
   }
 
-  #cover(range: Range): Growth | undefined {
-    const growth = this.#retired.add(range)
-    if (growth === undefined) return undefined
+  #addToCausalContext(range: DotRange): RangeMerge | undefined {
+    const merge = this.#causalContext.add(range)
+    if (merge === undefined) return undefined
 
-    for (const part of growth.absorbed) this.buckets.deleteRange(part)
-    this.buckets.addRange(growth.joined)
-    this.#growths.push(growth)
-    return growth
+    for (const absorbedRange of merge.absorbed) this.merkleTree.deleteRange(absorbedRange)
+    this.merkleTree.addRange(merge.merged)
+    this.#rangeMerges.push(merge)
+    return merge
   }
 
   /** At least the keys that have a version whose dot is new in a range. */
-  *#keysIn(growth: Growth): Generator<string> {
-    const { writer } = growth.joined
-    if (writer === deleter) {
-      const { horizon } = this
+  *#keysAffectedBy(merge: RangeMerge): Generator<string> {
+    const { writer } = merge.merged
+    if (writer === tombstoneWriter) {
+      const { tombstoneHorizon } = this
       const forgotten: string[] = []
-      for (const [key, time] of this.#deletions) {
-        if (time <= horizon) forgotten.push(key)
+      for (const [key, time] of this.#tombstoneTimes) {
+        if (time <= tombstoneHorizon) forgotten.push(key)
       }
       yield* forgotten
       return
     }
 
     const keys = this.#keysByDot.get(writer) ?? new Map<number, string>()
-    for (const { first, last } of gapsOf(growth)) {
+    for (const { first, last } of newlyCoveredRanges(merge)) {
       // A range can have far more dots than there are keys, and far fewer.
-      const serials = last - first < keys.size ? serialsFrom(first, last) : [...keys.keys()]
+      const serials = last - first < keys.size ? serialsBetween(first, last) : [...keys.keys()]
       for (const serial of serials) {
         const key = first <= serial && serial <= last ? keys.get(serial) : undefined
         if (key !== undefined) yield key
@@ -208,15 +218,15 @@ export class Registers {
     }
   }
 
-  #set(key: string, versions: readonly Version[]): void {
-    for (const version of this.get(key)) this.#unindex(key, version)
-    for (const version of versions) this.#index(key, version)
-    this.buckets.set(key, versions)
+  #setVersions(key: string, versions: readonly Version[]): void {
+    for (const version of this.get(key)) this.#unindexVersion(key, version)
+    for (const version of versions) this.#indexVersion(key, version)
+    this.merkleTree.set(key, versions)
   }
 
-  #index(key: string, { kind, writer, serial, time }: Version): void {
+  #indexVersion(key: string, { kind, writer, serial, time }: Version): void {
     if (kind === 'deletion') {
-      this.#deletions.set(key, time)
+      this.#tombstoneTimes.set(key, time)
       return
     }
 
@@ -225,9 +235,9 @@ export class Registers {
     this.#keysByDot.set(writer, keys)
   }
 
-  #unindex(key: string, { kind, writer, serial }: Version): void {
+  #unindexVersion(key: string, { kind, writer, serial }: Version): void {
     if (kind === 'deletion') {
-      this.#deletions.delete(key)
+      this.#tombstoneTimes.delete(key)
       return
     }
 
@@ -238,11 +248,11 @@ export class Registers {
 }
 
 /** One write can arrive under several entities, with a looser ceiling, or without its stamp. */
-function isCopy(loser: Version, winner: Version): boolean {
-  if (loser.writer === noWriter) return loser.hash === winner.hash
+function isSameWrite(loser: Version, winner: Version): boolean {
+  if (loser.writer === unknownWriter) return loser.hash === winner.hash
   return loser.writer === winner.writer && loser.serial === winner.serial
 }
 
-function* serialsFrom(first: number, last: number): Generator<number> {
+function* serialsBetween(first: number, last: number): Generator<number> {
   for (let serial = first; serial <= last; serial += 1) yield serial
 }

@@ -4,60 +4,64 @@
  */
 
 /** The serial numbers of one writer from `first` to `last`. */
-export interface Range {
+export interface DotRange {
   readonly writer: string
   readonly first: number
   readonly last: number
 }
 
 /** What adding a range has changed. */
-export interface Growth {
+export interface RangeMerge {
   /** The range that contains the added one now. */
-  readonly joined: Range
+  readonly merged: DotRange
   /** The earlier ranges that have become a part of it. */
-  readonly absorbed: readonly Range[]
+  readonly absorbed: readonly DotRange[]
 }
 
-export class RetiredDots {
+export class CausalContext {
   /**
    * The ranges of each writer.
    *
    * Invariant: no range is empty, and they are sorted, with at least one serial number between two
    * of them. So a set of dots has exactly one representation, and equal sets have equal checksums.
    */
-  readonly #ranges = new Map<string, Range[]>()
+  readonly #ranges = new Map<string, DotRange[]>()
 
   has(writer: string, serial: number): boolean {
     const ranges = this.#ranges.get(writer) ?? []
-    const range = ranges[indexOf(ranges, serial)]
+    const range = ranges[findRangeIndex(ranges, serial)]
     return range !== undefined && range.first <= serial
   }
 
-  lastOf(writer: string): number | undefined {
+  lastSerialOf(writer: string): number | undefined {
     return this.#ranges.get(writer)?.at(-1)?.last
   }
 
   /** Returns undefined if the set had all of the range already. */
-  add({ writer, first, last }: Range): Growth | undefined {
+  add({ writer, first, last }: DotRange): RangeMerge | undefined {
     const ranges = this.#ranges.get(writer) ?? []
-    const start = indexOf(ranges, first - 1)
+    const start = findRangeIndex(ranges, first - 1)
     let end = start
     while ((ranges[end]?.first ?? Number.POSITIVE_INFINITY) <= last + 1) end += 1
 
     const absorbed = ranges.slice(start, end)
-    if (absorbed.some((part) => part.first <= first && last <= part.last)) return undefined
+    if (
+      absorbed.some((absorbedRange) => absorbedRange.first <= first && last <= absorbedRange.last)
+    ) {
+      return undefined
+    }
 
-    const joined = {
+    const merged = {
       writer,
       first: Math.min(first, absorbed[0]?.first ?? first),
       last: Math.max(last, absorbed.at(-1)?.last ?? last),
     }
-    ranges.splice(start, absorbed.length, joined)
+    ranges.splice(start, absorbed.length, merged)
     this.#ranges.set(writer, ranges)
-    return { joined, absorbed }
+    return { merged, absorbed }
   }
 
-  all(): Range[] {
+  all(): DotRange[] {
     return [...this.#ranges.values()].flat()
   }
 
@@ -75,18 +79,18 @@ export class RetiredDots {
 }
 
 /** The parts of a grown range that none of the absorbed ones had. Some of them can be empty. */
-export function* gapsOf({ joined, absorbed }: Growth): Generator<Range> {
-  const { writer } = joined
-  let { first } = joined
-  for (const part of absorbed) {
-    yield { writer, first, last: part.first - 1 }
-    first = part.last + 1
+export function* newlyCoveredRanges({ merged, absorbed }: RangeMerge): Generator<DotRange> {
+  const { writer } = merged
+  let { first } = merged
+  for (const absorbedRange of absorbed) {
+    yield { writer, first, last: absorbedRange.first - 1 }
+    first = absorbedRange.last + 1
   }
-  yield { writer, first, last: joined.last }
+  yield { writer, first, last: merged.last }
 }
 
 /** The index of the first range that does not end before the serial number. */
-function indexOf(ranges: readonly Range[], serial: number): number {
+function findRangeIndex(ranges: readonly DotRange[], serial: number): number {
   let low = 0
   let high = ranges.length
   while (low < high) {

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto'
 import type { EntityId } from '../entity-id.ts'
 
 /** A timer of Node.js runs for less than 25 days. */
-export const ttlMaxMs: number = 24 * 86_400_000
+export const maxTtlMs: number = 24 * 86_400_000
 
 /** Identifies one write. */
 export interface Dot {
@@ -20,18 +20,18 @@ export interface Ttl {
 }
 
 /** What the entry of a lasting key has beside its value and time. */
-export interface Stamp extends Dot {
+export interface WriteMetadata extends Dot {
   readonly ttl: Ttl | undefined
   /** Whether the value is deleted when the run of its writer is over. */
   readonly isBound: boolean
 }
 
 /** An entry as its author wrote it. In a lasting key the value null is a deletion. */
-export interface Written {
+export interface WrittenEntry {
   readonly value: unknown
   readonly time: number
   /** Entries of other keys have none, and neither have those of releases up to 0.4. */
-  readonly stamp: Stamp | undefined
+  readonly metadata: WriteMetadata | undefined
 }
 
 /** When a value expires. */
@@ -40,7 +40,7 @@ export interface Expiry {
   /** Milliseconds since 1970. Wall clocks judge it, so it only hides the value. */
   readonly expiresAt: number
   /** When the value has expired whatever wall clocks say, on this node's monotonic clock. */
-  readonly ceilingAt: number
+  readonly upperBoundAt: number
   /**
    * Whether the ceiling is a whole time to live after this node met the value, whose age it did not
    * know. The copy of a node that knows better replaces such a version.
@@ -48,14 +48,14 @@ export interface Expiry {
   readonly isLoose: boolean
 }
 
-interface Identified extends Dot {
+interface VersionBase extends Dot {
   readonly entity: EntityId
   readonly time: number
   /** 32 bits of its key, value, time and entity. */
   readonly hash: number
 }
 
-export interface Value extends Identified {
+export interface ValueVersion extends VersionBase {
   readonly kind: 'value'
   readonly value: unknown
   readonly isBound: boolean
@@ -63,40 +63,45 @@ export interface Value extends Identified {
 }
 
 /** A tombstone. */
-export interface Deletion extends Identified {
+export interface Tombstone extends VersionBase {
   readonly kind: 'deletion'
 }
 
-export type Version = Value | Deletion
+export type Version = ValueVersion | Tombstone
 
 /** The writer of a version without a stamp. Its serial number is a hash of its content. */
-export const noWriter = ''
+export const unknownWriter = ''
 
 /** `expiryOf` is called for a value with a time to live. */
-export function versionOf(
+export function createVersion(
   key: string,
   entity: EntityId,
-  { value, time, stamp }: Written,
+  { value, time, metadata }: WrittenEntry,
   expiryOf: (ttl: Ttl) => Expiry,
 ): Version {
   // A digest as a string is cheaper than one as a buffer, which is allocated outside the heap.
   const digest = hash('sha1', JSON.stringify([key, value, time, entity]), 'hex')
-  const bits = Number.parseInt(digest.slice(0, 8), 16) | 0
-  const writer = stamp?.writer ?? noWriter
-  const serial = stamp?.serial ?? Number.parseInt(digest.slice(8, 20), 16)
-  if (value === null) return { kind: 'deletion', entity, time, writer, serial, hash: bits }
+  const contentHash = Number.parseInt(digest.slice(0, 8), 16) | 0
+  const writer = metadata?.writer ?? unknownWriter
+  const serial = metadata?.serial ?? Number.parseInt(digest.slice(8, 20), 16)
+  if (value === null) return { kind: 'deletion', entity, time, writer, serial, hash: contentHash }
 
-  const isBound = stamp?.isBound ?? false
-  const expiry = stamp?.ttl === undefined ? undefined : expiryOf(stamp.ttl)
-  return { kind: 'value', entity, time, writer, serial, hash: bits, value, isBound, expiry }
+  const isBound = metadata?.isBound ?? false
+  const expiry = metadata?.ttl === undefined ? undefined : expiryOf(metadata.ttl)
+  return { kind: 'value', entity, time, writer, serial, hash: contentHash, value, isBound, expiry }
 }
 
 /**
  * The deletion that replaces a value which has expired for certain. Every node makes the same one.
  * It defeats no later write: that has at least the same time, and a deletion loses a tie.
  */
-export function deletionAfter(key: string, { entity, time }: Value): Version {
-  return versionOf(key, entity, { value: null, time: time + 1, stamp: undefined }, neverCalled)
+export function createExpiryTombstone(key: string, { entity, time }: ValueVersion): Version {
+  return createVersion(
+    key,
+    entity,
+    { value: null, time: time + 1, metadata: undefined },
+    neverCalled,
+  )
 }
 
 function neverCalled(): never {
@@ -104,20 +109,20 @@ function neverCalled(): never {
 }
 
 /** The reverse of `versionOf`. */
-export function writtenOf(version: Version): Written {
+export function toWrittenEntry(version: Version): WrittenEntry {
   const { time, writer, serial } = version
   const { value = null, isBound = false, expiry } = version.kind === 'value' ? version : {}
-  if (writer === noWriter) return { value, time, stamp: undefined }
+  if (writer === unknownWriter) return { value, time, metadata: undefined }
 
   const ttl = expiry === undefined ? undefined : { ms: expiry.ttlMs, expiresAt: expiry.expiresAt }
-  return { value, time, stamp: { writer, serial, ttl, isBound } }
+  return { value, time, metadata: { writer, serial, ttl, isBound } }
 }
 
 /** Whether the entry of a feed is this version. */
-export function isWrittenAs(version: Version, entry: Written | undefined): boolean {
+export function matchesEntry(version: Version, entry: WrittenEntry | undefined): boolean {
   if (entry?.time !== version.time) return false
 
-  const { writer = noWriter, serial = version.serial } = entry.stamp ?? {}
+  const { writer = unknownWriter, serial = version.serial } = entry.metadata ?? {}
   if (writer !== version.writer || serial !== version.serial) return false
 
   const value = version.kind === 'value' ? version.value : null
@@ -125,30 +130,30 @@ export function isWrittenAs(version: Version, entry: Written | undefined): boole
 }
 
 /** Different values with the same time tie, and the reducer of each reader chooses one. */
-export type Outcome = 'wins' | 'loses' | 'same' | 'tie'
+export type VersionComparison = 'wins' | 'loses' | 'same' | 'tie'
 
 /** How `a` fares against `b`, another version of its key. */
-export function compareVersions(a: Version, b: Version): Outcome {
+export function compareVersions(a: Version, b: Version): VersionComparison {
   if (a.time !== b.time) return a.time > b.time ? 'wins' : 'loses'
   if (a.kind !== b.kind) return a.kind === 'value' ? 'wins' : 'loses'
   if (a.kind === 'value' && b.kind === 'value' && !haveSameValue(a, b)) return 'tie'
 
   // As in earlier releases, the higher entity ID wins. One write can arrive under several.
   const order =
-    compareTexts(a.writer || digitsOf(a.entity), b.writer || digitsOf(b.entity)) ||
+    compareStrings(a.writer || entityDigitsOf(a.entity), b.writer || entityDigitsOf(b.entity)) ||
     a.serial - b.serial ||
-    compareTexts(a.entity, b.entity) ||
-    Number(isLoose(b)) - Number(isLoose(a))
+    compareStrings(a.entity, b.entity) ||
+    Number(hasLooseExpiry(b)) - Number(hasLooseExpiry(a))
   if (order === 0) return 'same'
   return order > 0 ? 'wins' : 'loses'
 }
 
-export const digitsOf = (entity: EntityId): string => entity.replaceAll(':', '')
+export const entityDigitsOf = (entity: EntityId): string => entity.replaceAll(':', '')
 
-export const isLoose = (version: Version): boolean =>
+export const hasLooseExpiry = (version: Version): boolean =>
   version.kind === 'value' && version.expiry?.isLoose === true
 
-const haveSameValue = (a: Value, b: Value): boolean =>
+const haveSameValue = (a: ValueVersion, b: ValueVersion): boolean =>
   a.hash === b.hash || JSON.stringify(a.value) === JSON.stringify(b.value)
 
-const compareTexts = (a: string, b: string): number => Number(a > b) - Number(a < b)
+const compareStrings = (a: string, b: string): number => Number(a > b) - Number(a < b)

@@ -13,31 +13,31 @@
  * | NOT_INUSE     | INVALID, or nothing    | NOT_INUSE      | yes             |
  */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { has } from '../../support/machine.ts'
-import { pass, until } from '../../support/wait.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { sleep, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { notifyMailbox, plain } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', () => {
-  const life = fileLifetime()
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', () => {
+  const lifetime = fileLifetime()
   let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
 
-  const shows = async (device: string, state: string, servers = [a, b, c]): Promise<boolean> =>
+  const allShow = async (device: string, state: string, servers = [a, b, c]): Promise<boolean> =>
     (await Promise.all(servers.map((server) => server.device(device)))).every(
       (each) => each === state,
     )
-  const show = (device: string, state: string, servers?: PbxServer[]): Promise<void> =>
-    until(() => shows(device, state, servers))
-  const agree = (): Promise<void> =>
+  const untilAllShow = (device: string, state: string, servers?: PbxServer[]): Promise<void> =>
+    until(() => allShow(device, state, servers))
+  const untilAllAgree = (): Promise<void> =>
     until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
 
   /** The agents that a call to a queue of a server rings. */
-  const ringing = async ({ manager }: PbxServer, queue: string): Promise<string[]> => {
-    const from = manager.events.length
+  const ringingAgents = async ({ manager }: PbxServer, queue: string): Promise<string[]> => {
+    const firstEventIndex = manager.events.length
     const called = (): string[] =>
       manager.events
-        .slice(from)
+        .slice(firstEventIndex)
         .flatMap((event) => (event['Event'] === 'AgentCalled' ? [event['MemberName']!] : []))
     await manager.action('Originate', {
       Channel: 'Local/caller@callers',
@@ -46,28 +46,28 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
       Async: 'true',
     })
     await until(() => called().length > 0)
-    await pass(500)
+    await sleep(500)
     await manager.command('channel request hangup all')
     return called().sort()
   }
 
   beforeAll(async () => {
-    ;[a, b, c] = (await startPbxServers(life, [plain, plain, plain])) as [
-      PbxServer,
-      PbxServer,
-      PbxServer,
-    ]
+    ;[a, b, c] = (await startPbxServers(lifetime, [
+      plainAsterisk,
+      plainAsterisk,
+      plainAsterisk,
+    ])) as [PbxServer, PbxServer, PbxServer]
     for (const server of [a, b, c]) {
       expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
     }
-    await agree()
+    await untilAllAgree()
   })
 
   test('a device state replicates from any server to all others', async () => {
     await a.console('devstate change Custom:lamp INUSE')
-    await show('Custom:lamp', 'INUSE')
+    await untilAllShow('Custom:lamp', 'INUSE')
     await b.console('devstate change Custom:lamp RINGING')
-    await show('Custom:lamp', 'RINGINUSE')
+    await untilAllShow('Custom:lamp', 'RINGINUSE')
     expect(
       await c.manager.action('ExtensionState', { Exten: 'lamp', Context: 'default' }),
     ).toMatchObject({ StatusText: 'InUse&Ringing' })
@@ -75,53 +75,53 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
 
   test('a queue skips an agent who is busy on another server, until that server is gone', async () => {
     await b.console('devstate change Custom:ann NOT_INUSE')
-    await show('Custom:ann', 'NOT_INUSE')
-    expect(await ringing(a, 'first')).toEqual(['Ann', 'Bob'])
+    await untilAllShow('Custom:ann', 'NOT_INUSE')
+    expect(await ringingAgents(a, 'first')).toEqual(['Ann', 'Bob'])
     await b.console('devstate change Custom:ann INUSE')
-    await show('Custom:ann', 'INUSE')
-    expect(await ringing(a, 'second')).toEqual(['Bob'])
+    await untilAllShow('Custom:ann', 'INUSE')
+    expect(await ringingAgents(a, 'second')).toEqual(['Bob'])
     await b.run('systemctl stop lampfield')
-    await show('Custom:ann', 'UNKNOWN', [a, c])
-    expect(await ringing(a, 'third')).toEqual(['Ann', 'Bob'])
+    await untilAllShow('Custom:ann', 'UNKNOWN', [a, c])
+    expect(await ringingAgents(a, 'third')).toEqual(['Ann', 'Bob'])
     await b.run('systemctl start lampfield')
-    await show('Custom:ann', 'INUSE')
+    await untilAllShow('Custom:ann', 'INUSE')
   })
 
   test('a state that a program sets overrides that of its own Asterisk', async () => {
     await c.run('lampfield set Custom:door INUSE')
-    await show('Custom:door', 'INUSE')
+    await untilAllShow('Custom:door', 'INUSE')
     await c.run('lampfield unset Custom:door')
-    await show('Custom:door', 'UNKNOWN')
+    await untilAllShow('Custom:door', 'UNKNOWN')
     await a.console('devstate change Custom:gate INUSE')
-    await show('Custom:gate', 'INUSE')
+    await untilAllShow('Custom:gate', 'INUSE')
     await a.run('lampfield set Custom:gate RINGING')
-    await show('Custom:gate', 'RINGING')
+    await untilAllShow('Custom:gate', 'RINGING')
     await a.console('devstate change Custom:gate NOT_INUSE')
-    await show('Custom:gate', 'NOT_INUSE')
+    await untilAllShow('Custom:gate', 'NOT_INUSE')
   })
 
   test('the MWI lamp follows a mailbox on all servers', async () => {
-    await a.run(notifyMailbox(1, 0))
-    await show('MWI:100@default', 'INUSE')
+    await a.run(notifyMailboxCommand(1, 0))
+    await untilAllShow('MWI:100@default', 'INUSE')
     expect(await c.run('lampfield mwi get 100@default')).toContain('1')
     await c.run('lampfield mwi set 100@default 0 0')
-    await show('MWI:100@default', 'NOT_INUSE')
+    await untilAllShow('MWI:100@default', 'NOT_INUSE')
   })
 
   test('device states survive a frozen Asterisk, but not a crashed one', async () => {
     await a.console('devstate change Custom:busy INUSE')
-    await show('Custom:busy', 'INUSE')
+    await untilAllShow('Custom:busy', 'INUSE')
     const changes = await b.manager.watch('Custom:busy', 'INUSE')
     await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
-    await pass(6000)
+    await sleep(6000)
     await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
-    await pass(1000)
+    await sleep(1000)
     expect(changes()).toEqual([])
     await a.killAsterisk()
-    await show('Custom:busy', 'UNKNOWN', [b, c])
+    await untilAllShow('Custom:busy', 'UNKNOWN', [b, c])
     await a.startAsterisk()
-    await show('Custom:busy', 'INUSE')
-    await show('Custom:lamp', 'RINGINUSE')
+    await untilAllShow('Custom:busy', 'INUSE')
+    await untilAllShow('Custom:lamp', 'RINGINUSE')
   })
 
   test('a planned restart changes no lamp, however slow the machine is', async (t) => {
@@ -130,20 +130,20 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     const restart = async (): Promise<void> => {
       const startMs = performance.now()
       await a.run('systemctl restart lampfield')
-      await agree()
+      await untilAllAgree()
       // Longer than the others wait for a fast machine.
       expect(performance.now() - startMs).toBeGreaterThan(6000)
     }
     await a.console('devstate change Custom:restart INUSE')
     // The first restart shows how long it takes.
     await restart()
-    await show('Custom:restart', 'INUSE')
+    await untilAllShow('Custom:restart', 'INUSE')
     const changes = await Promise.all(
       [a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')),
     )
     await restart()
     // After 5 s a node withdraws from its Asterisk what it has not heard again.
-    await pass(6000)
+    await sleep(6000)
     expect(changes.map((each) => each())).toEqual([[], [], []])
   })
 
@@ -152,7 +152,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await b.killAsterisk()
     await b.startAsterisk()
     await until(async () => (await b.run('lampfield devices')).includes('PJSIP/amail'))
-    await pass(1000)
+    await sleep(1000)
     expect(await b.run('lampfield devices')).not.toContain('PJSIP/lampfield')
   })
 
@@ -179,7 +179,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   test('--undo withdraws only the mailboxes of this server', async () => {
     const messages = (mailbox: number): Promise<string> =>
       c.run(`lampfield mwi get ${mailbox} || true`)
-    await a.run(notifyMailbox(2, 0))
+    await a.run(notifyMailboxCommand(2, 0))
     await b.run('lampfield mwi set 300 1 0')
     await until(
       async () =>

@@ -1,15 +1,15 @@
 /** The lines of dialplan that the manual gives for plain Asterisk, judged by what phones get. */
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
-import { during, until } from '../../support/wait.ts'
+import { expectThroughout, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { notifyMailbox, plain } from '../../support/pbx/plain.ts'
-import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/server.ts'
+import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain.ts'
+import { startPbxServers, type PbxTemplate, type PbxServer } from '../../support/pbx/server.ts'
 
 /** The name of the second server. */
-const second = 'pbx-2.example.com'
+const secondServerName = 'pbx-2.example.com'
 
 const dialplan = [
   example('asterisk.md', 'OTHER_SERVERS').replace(
@@ -33,29 +33,29 @@ const trunk = (name: string, host: string): string =>
  * Phones can register at any server. The agent 102 and the web phone 99101 belong to the second one
  * alone.
  */
-const site = (
+const siteTemplate = (
   registered: readonly number[],
   others: readonly number[],
   trunks: string,
   queues: string,
-): Kind => ({
-  ...plain,
+): PbxTemplate => ({
+  ...plainAsterisk,
   files: {
     'pjsip.conf': [
-      plain.files['pjsip.conf'],
+      plainAsterisk.files['pjsip.conf'],
       ...registered.map((number) => endpoint(number, 'users', contactOf(number))),
       ...others.map((number) => endpoint(number, 'users')),
       trunks,
     ].join(''),
-    'extensions.conf': dialplan.replace('pbx2', second),
-    'queues.conf': `${queues.replace('pbx2', second)}[sales]\n`,
+    'extensions.conf': dialplan.replace('pbx2', secondServerName),
+    'queues.conf': `${queues.replace('pbx2', secondServerName)}[sales]\n`,
   },
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))(
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   'two servers with the dialplan of the manual',
   () => {
-    const life = fileLifetime()
+    const lifetime = fileLifetime()
     let outputs: string[] = []
     let [a, b] = [] as unknown as [PbxServer, PbxServer]
     /** Only the first is at the first server. */
@@ -64,17 +64,23 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     const hangUp = (): Promise<void> => hangUpAll([a, b], [caller, callee, agent, colleague])
     const where = (phone: number): Promise<string> =>
       a.manager.get(`CURL(http://127.0.0.1:8090/where/PJSIP/${phone})`)
-    const isConnected = (): Promise<void> => until(async () => (await where(101)) === second)
-    const rings = async (from: Phone, number: string, phone: Phone): Promise<void> => {
+    const untilConnected = (): Promise<void> =>
+      until(async () => (await where(101)) === secondServerName)
+    const expectRings = async (from: Phone, number: string, phone: Phone): Promise<void> => {
       void from.dial(number)
       await until(() => phone.isRinging, 20_000)
       await hangUp()
     }
 
     beforeAll(async () => {
-      ;[a, b] = (await startPbxServers(life, [
-        site([100], [101, 104], trunk(second, '10.77.0.2'), example('asterisk.md', 'member =>')),
-        site(
+      ;[a, b] = (await startPbxServers(lifetime, [
+        siteTemplate(
+          [100],
+          [101, 104],
+          trunk(secondServerName, '10.77.0.2'),
+          example('asterisk.md', 'member =>'),
+        ),
+        siteTemplate(
           [101, 102, 103, 99_101],
           [100, 104],
           trunk('pbx1', '10.77.0.1'),
@@ -87,24 +93,24 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
           '[general]\nhttp = 127.0.0.1:8090\n[asterisk]\ndevices_local = ^Custom:door\n',
         )
       }
-      await b.run(`hostname ${second}`)
+      await b.run(`hostname ${secondServerName}`)
       outputs = await Promise.all(
         [a, b].map((server) => server.run('lampfield asterisk setup --yes')),
       )
       ;[caller, callee, agent, colleague] = await Promise.all([
-        Phone.plug(a, 100),
-        Phone.plug(b, 101),
-        Phone.plug(b, 102),
-        Phone.plug(b, 103),
+        Phone.connect(a, 100),
+        Phone.connect(b, 101),
+        Phone.connect(b, 102),
+        Phone.connect(b, 103),
       ])
-      await isConnected()
+      await untilConnected()
     })
     afterEach(hangUp)
 
     test('a call is routed to the server where the phone is registered, or else to voicemail', async () => {
       const reachedVoicemail = (): boolean =>
         a.manager.events.some((event) => event['UserEvent'] === 'Voicemail')
-      await rings(caller, '101', callee)
+      await expectRings(caller, '101', callee)
       expect(reachedVoicemail()).toBe(false)
       expect(await where(104)).toBe('none')
       await caller.dial('104')
@@ -113,7 +119,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
 
     test('BLF keys show the web phone and the mailbox of a remote user', async () => {
       const [phone, mailbox] = [await caller.watch('101'), await colleague.watch('*98100')]
-      await Phone.plug(b, 99_101)
+      await Phone.connect(b, 99_101)
       await b.manager.action('Originate', {
         Channel: 'PJSIP/99101',
         Application: 'Wait',
@@ -121,7 +127,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       })
       await expect.poll(phone).toBe('early')
       await expect.poll(mailbox).toBe('terminated')
-      await a.run(notifyMailbox(1, 0))
+      await a.run(notifyMailboxCommand(1, 0))
       await expect.poll(mailbox).toBe('confirmed')
     })
 
@@ -151,36 +157,36 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await a.run(
         `sed -i 's/^devices_local.*/${line}/' /etc/lampfield/lampfield.conf; systemctl restart`,
       )
-      await isConnected()
+      await untilConnected()
       await expect.poll(freeAgents).toBe('NOT_INUSE')
       expect(await a.run('lampfield asterisk setup --dry-run 2>&1')).not.toContain('These hints')
     })
 
     test('a queue skips a remote agent who is paused or ringing', async () => {
-      const shows = (state: RegExp): Promise<void> =>
+      const untilQueueShows = (state: RegExp): Promise<void> =>
         until(async () => state.test(await a.console('queue show support')))
       await b.console('queue pause member PJSIP/102 queue support')
-      await shows(/In use/)
+      await untilQueueShows(/In use/)
       void caller.dial('400')
-      await during(1000, () => !agent.isRinging)
+      await expectThroughout(1000, () => !agent.isRinging)
       await b.console('queue unpause member PJSIP/102 queue support')
       await until(() => agent.isRinging)
       // States arrive in order, but can be late. Each one is awaited, so that the next wait does
       // not take it for its own.
-      await shows(/Ringing/)
+      await untilQueueShows(/Ringing/)
       await hangUp()
-      await shows(/Not in use/)
+      await untilQueueShows(/Not in use/)
 
       await b.manager.action('Originate', {
         Channel: 'PJSIP/102',
         Application: 'Wait',
         Async: 'true',
       })
-      await shows(/Ringing/)
+      await untilQueueShows(/Ringing/)
       await until(() => agent.isRinging)
       const { length } = agent.calls
       void caller.dial('400')
-      await during(1000, () => agent.calls.length === length)
+      await expectThroughout(1000, () => agent.calls.length === length)
     })
 
     test('calls and queues reach the other server while either node is down or frozen', async () => {
@@ -193,15 +199,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         await server.run('systemctl stop')
         await until(async () => (await a.device('PJSIP/102')) === 'INVALID')
         await expect.poll(hint).toBe('Unavailable')
-        await rings(caller, '101', callee)
-        await rings(caller, '400', agent)
+        await expectRings(caller, '101', callee)
+        await expectRings(caller, '400', agent)
         await server.run('systemctl start')
-        await isConnected()
+        await untilConnected()
       }
       await a.run('kill -STOP $(cat /run/lampfield.pid)')
-      await rings(caller, '101', callee)
+      await expectRings(caller, '101', callee)
       await a.run('kill -CONT $(cat /run/lampfield.pid)')
-      await isConnected()
+      await untilConnected()
     })
 
     test('call routing works with a wrong and with a right HTTP token', async () => {
@@ -212,11 +218,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         `cd /etc/lampfield; echo '${token}' >token; chmod 600 token; sed -i '/^http =/a http_token_file = token' lampfield.conf`,
       )
       await a.run('kill -HUP $(cat /run/lampfield.pid)')
-      await until(async () => (await where(101)) !== second)
-      await rings(caller, '101', callee)
+      await until(async () => (await where(101)) !== secondServerName)
+      await expectRings(caller, '101', callee)
       await setGlobal('LAMPFIELD_TOKEN', token)
       await setGlobal('OTHER_SERVERS', 'pbx3')
-      await rings(caller, '101', callee)
+      await expectRings(caller, '101', callee)
     })
 
     test('--undo lists a queue member that it leaves invalid', async () => {

@@ -3,20 +3,20 @@
  * Phones are the judges.
  */
 import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
-import { during, pass, until } from '../../support/wait.ts'
+import { expectThroughout, sleep, until } from '../../support/wait.ts'
 import { freepbx, generatedFiles, type FreepbxOptions } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { notifyMailbox } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const berlin: FreepbxOptions = {
   extensions: [100, 101, 102, 110, 120],
   phones: [100, 101, 102, 110, 120, 99_101, 5001, 5002],
   devices: { 101: [99_101, 5001, 5002] },
-  grouped: [110, 120],
+  ringGroupMembers: [110, 120],
   sister: '10.77.0.2',
   branch: '10.77.0.3',
   routes: { _2XX: [3], _3XX: [2] },
@@ -30,8 +30,8 @@ const paris: FreepbxOptions = {
   phones: [200, 201, 49],
   sister: '10.77.0.1',
   routes: { _10X: [3, 1], _11X: [1], _12X: [4] },
-  congested: { _10X: 1, _11X: 1 },
-  hasBadNumber: false,
+  congestionTrunks: { _10X: 1, _11X: 1 },
+  hasBadNumberContext: false,
 }
 /** Its trunk 2 leads to the first server. Nothing answers at the end of its trunks 3 and 4. */
 const rome: FreepbxOptions = { extensions: [300, 301], phones: [300, 301], branch: '10.77.0.1' }
@@ -82,10 +82,10 @@ async function disableTrunks(server: PbxServer, trunks: readonly number[]): Prom
   }
 }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))(
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   'BLF and feature keys on three servers with FreePBX',
   () => {
-    const life = fileLifetime()
+    const lifetime = fileLifetime()
     let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
     const phones = new Map<number, Phone>()
     let dialplanBefore = new Map<string, Map<number, string>>()
@@ -110,16 +110,18 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
      */
     async function pickUpCallFor(number: string): Promise<void> {
       const call = await ring(number)
-      const from = b.manager.events.length
+      const firstEventIndex = b.manager.events.length
       expect(await phone(200).dial(`**${number}`)).toBe(200)
       expect(await call.status).toBe(200)
       await until(() =>
-        b.manager.events.slice(from).some(({ BridgeNumChannels }) => BridgeNumChannels === '2'),
+        b.manager.events
+          .slice(firstEventIndex)
+          .some(({ BridgeNumChannels }) => BridgeNumChannels === '2'),
       )
     }
 
     beforeAll(async () => {
-      ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [
+      ;[a, b, c] = (await startPbxServers(lifetime, [berlin, paris, rome].map(freepbx))) as [
         PbxServer,
         PbxServer,
         PbxServer,
@@ -134,7 +136,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
           await server.console(`database put AMPUSER ${user}/voicemail default`)
           await server.console(`database put DEVICE ${user}/dial PJSIP/${user}`)
         }
-        for (const number of options.phones!) phones.set(number, await Phone.plug(server, number))
+        for (const number of options.phones!) {
+          phones.set(number, await Phone.connect(server, number))
+        }
       }
       await a.console('database put DEVICE 5002/type adhoc')
       dialplanBefore = await dialplanOf(a)
@@ -174,7 +178,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       })
       await expect.poll(lamp).toBe('early')
       await a.run('systemctl restart')
-      await during(6000, () => lamp() === 'early')
+      await expectThroughout(6000, () => lamp() === 'early')
       await hangUp()
       await expect.poll(lamp).toBe('terminated')
     })
@@ -204,7 +208,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
 
     test('a ring group that gets the number of a deleted member is picked up without a new setup', async () => {
       const extensions = [100, 101, 102, 120]
-      await changeDialplan(a, { ...berlin, extensions, group: 110, grouped: [102, 120] })
+      await changeDialplan(a, { ...berlin, extensions, group: 110, ringGroupMembers: [102, 120] })
 
       const call = phone(100).dial('110')
       await until(() => phone(102).isRinging && phone(120).isRinging)
@@ -214,7 +218,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     })
 
     test('a new member of a ring group is picked up on another server without a new setup', async () => {
-      await changeDialplan(b, { ...paris, grouped: [102] })
+      await changeDialplan(b, { ...paris, ringGroupMembers: [102] })
 
       await pickUpCallFor('102')
     })
@@ -226,7 +230,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       const status = (): Promise<string> => b.run('lampfield asterisk status || true')
 
       await b.write(custom, `${before}\n[from-internal-custom]\ninclude => door\n[door]\n${door}`)
-      await changeDialplan(b, { ...paris, grouped: [102] })
+      await changeDialplan(b, { ...paris, ringGroupMembers: [102] })
       expect(await status()).toMatch(/must run again.*\*\*55/)
       expect(await b.run('lampfield asterisk setup')).toMatch(
         /note: .*each change of a ring group.*\*\*55 at \S+extensions_custom.conf:8.*into \[from-internal-custom\]/,
@@ -316,9 +320,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       // The first pickup is still on its way when the second one begins.
       await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
       const first = phone(200).dial('**102')
-      await pass(80)
+      await sleep(80)
       const second = phone(201).dial('**102')
-      await pass(200)
+      await sleep(200)
       await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
 
       expect([await first, await second].filter((status) => status === 200)).toHaveLength(1)
@@ -327,7 +331,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
 
     describe('through the head office', () => {
       /** Each server on the way judges by its own Asterisk, which can be later than the key's. */
-      async function ringsOnAll(number: string): Promise<void> {
+      async function untilRingingOnAll(number: string): Promise<void> {
         await expect.poll(await phone(200).watch(number)).toBe('early')
         for (const server of [a, c]) {
           await expect.poll(() => server.device(`PJSIP/${number}`)).toBe('RINGING')
@@ -338,10 +342,12 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
        * No server has this user, so each one passes the pickup on. The results tell on which trunks
        * of the head office it came in and went out.
        */
-      async function pickUpNobody(number: string): Promise<Record<'in' | 'out', () => string[]>> {
+      async function pickUpUnknownUser(
+        number: string,
+      ): Promise<Record<'in' | 'out', () => string[]>> {
         await c.run(`lampfield set PJSIP/${number} RINGING`)
-        await ringsOnAll(number)
-        const from = a.manager.events.length
+        await untilRingingOnAll(number)
+        const firstEventIndex = a.manager.events.length
         expect(await phone(200).dial(`**${number}`)).toBeGreaterThan(400)
         for (const server of [a, b, c]) {
           await expect.poll(() => server.console('core show channels concise')).toBe('')
@@ -349,7 +355,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
 
         const trunksWith = (extension: string): string[] =>
           a.manager.events
-            .slice(from)
+            .slice(firstEventIndex)
             .filter(({ Event, Exten }) => Event === 'Newchannel' && Exten === extension)
             .map(({ Channel }) => Channel!.split('-')[0]!)
         // Asterisk gives an outgoing channel the extension `s`.
@@ -358,7 +364,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
 
       test('a branch picks up a call of another branch', async () => {
         const call = phone(300).dial('301')
-        await ringsOnAll('301')
+        await untilRingingOnAll('301')
         expect(await phone(200).dial('**301')).toBe(200)
         expect(await call).toBe(200)
       })
@@ -366,14 +372,14 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
         await disableTrunks(c, [3, 4])
 
-        const trunks = await pickUpNobody('555')
+        const trunks = await pickUpUnknownUser('555')
 
         await expect.poll(trunks.in).toEqual(['PJSIP/sister', 'PJSIP/branch', 'IAX2/sister'])
         await expect.poll(trunks.out).toEqual(['PJSIP/branch', 'PJSIP/sister', 'IAX2/sister'])
       })
 
       test('a pickup that finds no call also ends when a trunk of a branch does not answer', async () => {
-        const trunks = await pickUpNobody('556')
+        const trunks = await pickUpUnknownUser('556')
 
         expect(trunks.in().slice(0, 2)).toEqual(['PJSIP/sister', 'PJSIP/branch'])
         // The picker's two trunks have 5 s each, and the head office passes a number on once in 5 s.
@@ -396,9 +402,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
 
     test('the voicemail key lights on all servers, but opens only a local mailbox', async () => {
       const lamps = [await phone(200).watch('*98102'), await phone(100).watch('*98102')]
-      await a.run(notifyMailbox(1, 0, ['102-default', '102-device']))
+      await a.run(notifyMailboxCommand(1, 0, ['102-default', '102-device']))
       await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['confirmed', 'confirmed'])
-      await a.run(notifyMailbox(0, 1, ['102-default', '102-device']))
+      await a.run(notifyMailboxCommand(0, 1, ['102-default', '102-device']))
       await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['terminated', 'terminated'])
       expect([await phone(100).dial('*98102'), await phone(200).dial('*98102')]).toEqual([200, 404])
     })
@@ -453,31 +459,31 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await b.console('devstate change Custom:QUEUE200*400 INUSE')
       await b.console('devstate change Custom:DND201 BUSY')
       await expect.poll(() => [own(), later()]).toEqual(['confirmed', 'confirmed'])
-      await during(500, () => other() === 'terminated')
+      await expectThroughout(500, () => other() === 'terminated')
     })
 
     describe('a queue with an agent of the other server', () => {
-      const shows = (state: string): Promise<void> =>
+      const untilAgentIs = (state: string): Promise<void> =>
         until(
           async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state),
           20_000,
         )
-      async function isRung(): Promise<void> {
+      async function expectAgentRings(): Promise<void> {
         void phone(100).dial('400')
         await until(() => phone(200).isRinging, 20_000)
         await hangUp()
       }
-      async function followsPauses(): Promise<void> {
+      async function expectFollowsPauses(): Promise<void> {
         await phone(200).dial('*46')
-        await shows('In use')
+        await untilAgentIs('In use')
         void phone(100).dial('400')
         // The queue rings all its agents at once.
         await until(() => phone(110).isRinging)
-        await during(1000, () => !phone(200).isRinging)
+        await expectThroughout(1000, () => !phone(200).isRinging)
         await hangUp()
         await phone(200).dial('*46')
-        await shows('Not in use')
-        await isRung()
+        await untilAgentIs('Not in use')
+        await expectAgentRings()
       }
 
       beforeAll(async () => {
@@ -485,20 +491,20 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         await a.console('queue reload all')
       })
 
-      test('does not ring her while she pauses', followsPauses)
+      test('does not ring her while she pauses', expectFollowsPauses)
 
       test('follows her after a new setup, and after "Apply Config"', async () => {
         await a.run('lampfield asterisk setup')
-        await followsPauses()
+        await expectFollowsPauses()
         await a.run('touch /etc/asterisk/queues.conf; asterisk -rx "core reload"')
-        await followsPauses()
+        await expectFollowsPauses()
       })
 
       test('rings her while either node is down', async () => {
         for (const server of [a, b]) {
           await server.run('systemctl stop')
           await until(async () => (await a.device('PJSIP/200')) === 'INVALID')
-          await isRung()
+          await expectAgentRings()
           await server.run('systemctl start')
           await until(async () => (await a.device('PJSIP/200')) === 'NOT_INUSE')
         }

@@ -6,19 +6,19 @@ import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { buildDebianPackage, bundleRevision } from '../../support/bundle.ts'
-import { has } from '../../support/machine.ts'
-import { pass, until } from '../../support/wait.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { sleep, until } from '../../support/wait.ts'
 import {
-  firewall,
+  firewallRules,
   freepbx,
   generatedFiles,
   installPackage,
-  resetPermissions,
+  resetPermissionsCommand,
   type FreepbxOptions,
 } from '../../support/pbx/freepbx.ts'
 import { revisions } from '../../support/releases.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { notifyMailbox } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const root = join(import.meta.dirname, '../../..')
@@ -26,320 +26,333 @@ const root = join(import.meta.dirname, '../../..')
 const berlin = { extensions: [100, 101, 300], route: '_2XX' }
 const paris = { extensions: [200, 201, 300], route: '_1XX' }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX', () => {
-  const life = fileLifetime()
-  let [a, b]: PbxServer[] = []
-  let outputs: string[] = []
-  let before = ''
-  let file = ''
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
+  'two servers with FreePBX',
+  () => {
+    const lifetime = fileLifetime()
+    let [a, b]: PbxServer[] = []
+    let outputs: string[] = []
+    let before = ''
+    let packageFile = ''
 
-  const filesOf = (server: PbxServer): Promise<string> =>
-    server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
-  /** FreePBX writes its files anew, and reloads Asterisk. */
-  async function applyConfig(
-    server: PbxServer,
-    options: FreepbxOptions = server === a ? berlin : paris,
-  ): Promise<void> {
-    for (const [name, text] of Object.entries(generatedFiles(options))) {
-      await server.write(`/etc/asterisk/${name}`, text)
-    }
-    await server.console('core reload')
-  }
-  /**
-   * What a phone of the server sees when it watches a number: `Idle`, `InUse`, or `Unknown` for a
-   * number without a hint.
-   */
-  const lamp = async (server: PbxServer, number: string): Promise<string> =>
-    (await server.manager.action('ExtensionState', { Exten: number, Context: 'from-internal' }))[
-      'StatusText'
-    ] ?? ''
-  const shows = (server: PbxServer, number: string, state: string): Promise<void> =>
-    until(async () => (await lamp(server, number)) === state)
-  /** Someone dials a number, or is called at a phone. */
-  const call = (server: PbxServer, channel: string, seconds = 1): Promise<unknown> =>
-    server.manager.action('Originate', {
-      Channel: channel,
-      Application: 'Wait',
-      Data: String(seconds),
-      Async: 'true',
-    })
-  /** Where the last call to the company went. */
-  async function route(server: PbxServer): Promise<string> {
-    await server.manager.action('Setvar', { Variable: 'ROUTED', Value: 'nowhere' })
-    await call(server, 'Local/10@from-internal')
-    await until(async () => (await server.manager.get('ROUTED')) !== 'nowhere')
-    return server.manager.get('ROUTED')
-  }
-  /** Devices reach the other server in order, so what was changed before has arrived. */
-  async function arrived(from: PbxServer, to: PbxServer): Promise<void> {
-    await from.console('devstate change Custom:marker INUSE')
-    await until(async () => (await to.device('Custom:marker')) === 'INUSE')
-    await from.console('devstate change Custom:marker NOT_INUSE')
-    await until(async () => (await to.device('Custom:marker')) === 'NOT_INUSE')
-  }
-
-  beforeAll(async () => {
-    ;[a, b] = await startPbxServers(life, [freepbx(berlin), freepbx(paris)])
-    file = await buildDebianPackage()
-    for (const server of [a!, b!]) await installPackage(server, file)
-    await a!.run("printf 'username = node\\npassword = secret\\n' >>/etc/lampfield/lampfield.conf")
-    before = await filesOf(a!)
-    // An Asterisk that polls its mailboxes is asked a second question: these servers share their
-    // voicemail storage.
-    outputs = [
-      await a!.run('yes | lampfield asterisk setup'),
-      await b!.run('yes | lampfield asterisk setup'),
-    ]
-    await applyConfig(a!)
-    await applyConfig(b!)
-  })
-
-  test('phones watch the extensions of the other server', async () => {
-    expect(outputs[1]).toContain('Hints are shared with pbx1.')
-    await shows(a!, '200', 'Idle')
-    await call(b!, 'PJSIP/200', 3)
-    await shows(a!, '200', 'InUse')
-    await shows(a!, '200', 'Idle')
-    await b!.console('devstate change Custom:DND201 INUSE')
-    await shows(a!, '201', 'InUse')
-  })
-
-  test('local numbers keep their hints and routes', async () => {
-    const hint = async (number: string) =>
-      (await a!.manager.action('ExtensionState', { Exten: number, Context: 'from-internal' }))[
-        'Hint'
-      ]
-    expect(await hint('100')).toBe('PJSIP/100&Custom:DND100,CustomPresence:100')
-    expect(await hint('701')).toBe('park:701@parkedcalls')
-    expect(await hint('800')).toBe('confbridge:800')
-    await call(a!, 'Local/200@from-internal')
-    await until(async () => (await a!.manager.get('CARRIED')) === '200')
-  })
-
-  test('each server has its own switches, parking slots, page groups and trunks', async () => {
-    expect(outputs[0]).not.toContain('To keep them local')
-    await call(a!, 'Local/*2810@from-internal')
-    await shows(a!, '*2810', 'InUse')
-    for (const device of ['TC1', 'PAGE700']) {
-      await a!.console(`devstate change Custom:${device} INUSE`)
-    }
-    await call(a!, 'PJSIP/carrier', 30)
-    await until(async () => (await a!.device('PJSIP/carrier')) === 'INUSE')
-    await a!.manager.action('Originate', {
-      Channel: 'PJSIP/101',
-      Application: 'Park',
-      Async: 'true',
-    })
-    await shows(a!, '701', 'InUse')
-    await arrived(a!, b!)
-    expect(await lamp(b!, '701')).toBe('Idle')
-    expect(await lamp(b!, '*2810')).toBe('Idle')
-    for (const device of ['TC1', 'PAGE700']) {
-      expect(await b!.device(`Custom:${device}`)).toBe('UNKNOWN')
-    }
-    expect(await b!.device('PJSIP/carrier')).toBe('NOT_INUSE')
-    await call(a!, 'Local/*2810@from-internal')
-    await shows(a!, '*2810', 'Idle')
-  })
-
-  test('a queue skips a busy remote agent, unless her node is down', async () => {
-    await a!.write(
-      '/etc/asterisk/queues_post_custom.conf',
-      '[400](+)\nmember => Local/201@from-queue/n,0,Ann,hint:201@lampfield\n',
-    )
-    await a!.console('queue reload all')
-    await b!.console('devstate change Custom:DND201 NOT_INUSE')
-    const ann = async (): Promise<string> =>
-      /Ann .*/.exec(await a!.console('queue show 400'))?.[0] ?? ''
-    await until(async () => (await ann()).includes('Not in use'))
-    await call(b!, 'PJSIP/201', 3)
-    await until(async () => (await ann()).includes('In use'))
-    await until(async () => (await ann()).includes('Not in use'))
-    await b!.run('systemctl stop')
-    await shows(a!, '201', 'Unavailable')
-    expect(await ann()).toContain('Not in use')
-    await b!.run('systemctl start')
-    await shows(a!, '201', 'Idle')
-  })
-
-  test('the MWI lamp goes off on all servers when the message is heard on one', async () => {
-    const lights = (state: string): Promise<void> =>
-      until(async () => {
-        const states = await Promise.all(
-          [a!, b!].flatMap((server) => [
-            server.device('MWI:300@default'),
-            server.device('MWI:300@device'),
-          ]),
-        )
-        return states.every((each) => each === state)
-      })
-    const report = (server: PbxServer, messages: number): Promise<string> =>
-      server.run(notifyMailbox(messages, 0, ['300-default', '300-device']))
-    await report(a!, 0)
-    await lights('NOT_INUSE')
-    await report(b!, 1)
-    await lights('INUSE')
-    await report(a!, 0)
-    await lights('NOT_INUSE')
-    await pass(1000)
-    await lights('NOT_INUSE')
-  })
-
-  test('all servers route calls by a shared day/night switch', async () => {
-    for (const server of [a!, b!]) {
-      await server.run(
-        "printf '[reducers]\\nlatest = Custom:DAYNIGHT10\\n' >>/etc/lampfield/lampfield.conf; systemctl restart lampfield",
-      )
-    }
-    await until(async () =>
-      (await a!.run('lampfield check --others 1 || true')).includes('all agree'),
-    )
-    await call(a!, 'Local/*2810@from-internal')
-    await shows(b!, '*2810', 'InUse')
-    await until(async () => (await route(b!)) === 'night')
-    await call(b!, 'Local/*2810@from-internal')
-    await shows(a!, '*2810', 'Idle')
-    await until(async () => (await route(a!)) === 'day')
-
-    // The first server is away while the second one is switched.
-    await a!.run('systemctl stop lampfield')
-    await call(b!, 'Local/*2810@from-internal')
-    await shows(b!, '*2810', 'InUse')
-    expect(await route(a!)).toBe('day')
-    await a!.run('systemctl start lampfield')
-    await until(async () => (await route(a!)) === 'night')
-    await shows(a!, '*2810', 'InUse')
-  })
-
-  test('a duplicate extension on two servers is reported', async () => {
-    expect(outputs[1]).toMatch(/note: PJSIP\/300 .*pbx1, pbx2/)
-    await until(async () => (await a!.run('lampfield explain PJSIP/300')).includes('pbx1, pbx2'))
-    expect(await a!.run('lampfield explain PJSIP/200')).not.toContain('pbx1, pbx2')
-    expect(await b!.run('lampfield asterisk setup --dry-run 2>&1')).toContain('note: PJSIP/300')
-  })
-
-  test('a server behind the FreePBX firewall is reported with the remedy', async () => {
-    const protect = (server: PbxServer, trusted?: string): void =>
-      void execFileSync('nsenter', ['--net', '--target', server.pid, 'nft', firewall(trusted)])
-    protect(a!)
-    protect(b!)
-    const output = await b!.run('lampfield asterisk setup')
-    expect(output).toMatch(/alarm: .*10\.77\.0\.1:4001 was discovered but cannot be reached/)
-    expect(output).toContain('Connectivity > Firewall > Networks')
-    protect(a!, '10.77.0.2')
-    await until(async () =>
-      (await b!.run('lampfield check --others 1 || true')).includes('all agree'),
-    )
-  })
-
-  test('a change of the SIP port causes no problem', async () => {
-    await applyConfig(b!, { ...paris, port: 5160 })
-    await b!.killAsterisk()
-    await b!.startAsterisk()
-    await until(async () =>
-      (await b!.run('lampfield asterisk status || true')).includes('asterisk: 127.0.0.1:5160'),
-    )
-    expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
-    expect(await b!.run('lampfield asterisk setup')).toContain('Hints are shared with pbx1.')
-    expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
-  })
-
-  const upgrade = (): Promise<string> =>
-    a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
-
-  test('apt asks for no setup when FreePBX has only reset the mode of a file', async () => {
-    await a!.run(resetPermissions)
-
-    expect(await a!.run('lampfield asterisk setup --dry-run')).toContain('keep other users from')
-    expect(await upgrade()).not.toContain('run again')
-  })
-
-  test.for(['0.6', '0.7'] as const)(
-    'apt, status and check ask a server with the dialplan of %s to run the setup again',
-    async (release) => {
-      const program = (await bundleRevision(revisions[release])).slice(root.length)
-      await a!.run(`node /srv${program} asterisk setup --yes`)
-      expect(await upgrade()).toContain('The setup must run again')
-      for (const command of ['status', 'asterisk status', 'check']) {
-        expect(await a!.run(`lampfield ${command} || true`)).toMatch(
-          /must run again.*extensions_lampfield.conf/,
-        )
+    const fileChecksumsOf = (server: PbxServer): Promise<string> =>
+      server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
+    /** FreePBX writes its files anew, and reloads Asterisk. */
+    async function applyConfig(
+      server: PbxServer,
+      options: FreepbxOptions = server === a ? berlin : paris,
+    ): Promise<void> {
+      for (const [name, text] of Object.entries(generatedFiles(options))) {
+        await server.write(`/etc/asterisk/${name}`, text)
       }
-      await a!.run('lampfield asterisk setup')
-      expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
-    },
-  )
-
-  test('asterisk status asks for no setup when the members of ring groups have changed', async () => {
-    for (const grouped of [[100, 101], []]) {
-      await applyConfig(a!, { ...berlin, grouped })
-      expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
+      await server.console('core reload')
     }
-  })
-
-  test('the custom dialplan loads after a restore that lacks the generated files', async () => {
-    const custom = '/etc/asterisk/extensions_custom.conf'
-    await a!.run(
-      `printf '[office]\\nexten => 1,1,Answer()\\n' >>${custom}; rm /etc/asterisk/*_lampfield.conf`,
-    )
-    await a!.console('dialplan reload')
-    expect(await a!.run('asterisk -rx "dialplan show office"')).toContain('Answer()')
-    await a!.run(`sed -i '/office/,$d' ${custom}; lampfield asterisk setup --yes`)
-    await shows(a!, '200', 'Idle')
-  })
-
-  describe('--undo, after the other server has ended the night mode of this one', () => {
-    let output = ''
+    /**
+     * What a phone of the server sees when it watches a number: `Idle`, `InUse`, or `Unknown` for a
+     * number without a hint.
+     */
+    const lamp = async (server: PbxServer, number: string): Promise<string> =>
+      (await server.manager.action('ExtensionState', { Exten: number, Context: 'from-internal' }))[
+        'StatusText'
+      ] ?? ''
+    const untilLampIs = (server: PbxServer, number: string, state: string): Promise<void> =>
+      until(async () => (await lamp(server, number)) === state)
+    /** Someone dials a number, or is called at a phone. */
+    const call = (server: PbxServer, channel: string, seconds = 1): Promise<unknown> =>
+      server.manager.action('Originate', {
+        Channel: channel,
+        Application: 'Wait',
+        Data: String(seconds),
+        Async: 'true',
+      })
+    /** Where the last call to the company went. */
+    async function dayNightRouteOf(server: PbxServer): Promise<string> {
+      await server.manager.action('Setvar', { Variable: 'ROUTED', Value: 'nowhere' })
+      await call(server, 'Local/10@from-internal')
+      await until(async () => (await server.manager.get('ROUTED')) !== 'nowhere')
+      return server.manager.get('ROUTED')
+    }
+    /** Devices reach the other server in order, so what was changed before has arrived. */
+    async function untilReplicated(from: PbxServer, to: PbxServer): Promise<void> {
+      await from.console('devstate change Custom:marker INUSE')
+      await until(async () => (await to.device('Custom:marker')) === 'INUSE')
+      await from.console('devstate change Custom:marker NOT_INUSE')
+      await until(async () => (await to.device('Custom:marker')) === 'NOT_INUSE')
+    }
 
     beforeAll(async () => {
-      await a!.console('devstate change Custom:DAYNIGHT10 INUSE')
-      await until(async () => (await route(b!)) === 'night')
-      await arrived(a!, b!)
-      await call(b!, 'Local/*2810@from-internal')
-      await until(async () => (await route(a!)) === 'day')
-
+      ;[a, b] = await startPbxServers(lifetime, [freepbx(berlin), freepbx(paris)])
+      packageFile = await buildDebianPackage()
+      for (const server of [a!, b!]) await installPackage(server, packageFile)
       await a!.run(
-        "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
+        "printf 'username = node\\npassword = secret\\n' >>/etc/lampfield/lampfield.conf",
       )
-      output = await a!.run('lampfield asterisk setup --undo')
+      before = await fileChecksumsOf(a!)
+      // An Asterisk that polls its mailboxes is asked a second question: these servers share their
+      // voicemail storage.
+      outputs = [
+        await a!.run('yes | lampfield asterisk setup'),
+        await b!.run('yes | lampfield asterisk setup'),
+      ]
+      await applyConfig(a!)
+      await applyConfig(b!)
     })
 
-    test('restores all files', async () => {
-      expect(output).toContain('not connected any more')
-      expect(await filesOf(a!)).toBe(before)
-      expect(await lamp(a!, '200')).toBe('Unknown')
+    test('phones watch the extensions of the other server', async () => {
+      expect(outputs[1]).toContain('Hints are shared with pbx1.')
+      await untilLampIs(a!, '200', 'Idle')
+      await call(b!, 'PJSIP/200', 3)
+      await untilLampIs(a!, '200', 'InUse')
+      await untilLampIs(a!, '200', 'Idle')
+      await b!.console('devstate change Custom:DND201 INUSE')
+      await untilLampIs(a!, '201', 'InUse')
     })
 
-    test('leaves the night lamp off, also after a restart of Asterisk', async () => {
-      // Asterisk saves its database once a second.
-      await pass(2000)
-      await a!.killAsterisk()
-      await a!.startAsterisk()
-
-      expect(await route(a!)).toBe('day')
-      expect(await lamp(a!, '*2810')).toBe('Idle')
+    test('local numbers keep their hints and routes', async () => {
+      const hint = async (number: string) =>
+        (await a!.manager.action('ExtensionState', { Exten: number, Context: 'from-internal' }))[
+          'Hint'
+        ]
+      expect(await hint('100')).toBe('PJSIP/100&Custom:DND100,CustomPresence:100')
+      expect(await hint('701')).toBe('park:701@parkedcalls')
+      expect(await hint('800')).toBe('confbridge:800')
+      await call(a!, 'Local/200@from-internal')
+      await until(async () => (await a!.manager.get('CARRIED')) === '200')
     })
-  })
 
-  describe('apt remove without --undo', () => {
-    const remove = (): Promise<string> => b!.run('apt-get remove -y lampfield </dev/null')
+    test('each server has its own switches, parking slots, page groups and trunks', async () => {
+      expect(outputs[0]).not.toContain('To keep them local')
+      await call(a!, 'Local/*2810@from-internal')
+      await untilLampIs(a!, '*2810', 'InUse')
+      for (const device of ['TC1', 'PAGE700']) {
+        await a!.console(`devstate change Custom:${device} INUSE`)
+      }
+      await call(a!, 'PJSIP/carrier', 30)
+      await until(async () => (await a!.device('PJSIP/carrier')) === 'INUSE')
+      await a!.manager.action('Originate', {
+        Channel: 'PJSIP/101',
+        Application: 'Park',
+        Async: 'true',
+      })
+      await untilLampIs(a!, '701', 'InUse')
+      await untilReplicated(a!, b!)
+      expect(await lamp(b!, '701')).toBe('Idle')
+      expect(await lamp(b!, '*2810')).toBe('Idle')
+      for (const device of ['TC1', 'PAGE700']) {
+        expect(await b!.device(`Custom:${device}`)).toBe('UNKNOWN')
+      }
+      expect(await b!.device('PJSIP/carrier')).toBe('NOT_INUSE')
+      await call(a!, 'Local/*2810@from-internal')
+      await untilLampIs(a!, '*2810', 'Idle')
+    })
 
-    test('warns of queue members that become invalid, and of shared switches', async () => {
-      await b!.console(
-        'queue add member Local/100@from-queue/n to 400 penalty 0 as Bob state_interface hint:100@lampfield',
+    test('a queue skips a busy remote agent, unless her node is down', async () => {
+      await a!.write(
+        '/etc/asterisk/queues_post_custom.conf',
+        '[400](+)\nmember => Local/201@from-queue/n,0,Ann,hint:201@lampfield\n',
       )
-
-      const output = await remove()
-
-      expect(output).toMatch(/In the queue 400, the member Bob .* will be invalid/)
-      expect(output).toContain('note: A shared switch')
+      await a!.console('queue reload all')
+      await b!.console('devstate change Custom:DND201 NOT_INUSE')
+      const annStatus = async (): Promise<string> =>
+        /Ann .*/.exec(await a!.console('queue show 400'))?.[0] ?? ''
+      await until(async () => (await annStatus()).includes('Not in use'))
+      await call(b!, 'PJSIP/201', 3)
+      await until(async () => (await annStatus()).includes('In use'))
+      await until(async () => (await annStatus()).includes('Not in use'))
+      await b!.run('systemctl stop')
+      await untilLampIs(a!, '201', 'Unavailable')
+      expect(await annStatus()).toContain('Not in use')
+      await b!.run('systemctl start')
+      await untilLampIs(a!, '201', 'Idle')
     })
 
-    test('succeeds while Asterisk is down, and says that it could not check', async () => {
+    test('the MWI lamp goes off on all servers when the message is heard on one', async () => {
+      const untilMwiIs = (state: string): Promise<void> =>
+        until(async () => {
+          const states = await Promise.all(
+            [a!, b!].flatMap((server) => [
+              server.device('MWI:300@default'),
+              server.device('MWI:300@device'),
+            ]),
+          )
+          return states.every((deviceState) => deviceState === state)
+        })
+      const report = (server: PbxServer, messages: number): Promise<string> =>
+        server.run(notifyMailboxCommand(messages, 0, ['300-default', '300-device']))
+      await report(a!, 0)
+      await untilMwiIs('NOT_INUSE')
+      await report(b!, 1)
+      await untilMwiIs('INUSE')
+      await report(a!, 0)
+      await untilMwiIs('NOT_INUSE')
+      await sleep(1000)
+      await untilMwiIs('NOT_INUSE')
+    })
+
+    test('all servers route calls by a shared day/night switch', async () => {
+      for (const server of [a!, b!]) {
+        await server.run(
+          "printf '[reducers]\\nlatest = Custom:DAYNIGHT10\\n' >>/etc/lampfield/lampfield.conf; systemctl restart lampfield",
+        )
+      }
+      await until(async () =>
+        (await a!.run('lampfield check --others 1 || true')).includes('all agree'),
+      )
+      await call(a!, 'Local/*2810@from-internal')
+      await untilLampIs(b!, '*2810', 'InUse')
+      await until(async () => (await dayNightRouteOf(b!)) === 'night')
+      await call(b!, 'Local/*2810@from-internal')
+      await untilLampIs(a!, '*2810', 'Idle')
+      await until(async () => (await dayNightRouteOf(a!)) === 'day')
+
+      // The first server is away while the second one is switched.
+      await a!.run('systemctl stop lampfield')
+      await call(b!, 'Local/*2810@from-internal')
+      await untilLampIs(b!, '*2810', 'InUse')
+      expect(await dayNightRouteOf(a!)).toBe('day')
+      await a!.run('systemctl start lampfield')
+      await until(async () => (await dayNightRouteOf(a!)) === 'night')
+      await untilLampIs(a!, '*2810', 'InUse')
+    })
+
+    test('a duplicate extension on two servers is reported', async () => {
+      expect(outputs[1]).toMatch(/note: PJSIP\/300 .*pbx1, pbx2/)
+      await until(async () => (await a!.run('lampfield explain PJSIP/300')).includes('pbx1, pbx2'))
+      expect(await a!.run('lampfield explain PJSIP/200')).not.toContain('pbx1, pbx2')
+      expect(await b!.run('lampfield asterisk setup --dry-run 2>&1')).toContain('note: PJSIP/300')
+    })
+
+    test('a server behind the FreePBX firewall is reported with the remedy', async () => {
+      const enableFirewall = (server: PbxServer, trusted?: string): void =>
+        void execFileSync('nsenter', [
+          '--net',
+          '--target',
+          server.pid,
+          'nft',
+          firewallRules(trusted),
+        ])
+      enableFirewall(a!)
+      enableFirewall(b!)
+      const output = await b!.run('lampfield asterisk setup')
+      expect(output).toMatch(/alarm: .*10\.77\.0\.1:4001 was discovered but cannot be reached/)
+      expect(output).toContain('Connectivity > Firewall > Networks')
+      enableFirewall(a!, '10.77.0.2')
+      await until(async () =>
+        (await b!.run('lampfield check --others 1 || true')).includes('all agree'),
+      )
+    })
+
+    test('a change of the SIP port causes no problem', async () => {
+      await applyConfig(b!, { ...paris, port: 5160 })
       await b!.killAsterisk()
-      await b!.run(`dpkg --install /srv/${file}`)
-
-      expect(await remove()).toContain('The queues were not checked')
+      await b!.startAsterisk()
+      await until(async () =>
+        (await b!.run('lampfield asterisk status || true')).includes('asterisk: 127.0.0.1:5160'),
+      )
+      expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
+      expect(await b!.run('lampfield asterisk setup')).toContain('Hints are shared with pbx1.')
+      expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
     })
-  })
-})
+
+    const upgrade = (): Promise<string> =>
+      a!.run(
+        `DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${packageFile} </dev/null`,
+      )
+
+    test('apt asks for no setup when FreePBX has only reset the mode of a file', async () => {
+      await a!.run(resetPermissionsCommand)
+
+      expect(await a!.run('lampfield asterisk setup --dry-run')).toContain('keep other users from')
+      expect(await upgrade()).not.toContain('run again')
+    })
+
+    test.for(['0.6', '0.7'] as const)(
+      'apt, status and check ask a server with the dialplan of %s to run the setup again',
+      async (release) => {
+        const program = (await bundleRevision(revisions[release])).slice(root.length)
+        await a!.run(`node /srv${program} asterisk setup --yes`)
+        expect(await upgrade()).toContain('The setup must run again')
+        for (const command of ['status', 'asterisk status', 'check']) {
+          expect(await a!.run(`lampfield ${command} || true`)).toMatch(
+            /must run again.*extensions_lampfield.conf/,
+          )
+        }
+        await a!.run('lampfield asterisk setup')
+        expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
+      },
+    )
+
+    test('asterisk status asks for no setup when the members of ring groups have changed', async () => {
+      for (const ringGroupMembers of [[100, 101], []]) {
+        await applyConfig(a!, { ...berlin, ringGroupMembers })
+        expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
+      }
+    })
+
+    test('the custom dialplan loads after a restore that lacks the generated files', async () => {
+      const custom = '/etc/asterisk/extensions_custom.conf'
+      await a!.run(
+        `printf '[office]\\nexten => 1,1,Answer()\\n' >>${custom}; rm /etc/asterisk/*_lampfield.conf`,
+      )
+      await a!.console('dialplan reload')
+      expect(await a!.run('asterisk -rx "dialplan show office"')).toContain('Answer()')
+      await a!.run(`sed -i '/office/,$d' ${custom}; lampfield asterisk setup --yes`)
+      await untilLampIs(a!, '200', 'Idle')
+    })
+
+    describe('--undo, after the other server has ended the night mode of this one', () => {
+      let output = ''
+
+      beforeAll(async () => {
+        await a!.console('devstate change Custom:DAYNIGHT10 INUSE')
+        await until(async () => (await dayNightRouteOf(b!)) === 'night')
+        await untilReplicated(a!, b!)
+        await call(b!, 'Local/*2810@from-internal')
+        await until(async () => (await dayNightRouteOf(a!)) === 'day')
+
+        await a!.run(
+          "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
+        )
+        output = await a!.run('lampfield asterisk setup --undo')
+      })
+
+      test('restores all files', async () => {
+        expect(output).toContain('not connected any more')
+        expect(await fileChecksumsOf(a!)).toBe(before)
+        expect(await lamp(a!, '200')).toBe('Unknown')
+      })
+
+      test('leaves the night lamp off, also after a restart of Asterisk', async () => {
+        // Asterisk saves its database once a second.
+        await sleep(2000)
+        await a!.killAsterisk()
+        await a!.startAsterisk()
+
+        expect(await dayNightRouteOf(a!)).toBe('day')
+        expect(await lamp(a!, '*2810')).toBe('Idle')
+      })
+    })
+
+    describe('apt remove without --undo', () => {
+      const remove = (): Promise<string> => b!.run('apt-get remove -y lampfield </dev/null')
+
+      test('warns of queue members that become invalid, and of shared switches', async () => {
+        await b!.console(
+          'queue add member Local/100@from-queue/n to 400 penalty 0 as Bob state_interface hint:100@lampfield',
+        )
+
+        const output = await remove()
+
+        expect(output).toMatch(/In the queue 400, the member Bob .* will be invalid/)
+        expect(output).toContain('note: A shared switch')
+      })
+
+      test('succeeds while Asterisk is down, and says that it could not check', async () => {
+        await b!.killAsterisk()
+        await b!.run(`dpkg --install /srv/${packageFile}`)
+
+        expect(await remove()).toContain('The queues were not checked')
+      })
+    })
+  },
+)

@@ -1,17 +1,24 @@
 /** The steps of the manual's page on migration, from each mechanism that Asterisk has. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { corosyncRequirement, hasCorosync, startCorosync } from '../../support/pbx/corosync.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { notifyMailbox, plain, publication } from '../../support/pbx/plain.ts'
+import {
+  notifyMailboxCommand,
+  plainAsterisk,
+  sipPublicationConfig,
+} from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
-const kind = {
-  ...plain,
-  files: { ...plain.files, 'pjsip.conf': `${plain.files['pjsip.conf']}#tryinclude old.conf\n` },
+const template = {
+  ...plainAsterisk,
+  files: {
+    ...plainAsterisk.files,
+    'pjsip.conf': `${plainAsterisk.files['pjsip.conf']}#tryinclude old.conf\n`,
+  },
 }
 
-const canRun = has('root', 'ip', 'mmdebstrap')
+const canRun = hasPrerequisites('root', 'ip', 'mmdebstrap')
 
 async function restartAsterisk(server: PbxServer): Promise<void> {
   await server.killAsterisk()
@@ -29,7 +36,7 @@ const dryRun = (server: PbxServer): Promise<string> =>
 const setUp = (server: PbxServer): Promise<string> => server.run('lampfield asterisk setup --yes')
 
 describe.runIf(canRun)('two servers with SIP publication', () => {
-  const life = fileLifetime()
+  const lifetime = fileLifetime()
   let [writer, reader] = [] as unknown as [PbxServer, PbxServer]
 
   const expectShared = async (state: string): Promise<void> => {
@@ -38,13 +45,16 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
   }
 
   /** An Asterisk that is refused once publishes nothing more, so the writer starts last. */
-  const usePublication = async (sectionsFor = publication): Promise<void> => {
+  const usePublication = async (sectionsFor = sipPublicationConfig): Promise<void> => {
     await restartWith(reader, sectionsFor('10.77.0.1'))
     await restartWith(writer, sectionsFor('10.77.0.2'))
   }
 
   beforeAll(async () => {
-    ;[writer, reader] = (await startPbxServers(life, [kind, kind])) as [PbxServer, PbxServer]
+    ;[writer, reader] = (await startPbxServers(lifetime, [template, template])) as [
+      PbxServer,
+      PbxServer,
+    ]
     await usePublication()
   })
 
@@ -74,12 +84,12 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
   test('keep their filters with the lines that the dry run prints', async () => {
     // Each direction has its own filter, and mailboxes are not accepted.
     await usePublication((other) =>
-      publication(other)
+      sipPublicationConfig(other)
         .replace('event = asterisk-devicestate\n', '$&@device_state_filter = lamp|sent\n')
         .replace('mailbox_state = yes\n', 'device_state_filter = ^custom:(lamp|accepted)\n'),
     )
     const expectFiltered = async (state: string, messages: number): Promise<void> => {
-      await writer.run(notifyMailbox(messages, 0))
+      await writer.run(notifyMailboxCommand(messages, 0))
       await expect.poll(() => writer.device('MWI:100@default')).toBe('INUSE')
       for (const name of ['night', 'sent', 'accepted']) {
         await writer.console(`devstate change Custom:${name} ${state}`)
@@ -117,8 +127,8 @@ username = pbx@localhost
 secret = secret
 distribute_events = ${value}
 `
-    const files = { ...plain.files, 'xmpp.conf': xmppConf('yes') }
-    const [server] = (await startPbxServers(t, [{ ...plain, files }])) as [PbxServer]
+    const files = { ...plainAsterisk.files, 'xmpp.conf': xmppConf('yes') }
+    const [server] = (await startPbxServers(t, [{ ...plainAsterisk, files }])) as [PbxServer]
     const hasModule = (await server.console('module show like res_xmpp')).includes('res_xmpp.so')
     t.skip(!hasModule && 'ASTERISK_ROOT' in process.env, 'this Asterisk was built without res_xmpp')
 
@@ -137,11 +147,11 @@ distribute_events = ${value}
 describe.runIf(canRun)('servers with res_corosync', () => {
   test('move to Lampfield and back, with a warning while both run', async (t) => {
     t.skip(!hasCorosync(), corosyncRequirement)
-    const servers = await startPbxServers(t, [plain, plain])
+    const servers = await startPbxServers(t, [plainAsterisk, plainAsterisk])
     const [writer, reader] = servers as [PbxServer, PbxServer]
     const expectShared = async (state: string, messages: number): Promise<void> => {
       await writer.console(`devstate change Custom:lamp ${state}`)
-      await writer.run(notifyMailbox(messages, 0))
+      await writer.run(notifyMailboxCommand(messages, 0))
       await expect.poll(() => reader.device('Custom:lamp')).toBe(state)
       await expect
         .poll(() => reader.device('MWI:100@default'))
@@ -180,7 +190,7 @@ describe.runIf(canRun)('servers with res_corosync', () => {
 
   test('get no warning if the module runs without sharing states', async (t) => {
     t.skip(!hasCorosync(), corosyncRequirement)
-    const [server] = (await startPbxServers(t, [plain])) as [PbxServer]
+    const [server] = (await startPbxServers(t, [plainAsterisk])) as [PbxServer]
     await startCorosync([server])
     await server.write('/etc/asterisk/res_corosync.conf', '[general]\n')
     await restartAsterisk(server)

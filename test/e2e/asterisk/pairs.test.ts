@@ -1,53 +1,54 @@
 /** Two servers that stand in for each other, with real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
-import { pass, until } from '../../support/wait.ts'
+import { sleep, until } from '../../support/wait.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { plain } from '../../support/pbx/plain.ts'
-import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/server.ts'
+import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { startPbxServers, type PbxTemplate, type PbxServer } from '../../support/pbx/server.ts'
 
-const canRun = has('root', 'ip', 'mmdebstrap')
+const canRun = hasPrerequisites('root', 'ip', 'mmdebstrap')
 
 const release041 = 'a9c76c5'
 
-const inStep = (server: PbxServer): Promise<void> =>
+const untilInStep = (server: PbxServer): Promise<void> =>
   until(async () =>
     (await server.run('lampfield asterisk status || true')).includes('link: in step'),
   )
 
 describe.runIf(canRun)('a standby pair with one entity ID and a floating address', () => {
-  const life = fileLifetime()
-  const floating = '10.77.0.100'
-  const twin: Kind = {
-    ...plain,
+  const lifetime = fileLifetime()
+  const floatingAddress = '10.77.0.100'
+  const standbyTemplate: PbxTemplate = {
+    ...plainAsterisk,
     files: {
-      ...plain.files,
-      'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floating}\n`,
+      ...plainAsterisk.files,
+      'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floatingAddress}\n`,
     },
   }
   let [a, b, other] = [] as unknown as [PbxServer, PbxServer, PbxServer]
 
-  const shows = (state: string, limitMs?: number): Promise<void> =>
+  const untilOtherShows = (state: string, limitMs?: number): Promise<void> =>
     until(async () => (await other.device('Custom:phone')) === state, limitMs)
   const takeOver = async (server: PbxServer): Promise<void> => {
-    await server.run(`ip address add ${floating}/24 dev eth0`)
+    await server.run(`ip address add ${floatingAddress}/24 dev eth0`)
     await server.startAsterisk()
   }
   const crash = async (server: PbxServer): Promise<void> => {
     await server.killAsterisk()
-    await server.run(`ip address del ${floating}/24 dev eth0`)
+    await server.run(`ip address del ${floatingAddress}/24 dev eth0`)
   }
 
   beforeAll(async () => {
-    ;[a, b, other] = (await startPbxServers(life, [twin, twin, plain], undefined, false)) as [
-      PbxServer,
-      PbxServer,
-      PbxServer,
-    ]
+    ;[a, b, other] = (await startPbxServers(
+      lifetime,
+      [standbyTemplate, standbyTemplate, plainAsterisk],
+      undefined,
+      false,
+    )) as [PbxServer, PbxServer, PbxServer]
     await other.startAsterisk()
     await other.run('lampfield asterisk setup --yes')
     for (const server of [a, b]) {
@@ -63,7 +64,7 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
   test('the node whose Asterisk runs is active, even if the standby started later', async () => {
     await takeOver(a)
     await a.console('devstate change Custom:phone INUSE')
-    await shows('INUSE')
+    await untilOtherShows('INUSE')
     const changes = await other.manager.watch('Custom:phone', 'INUSE')
     await b.run('systemctl restart lampfield')
     for (const server of [other, a, b]) {
@@ -71,7 +72,7 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
         (await server.run('lampfield check --others 2 || true')).includes('all agree'),
       )
     }
-    await pass(4000)
+    await sleep(4000)
     expect(changes()).toEqual([])
     expect(await b.run('lampfield asterisk status')).toContain('standby: true')
     expect(await other.run('lampfield check')).not.toContain('alarm')
@@ -79,30 +80,30 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
 
   test('the states of a crashed Asterisk are withdrawn after its address has moved', async () => {
     await a.console('devstate change Custom:phone INUSE')
-    await shows('INUSE')
+    await untilOtherShows('INUSE')
     await crash(a)
     // Another program has the port there, and the node there learns nothing of it.
-    await b.run(`ip address add ${floating}/24 dev eth0`)
+    await b.run(`ip address add ${floatingAddress}/24 dev eth0`)
     const listener = b.spawn([
       'node',
       '-e',
-      `require('dgram').createSocket('udp4').bind(5060, '${floating}'); process.stdin.on('end', process.exit).resume()`,
+      `require('dgram').createSocket('udp4').bind(5060, '${floatingAddress}'); process.stdin.on('end', process.exit).resume()`,
     ])
     // An Asterisk that hangs keeps its lamps for 30 s.
-    await shows('UNKNOWN', 20_000).finally(() => listener.stdin!.end())
+    await untilOtherShows('UNKNOWN', 20_000).finally(() => listener.stdin!.end())
     await until(() => listener.exitCode !== null)
     await b.startAsterisk()
     await b.console('devstate change Custom:phone RINGING')
-    await shows('RINGING')
+    await untilOtherShows('RINGING')
     await crash(b)
     await takeOver(a)
     await a.console('devstate change Custom:phone BUSY')
-    await shows('BUSY')
+    await untilOtherShows('BUSY')
   })
 })
 
 describe.runIf(canRun)('an active pair with FreePBX', () => {
-  const life = fileLifetime()
+  const lifetime = fileLifetime()
   /** The feature codes of FreePBX, and a number that follows them as its extensions do. */
   const features = `[from-internal-custom]
 exten => *78,1,Set(DB(DND/\${CALLERID(num)})=YES)
@@ -125,9 +126,14 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
 [from-internal-custom]
 `
   const numbers = [100, 101, 102, 104]
-  const kindWith = (sister: string): Kind => {
-    const kind = freepbx({ extensions: numbers, phones: numbers, sister, grouped: [104] })
-    return { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
+  const templateWith = (sister: string): PbxTemplate => {
+    const template = freepbx({
+      extensions: numbers,
+      phones: numbers,
+      sister,
+      ringGroupMembers: [104],
+    })
+    return { ...template, files: { ...template.files, 'extensions_custom.conf': features } }
   }
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
   let isSetUp = false
@@ -135,7 +141,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   const phones = new Map<PbxServer, Phone[]>()
   const phone = (server: PbxServer, number: number): Phone =>
     phones.get(server)![numbers.indexOf(number)]!
-  const filesOf = (server: PbxServer): Promise<string> =>
+  const fileChecksumsOf = (server: PbxServer): Promise<string> =>
     server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
 
   /** What a call to 104 does on a server: the number that rings, or the status for the caller. */
@@ -152,12 +158,12 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await dialled
     return result
   }
-  const leadsTo = async (result: number, servers = [a, b]): Promise<void> => {
+  const expectCallResult = async (result: number, servers = [a, b]): Promise<void> => {
     for (const server of servers) {
       await expect.poll(() => call(server), { interval: 200 }).toBe(result)
     }
   }
-  const lamps = async (device: string, state: string): Promise<void> => {
+  const expectLamps = async (device: string, state: string): Promise<void> => {
     for (const server of [a, b]) await expect.poll(() => server.device(device)).toBe(state)
   }
   const switchOff = async (server: PbxServer): Promise<void> => {
@@ -167,7 +173,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   const boot = async (server: PbxServer): Promise<void> => {
     await server.run('systemctl start lampfield')
     await server.startAsterisk()
-    await inStep(server)
+    await untilInStep(server)
   }
 
   /** Sets up both servers with a cluster key, once. The second can run an earlier revision. */
@@ -182,7 +188,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
         "cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf",
       )
     }
-    before = await filesOf(a)
+    before = await fileChecksumsOf(a)
     if (revision !== undefined) {
       await b.run('cp /usr/local/bin/lampfield /var/tmp/')
       await b.write(
@@ -194,10 +200,10 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   }
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(life, [kindWith('10.77.0.2'), kindWith('10.77.0.1')])) as [
-      PbxServer,
-      PbxServer,
-    ]
+    ;[a, b] = (await startPbxServers(lifetime, [
+      templateWith('10.77.0.2'),
+      templateWith('10.77.0.1'),
+    ])) as [PbxServer, PbxServer]
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('pairs.md', 'follow = '))
       for (const number of numbers) {
@@ -206,7 +212,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
         )
         await server.console(`database put DEVICE ${number}/dial PJSIP/${number}`)
       }
-      phones.set(server, await Promise.all(numbers.map((number) => Phone.plug(server, number))))
+      phones.set(server, await Promise.all(numbers.map((number) => Phone.connect(server, number))))
     }
   })
 
@@ -225,24 +231,24 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   test('a server that 0.4.1 has set up works after the upgrade, with or without a new setup', async () => {
     const includes = (): Promise<string> =>
       b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
-    const follows = async (): Promise<void> => {
+    const expectForwardingReplicates = async (): Promise<void> => {
       await phone(a, 104).dial('*72101')
-      await leadsTo(101)
+      await expectCallResult(101)
       await phone(b, 104).dial('*73')
-      await leadsTo(104)
+      await expectCallResult(104)
     }
     await setUp(release041)
-    await follows()
+    await expectForwardingReplicates()
     await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
     await expect
       .poll(() => b.run('lampfield check || true'))
       .toMatch(/maintenance: "lampfield asterisk setup" must run again.*\nall agree$/)
-    await follows()
+    await expectForwardingReplicates()
     expect(await includes()).toBe('#include')
     await b.run('lampfield asterisk setup --yes')
     expect(await includes()).toBe('#tryinclude')
     expect(await b.run('lampfield asterisk status')).not.toContain('problem')
-    await follows()
+    await expectForwardingReplicates()
   })
 
   describe('after the setup', () => {
@@ -261,14 +267,14 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     })
 
     test('DND that is set on one server can be cleared on the other', async () => {
-      await leadsTo(104)
+      await expectCallResult(104)
       await phone(a, 104).dial('*78')
-      await leadsTo(486)
-      for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
+      await expectCallResult(486)
+      for (const lamp of ['DND104', 'DEVDND5104']) await expectLamps(`Custom:${lamp}`, 'BUSY')
       await phone(b, 104).dial('*79')
-      await leadsTo(104)
+      await expectCallResult(104)
       for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104']) {
-        await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
+        await expectLamps(`Custom:${lamp}`, 'UNAVAILABLE')
       }
     })
 
@@ -278,54 +284,54 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
         ['NOT_INUSE', 'del CF 104', 104],
       ] as const) {
         await a.console(`devstate change Custom:CF104 ${lamp}`)
-        await pass(200)
+        await sleep(200)
         await a.console(`database ${command}`)
-        await leadsTo(result)
+        await expectCallResult(result)
       }
     })
 
     test('the stale lamp of a deleted extension is corrected without a note from check', async () => {
       await a.console('devstate change Custom:DND103 BUSY')
-      await lamps('Custom:DND103', 'UNAVAILABLE')
+      await expectLamps('Custom:DND103', 'UNAVAILABLE')
       await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
     })
 
     test('call forwarding replicates across a reboot of either server', async () => {
       await phone(a, 104).dial('*72101')
-      await leadsTo(101)
+      await expectCallResult(101)
       await switchOff(b)
       await phone(a, 104).dial('*72102')
       await boot(b)
-      await leadsTo(102)
-      await lamps('Custom:CF104', 'BUSY')
+      await expectCallResult(102)
+      await expectLamps('Custom:CF104', 'BUSY')
       await switchOff(a)
       await phone(b, 104).dial('*73')
-      await leadsTo(104, [b])
+      await expectCallResult(104, [b])
       await boot(a)
-      await leadsTo(104)
-      await lamps('Custom:CF104', 'NOT_INUSE')
+      await expectCallResult(104)
+      await expectLamps('Custom:CF104', 'NOT_INUSE')
       expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
     })
 
     test('** picks up for an extension that both servers have, without a loop', async () => {
       const dialled = phone(a, 100).dial('101')
-      await lamps('PJSIP/101', 'RINGING')
+      await expectLamps('PJSIP/101', 'RINGING')
       expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
       await hangUpAll([a, b], phones.get(a)!)
       await a.run('lampfield set PJSIP/99102 RINGING')
-      await lamps('PJSIP/99102', 'RINGING')
-      const from = b.manager.events.length
+      await expectLamps('PJSIP/99102', 'RINGING')
+      const firstEventIndex = b.manager.events.length
       expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
       // The phone, and one call over each of the two trunks.
       expect(
-        b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
+        b.manager.events.slice(firstEventIndex).filter((event) => event['Event'] === 'Newchannel'),
       ).toHaveLength(3)
     })
 
     test('** answers a call of the other server for a member of a ring group', async () => {
       await hangUpAll([a, b], phones.get(b)!)
       const dialled = phone(a, 100).dial('104')
-      await lamps('PJSIP/104', 'RINGING')
+      await expectLamps('PJSIP/104', 'RINGING')
       expect(await phone(b, 102).dial('**104')).toBe(200)
       expect(await dialled).toBe(200)
       await hangUpAll([a, b], phones.get(a)!)
@@ -334,7 +340,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     test('check accepts a user who is registered only at the other server', async () => {
       await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
       await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
-      await lamps('PJSIP/107', 'NOT_INUSE')
+      await expectLamps('PJSIP/107', 'NOT_INUSE')
       expect(await a.run('lampfield check || true')).not.toContain('run there')
     })
 
@@ -345,10 +351,10 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await a.console('logger add channel idle.log warning,error,verbose(3)')
       await a.console('logger add channel idle-security.log security')
       await a.console('core set verbose 3')
-      await pass(5000)
+      await sleep(5000)
       const logs = '/var/log/asterisk/idle.log /var/log/asterisk/idle-security.log'
       await a.run(`truncate -s 0 ${logs}`)
-      await pass(30_000)
+      await sleep(30_000)
 
       const [log = '', security = ''] = await Promise.all(
         logs.split(' ').map((file) => a.run(`cat ${file}`)),
@@ -392,7 +398,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       socket.bind(0, '127.0.0.70', () => socket.send(${JSON.stringify([...head, ...rest].join('\r\n'))}, 5060, '127.0.0.1'))`,
       )
       expect(await a.run('node /tmp/message.cjs')).toMatch(/^SIP\/2.0 401/)
-      await leadsTo(104)
+      await expectCallResult(104)
     })
 
     test('a value with dialplan syntax is not sent to Asterisk', async () => {
@@ -405,7 +411,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
 
     test('--undo leaves the files as they were', async () => {
       await a.run('lampfield asterisk setup --undo --yes')
-      expect(await filesOf(a)).toBe(before)
+      expect(await fileChecksumsOf(a)).toBe(before)
     })
   })
 })

@@ -7,10 +7,10 @@ import { once } from 'node:events'
 import { statSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { plain } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 type Files = Readonly<Record<string, string | undefined>>
@@ -22,22 +22,22 @@ const phones = '[phone](!)\ntype=endpoint\n[100](phone)\n[101](phone)\n'
 const modules = (...lines: string[]): string => `[modules]\n${lines.join('\n')}\n`
 
 /** Answers the questions of res_config_curl from a table with the endpoint 100. */
-const database = `require('http').createServer((request, response) => {
+const databaseScript = `require('http').createServer((request, response) => {
   let body = ''
   request.on('data', (part) => (body += part)).on('end', () => {
     const isAsked = request.url.startsWith('/endpoints/') && /^id(=100|.*LIKE=%25)$/.test(body)
     response.end(isAsked ? 'id=100&context=phones\\n' : '')
   })
 }).listen(8099, '127.0.0.1', () => console.log('ready'))`
-const realtime = (more = ''): Files => ({
+const realtimeFiles = (more = ''): Files => ({
   'extconfig.conf': `[settings]\n${['endpoints', 'identifies', 'publishes'].map((table) => `ps_${table} => curl,http://127.0.0.1:8099/${table}\n`).join('')}`,
   'sorcery.conf': `[res_pjsip]\nendpoint=realtime,ps_endpoints\n[res_pjsip_endpoint_identifier_ip]\nidentify=realtime,ps_identifies\n${more}`,
   // The database has replaced this endpoint.
   'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', () => {
-  const life = fileLifetime()
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', () => {
+  const lifetime = fileLifetime()
   let [server, other] = [] as unknown as [PbxServer, PbxServer]
   let hasChanSip = false
 
@@ -45,7 +45,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     await server.killAsterisk()
     await server.startAsterisk()
   }
-  async function write(files: Files): Promise<void> {
+  async function writeFiles(files: Files): Promise<void> {
     for (const [name, content] of Object.entries(files)) {
       if (name.startsWith('../')) await server.run('mkdir /etc/lampfield')
       await (content === undefined
@@ -54,33 +54,33 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     }
   }
   /** A server as Debian installs it, with these files, on which Lampfield has never run. */
-  async function begin(files: Files): Promise<void> {
+  async function resetServer(files: Files): Promise<void> {
     await server.run(
       'systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /var/tmp/asterisk /etc/; : >/var/log/asterisk/messages',
     )
-    await write({ 'pjsip.conf': udp + phones, ...files })
+    await writeFiles({ 'pjsip.conf': udp + phones, ...files })
     await restartAsterisk()
   }
   /** The content, owner and mode of each file. */
-  const filesNow = (): Promise<string> =>
+  const snapshotFiles = (): Promise<string> =>
     server.run(
       'cd /etc; for f in asterisk lampfield; do find $f -type f -exec md5sum {} + -printf "%p %u %m\\n"; done 2>/dev/null | sort',
     )
   /** What a command prints, and its exit code. */
-  const attempt = (command: string): Promise<string> =>
+  const runWithExitCode = (command: string): Promise<string> =>
     server.run(`${command} 2>&1; echo "exit $?"`)
-  const loaded = async (): Promise<string[]> =>
+  const loadedObjects = async (): Promise<string[]> =>
     `${await server.run('asterisk -rx "pjsip list endpoints"; asterisk -rx "pjsip show transports"')}\n`
       .split('\n')
       .filter((line) => /^ ?(Endpoint|Transport): +[^< ]/.test(line) && !line.includes('lampfield'))
 
-  let lamps = 0
-  async function statesFlow(): Promise<void> {
+  let lampCount = 0
+  async function expectStatesReplicate(): Promise<void> {
     for (const [from, to] of [
       [server, other],
       [other, server],
     ] as const) {
-      const lamp = `Custom:lamp${++lamps}`
+      const lamp = `Custom:lamp${++lampCount}`
       await from.console(`devstate change ${lamp} INUSE`)
       await until(async () => (await to.device(lamp)) === 'INUSE')
     }
@@ -90,39 +90,42 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
    * The setup connects, Asterisk restarts with all that it had, and --undo leaves the files as they
    * were.
    */
-  async function works(afterRestart = async (): Promise<void> => {}): Promise<void> {
-    const [files, objects] = [await filesNow(), await loaded()]
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+  async function expectSetupWorks(afterRestart = async (): Promise<void> => {}): Promise<void> {
+    const [files, objects] = [await snapshotFiles(), await loadedObjects()]
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
       /Asterisk is connected[^]*exit 0$/,
     )
-    await statesFlow()
-    expect(await attempt('lampfield asterisk status')).toMatch(/exit 0$/)
+    await expectStatesReplicate()
+    expect(await runWithExitCode('lampfield asterisk status')).toMatch(/exit 0$/)
     await restartAsterisk()
-    expect(await loaded()).toEqual(objects)
-    await statesFlow()
+    expect(await loadedObjects()).toEqual(objects)
+    await expectStatesReplicate()
     await afterRestart()
-    expect(await attempt('lampfield asterisk setup --undo')).toMatch(/exit 0$/)
-    expect(await filesNow()).toBe(files)
+    expect(await runWithExitCode('lampfield asterisk setup --undo')).toMatch(/exit 0$/)
+    expect(await snapshotFiles()).toBe(files)
     expect(await server.console('pjsip list endpoints')).not.toContain('lampfield')
   }
 
   /** The setup and the status give this remedy, and nothing changes. */
-  async function refuses(remedy: RegExp): Promise<void> {
-    const [files, objects] = [await filesNow(), await loaded()]
-    const output = await attempt('lampfield asterisk setup --yes')
+  async function expectSetupRefuses(remedy: RegExp): Promise<void> {
+    const [files, objects] = [await snapshotFiles(), await loadedObjects()]
+    const output = await runWithExitCode('lampfield asterisk setup --yes')
     expect(output).toMatch(remedy)
     expect(output).toMatch(/Nothing was changed.\nexit 1$/)
-    expect(await attempt('lampfield asterisk status')).toMatch(remedy)
-    expect([await filesNow(), await loaded()]).toEqual([files, objects])
+    expect(await runWithExitCode('lampfield asterisk status')).toMatch(remedy)
+    expect([await snapshotFiles(), await loadedObjects()]).toEqual([files, objects])
   }
 
   beforeAll(async () => {
-    ;[server, other] = (await startPbxServers(life, [plain, plain])) as [PbxServer, PbxServer]
+    ;[server, other] = (await startPbxServers(lifetime, [plainAsterisk, plainAsterisk])) as [
+      PbxServer,
+      PbxServer,
+    ]
     hasChanSip = (await server.console('module show like chan_sip')).includes('Running')
     await server.run('cp -a /etc/asterisk /var/tmp/')
     await Promise.all([
       other.run('lampfield asterisk setup --yes'),
-      once(server.spawn(['node', '-e', database]).stdout!, 'data'),
+      once(server.spawn(['node', '-e', databaseScript]).stdout!, 'data'),
     ])
   })
 
@@ -135,11 +138,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
       'Asterisk on the port of the node',
       { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones },
     ],
-    ['endpoints in a database', realtime()],
+    ['endpoints in a database', realtimeFiles()],
     [
       'a database, and a password',
       {
-        ...realtime(),
+        ...realtimeFiles(),
         '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
       },
     ],
@@ -166,8 +169,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
       },
     ],
   ])('works with %s', async (_, files) => {
-    await begin(files)
-    await works()
+    await resetServer(files)
+    await expectSetupWorks()
   })
 
   test.for<[string, Files]>([
@@ -181,8 +184,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     ],
   ])('leaves port 5060 to chan_sip on a server with %s', async ([, files], { skip }) => {
     skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
-    await begin(files)
-    await works(async () => {
+    await resetServer(files)
+    await expectSetupWorks(async () => {
       expect(await server.console('pjsip show transports')).not.toContain(':5060')
       expect(await server.run('ss -lun; cat /var/log/asterisk/messages')).toMatch(
         /^(?![^]*Failed to bind)[^]*0\.0\.0\.0:5060/,
@@ -194,39 +197,39 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     skip,
   }) => {
     skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
-    await begin({ 'pjsip.conf': '' })
-    await write({ 'pjsip.conf': `; New\n${udp}` })
-    await refuses(
+    await resetServer({ 'pjsip.conf': '' })
+    await writeFiles({ 'pjsip.conf': `; New\n${udp}` })
+    await expectSetupRefuses(
       /\[udp\] at \/etc\/asterisk\/pjsip.conf:2 does not run, because port 5060 is taken/,
     )
   })
 
   test('changes nothing if pjsip.conf would not reproduce the running configuration', async () => {
-    await begin({})
-    await write({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
-    await refuses(
+    await resetServer({})
+    await writeFiles({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
+    await expectSetupRefuses(
       /\[101\] is defined at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
     )
-    await write({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
-    await refuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
-    await write({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
-    await refuses(/Asterisk runs with the endpoint 101, which/)
-    await write({ 'pjsip.conf': `${udp}${phones}direct_madia=no\n` })
-    const files = await filesNow()
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+    await writeFiles({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
+    await expectSetupRefuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
+    await writeFiles({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
+    await expectSetupRefuses(/Asterisk runs with the endpoint 101, which/)
+    await writeFiles({ 'pjsip.conf': `${udp}${phones}direct_madia=no\n` })
+    const files = await snapshotFiles()
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
       /has restored all files[^]*gone after a restart[^]*direct_madia[^]*exit 1$/,
     )
-    expect(await filesNow()).toBe(files)
+    expect(await snapshotFiles()).toBe(files)
   })
 
   test('finds an invalid option although the console truncates endpoint and log names', async () => {
     const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
-    await begin({
+    await resetServer({
       'pjsip.conf': endpoint,
       'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n',
     })
-    await write({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+    await writeFiles({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
       /gone after a restart[^]*direct_madia[^]*exit 1$/,
     )
   })
@@ -234,44 +237,44 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
   test('prints working remedies for settings that need a restart of Asterisk', async () => {
     const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
     const files = {
-      ...realtime(),
+      ...realtimeFiles(),
       'sorcery.conf': '[res_pjsip_outbound_publish]\noutbound-publish=realtime,ps_publishes\n',
     }
-    await begin({ ...files, 'pjsip.conf': anonymous })
-    const output = await attempt('lampfield asterisk setup --yes')
+    await resetServer({ ...files, 'pjsip.conf': anonymous })
+    const output = await runWithExitCode('lampfield asterisk setup --yes')
     const [, mapping] =
       /add "(.+)" to \[res_pjsip_outbound_publish\] of \/etc\/asterisk\/sorcery.conf/.exec(
         output,
       ) ?? []
     const [, order] = /write "(.+)" at \/etc\/asterisk\/pjsip.conf:7/.exec(output) ?? []
     expect([mapping, order], output).not.toContain(undefined)
-    await write({
+    await writeFiles({
       'sorcery.conf': `${files['sorcery.conf']}${mapping}\n`,
       'pjsip.conf': anonymous.replace(/endpoint_identifier_order.*/, order!),
     })
     await restartAsterisk()
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
-    await statesFlow()
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    await expectStatesReplicate()
   })
 
   test('asks for confirmation only on its first run', async () => {
-    await begin({
+    await resetServer({
       'pjsip.conf': transport('udp', '10.77.0.1') + phones,
       'voicemail.conf': '[general]\npollmailboxes=yes\n',
     })
-    const files = await filesNow()
-    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(
+    const files = await snapshotFiles()
+    expect(await runWithExitCode('lampfield asterisk setup --dry-run')).toMatch(
       /pjsip.conf: add "#tryinclude pjsip_lampfield.conf"[^]*exit 0$/,
     )
-    expect(await attempt('echo n | lampfield asterisk setup')).toMatch(
+    expect(await runWithExitCode('echo n | lampfield asterisk setup')).toMatch(
       /Nothing was changed.\nexit 1$/,
     )
-    expect(await filesNow()).toBe(files)
-    expect(await attempt('yes | lampfield asterisk setup')).toMatch(
+    expect(await snapshotFiles()).toBe(files)
+    expect(await runWithExitCode('yes | lampfield asterisk setup')).toMatch(
       /same voicemail storage[^]*lampfield invite\nexit 0$/,
     )
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
-    expect(await attempt('lampfield asterisk setup --dry-run')).toBe(
+    expect(await runWithExitCode('lampfield asterisk setup --dry-run')).toBe(
       'No file needs a change.\nexit 0',
     )
 
@@ -280,11 +283,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
       'cd /etc/asterisk; cat pjsip.conf >>/var/tmp/provider; cat /var/tmp/provider >pjsip.conf',
     )
     await restartAsterisk()
-    expect(await attempt('lampfield asterisk status')).toMatch(
+    expect(await runWithExitCode('lampfield asterisk status')).toMatch(
       /"lampfield asterisk setup" must run again[^]*exit 1$/,
     )
-    expect(await attempt('lampfield asterisk setup')).toMatch(/exit 0$/)
-    await statesFlow()
+    expect(await runWithExitCode('lampfield asterisk setup')).toMatch(/exit 0$/)
+    await expectStatesReplicate()
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
   })
 
@@ -295,25 +298,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
       'endpoint=realtime,ps_endpoints',
     ]
     // The list stops at the cache as soon as the file has an endpoint, such as that of the node.
-    await begin({
-      ...realtime(),
+    await resetServer({
+      ...realtimeFiles(),
       'pjsip.conf': udp,
       'sorcery.conf': `[res_pjsip]\n${sources.join('\n')}\n`,
     })
 
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
-    await statesFlow()
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    await expectStatesReplicate()
   })
 
   test('lists the hints whose spelling does not follow other servers', async () => {
     const hints = ['pjsip/T2_101', 'custom:door', 'PJSIP/T2_102', 'Custom:gate']
     const lines = hints.map((hint, index) => `exten => ${index},hint,${hint}\n`)
-    await begin({ 'extensions.conf': `[keys]\n${lines.join('')}` })
+    await resetServer({ 'extensions.conf': `[keys]\n${lines.join('')}` })
     const stateOf = (extension: number): Promise<string> =>
       server.manager.get(`EXTENSION_STATE(${extension}@keys)`)
 
     for (const command of ['setup --dry-run', 'setup --yes', 'status']) {
-      expect((await attempt(`lampfield asterisk ${command}`)).match(/The hint .*/g)).toEqual([
+      expect(
+        (await runWithExitCode(`lampfield asterisk ${command}`)).match(/The hint .*/g),
+      ).toEqual([
         'The hint 0@keys does not follow other servers: write PJSIP/T2_101 instead of pjsip/T2_101.',
         'The hint 1@keys does not follow other servers: write Custom:door instead of custom:door.',
       ])
@@ -329,25 +334,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
   test('reports a masquerading rule that rewrites loopback', async (t) => {
     const nft = (script: string): void =>
       void execFileSync('nsenter', ['--net', '--target', server.pid, 'nft', script])
-    await begin({})
+    await resetServer({})
     nft('add table nat; add chain nat out { type nat hook postrouting priority 100; }')
     t.onTestFinished(() => nft('delete table nat'))
     nft('add rule nat out meta l4proto udp masquerade')
 
-    const output = await attempt('lampfield asterisk setup --yes')
+    const output = await runWithExitCode('lampfield asterisk setup --yes')
     expect(output).toMatch(/arrive from another address.*exclude the interface lo[^]*exit 1$/)
     expect(output).not.toContain('run "lampfield asterisk setup"')
-    expect(await attempt('lampfield asterisk status')).toContain('arrive from another address')
+    expect(await runWithExitCode('lampfield asterisk status')).toContain(
+      'arrive from another address',
+    )
 
     nft('flush table nat; add rule nat out oifname != lo masquerade')
-    expect(await attempt('lampfield asterisk status')).not.toContain('another address')
+    expect(await runWithExitCode('lampfield asterisk status')).not.toContain('another address')
   })
 
   test('notes that polled mailboxes flicker only from Asterisk 17 on, also in a dry run', async () => {
-    await begin({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
+    await resetServer({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
 
-    const dryRun = await attempt('lampfield asterisk setup --dry-run')
-    const realRun = await attempt('lampfield asterisk setup --yes')
+    const dryRun = await runWithExitCode('lampfield asterisk setup --dry-run')
+    const realRun = await runWithExitCode('lampfield asterisk setup --yes')
 
     const isBefore17 = /^Asterisk 1[3-6]\./.test(await server.run('asterisk -V'))
     expect(realRun).toContain('note: Asterisk polls its mailboxes')
@@ -357,32 +364,32 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
   })
 
   test('is requested by asterisk status after an ACL was added', async () => {
-    await begin({})
+    await resetServer({})
     await server.run('lampfield asterisk setup --yes')
     await server.run(
       `printf '[strict]\\ntype=acl\\ndeny=127.0.0.64/26\\n' >>/etc/asterisk/pjsip.conf`,
     )
     await server.console('module reload res_pjsip.so')
-    expect(await attempt('lampfield asterisk status')).toMatch(
+    expect(await runWithExitCode('lampfield asterisk status')).toMatch(
       /pjsip.conf: add "permit=127.0.0.70" to \[strict\][^]*exit 1$/,
     )
   })
 
   test('repairs an Asterisk that a duplicate include and a port conflict have broken', async () => {
-    await begin({})
+    await resetServer({})
     await server.run('lampfield asterisk setup --yes')
-    await write({
+    await writeFiles({
       'pjsip.conf': `${transport('udp', '0.0.0.0:5070')}${phones}#include pjsip_l*.conf\n#include pjsip_lampfield.conf\n`,
     })
     await restartAsterisk()
-    expect(await loaded()).toEqual([])
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
-    expect((await loaded()).join()).toMatch(/100.*101.*0\.0\.0\.0:5070/)
-    await statesFlow()
+    expect(await loadedObjects()).toEqual([])
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    expect((await loadedObjects()).join()).toMatch(/100.*101.*0\.0\.0\.0:5070/)
+    await expectStatesReplicate()
   })
 
   test('does not write a file of root through a link or include of the user asterisk', async () => {
-    await begin({})
+    await resetServer({})
     const asAsterisk = (command: string): Promise<string> =>
       server.run(
         `cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`,
@@ -392,32 +399,36 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
     const before = await target()
     await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
-    await refuses(/pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/)
+    await expectSetupRefuses(
+      /pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/,
+    )
     await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
-    await refuses(/\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/)
+    await expectSetupRefuses(
+      /\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/,
+    )
     await asAsterisk(
       'sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done',
     )
     expect(
-      await attempt('lampfield asterisk setup --yes && lampfield asterisk setup --undo'),
+      await runWithExitCode('lampfield asterisk setup --yes && lampfield asterisk setup --undo'),
     ).toMatch(/exit 0$/)
     expect(await target()).toBe(before)
 
     await server.run('cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .')
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
     expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(
       /^\/opt[^]*include pjsip_lampfield.conf$/,
     )
   })
 
   test('works with a read-only pjsip.conf once that has the include', async (t) => {
-    await begin({
+    await resetServer({
       '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
     })
     const file = '/etc/asterisk/pjsip.conf'
     await server.run(`chown root: ${file}; chmod 644 ${file}; mount --bind ${file} ${file}`)
     t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
-    await refuses(
+    await expectSetupRefuses(
       /pjsip.conf cannot be changed: it is mounted as a single file.* add "#tryinclude pjsip_lampfield.conf"/,
     )
     await server.run(
@@ -425,16 +436,16 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     )
     // Release 0.4.1 left the file open to all.
     for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {
-      expect(await attempt(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
+      expect(await runWithExitCode(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
       expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe(
         'asterisk 600',
       )
     }
-    await statesFlow()
+    await expectStatesReplicate()
   })
 
   test('rolls back completely after Ctrl-C or a refusal by Asterisk', async () => {
-    await begin({
+    await resetServer({
       'sorcery.conf': '[acl]\nacl=config,firewall.conf,criteria=type=acl\n',
       'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',
     })
@@ -442,17 +453,18 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     const user = await server.run(
       'cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk',
     )
-    const outside = `/proc/${server.pid}/root/etc/asterisk/pjsip.conf`
-    execFileSync('setfacl', ['-m', `user:${user}:r`, outside])
+    const pathFromHost = `/proc/${server.pid}/root/etc/asterisk/pjsip.conf`
+    execFileSync('setfacl', ['-m', `user:${user}:r`, pathFromHost])
     const attributes = (): string =>
-      execFileSync('getfacl', ['-np', outside], { encoding: 'utf8' }) + statSync(outside).mtimeMs
-    const now = async (): Promise<string[]> => [
-      await filesNow(),
+      execFileSync('getfacl', ['-np', pathFromHost], { encoding: 'utf8' }) +
+      statSync(pathFromHost).mtimeMs
+    const snapshot = async (): Promise<string[]> => [
+      await snapshotFiles(),
       await server.console('pjsip list endpoints'),
       attributes(),
     ]
-    const before = await now()
-    const isRestored = async (): Promise<void> => expect(await now()).toEqual(before)
+    const before = await snapshot()
+    const expectRestored = async (): Promise<void> => expect(await snapshot()).toEqual(before)
 
     const output = text(
       server.spawn([
@@ -467,11 +479,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     // A terminal sends it to the whole group.
     await server.run('kill -INT -$(cat /var/tmp/pid)')
     expect(await output).toMatch(/has restored all files.\nproblem: The setup was interrupted/)
-    await isRestored()
+    await expectRestored()
 
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
       /has restored all files[^]*127.0.0.70.* did not pass ACL[^]*firewall.conf.*permit=127.0.0.70[^]*exit 1$/,
     )
-    await isRestored()
+    await expectRestored()
   })
 })

@@ -1,25 +1,25 @@
 /** A head office and two branches behind NAT, each with a real Asterisk. */
 import { describe, expect, test } from 'vitest'
 import { Lan } from '../../support/lan.ts'
-import { addRouter, Line } from '../../support/wan-link.ts'
-import { has } from '../../support/machine.ts'
-import { pass, until } from '../../support/wait.ts'
-import { plain } from '../../support/pbx/plain.ts'
+import { addRouter, WanLink } from '../../support/wan-link.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { sleep, until } from '../../support/wait.ts'
+import { plainAsterisk } from '../../support/pbx/plain.ts'
 import { startPbxServers } from '../../support/pbx/server.ts'
 
 describe('branches behind a head office', () => {
-  test.runIf(has('root', 'ip', 'nft', 'perl', 'mmdebstrap'))(
+  test.runIf(hasPrerequisites('root', 'ip', 'nft', 'perl', 'mmdebstrap'))(
     'no lamp changes in any Asterisk when the node of the head office restarts',
     async (t) => {
       const { hosts } = new Lan(t, 2)
       const router = addRouter(hosts)
-      const lines = await Promise.all(
-        [40, 600].map((roundTripMs) => Line.open(t, router, { roundTripMs, nat: true })),
+      const wanLinks = await Promise.all(
+        [40, 600].map((roundTripMs) => WanLink.open(t, router, { roundTripMs, nat: true })),
       )
       const servers = await startPbxServers(
         t,
-        [plain, plain, plain],
-        [hosts[0]!, ...lines.map(({ host }) => host)],
+        [plainAsterisk, plainAsterisk, plainAsterisk],
+        [hosts[0]!, ...wanLinks.map(({ host }) => host)],
         false,
       )
       const lamps = servers.map(({ name }) => `Custom:${name}`)
@@ -45,13 +45,13 @@ describe('branches behind a head office', () => {
         )
       }
       // Until all know which servers are far.
-      await pass(5000)
-      const seenBefore = servers.map(({ manager }) => manager.events.length)
+      await sleep(5000)
+      const eventCountsBefore = servers.map(({ manager }) => manager.events.length)
       await restart()
-      await pass(15_000)
+      await sleep(15_000)
       const changes = servers.flatMap(({ name, manager }, index) =>
         manager.events
-          .slice(seenBefore[index])
+          .slice(eventCountsBefore[index])
           .filter(
             ({ Event, Device = '', State }) =>
               Event === 'DeviceStateChange' && lamps.includes(Device) && State !== 'INUSE',

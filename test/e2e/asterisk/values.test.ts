@@ -1,12 +1,12 @@
 /** The examples of the manual's page on values, with real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { plain } from '../../support/pbx/plain.ts'
-import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/server.ts'
+import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { startPbxServers, type PbxTemplate, type PbxServer } from '../../support/pbx/server.ts'
 
 const endpoint = (name: string | number, context: string, contact: string): string =>
   `[${name}]\ntype = endpoint\ncontext = ${context}\nallow = ulaw\naors = ${name}\n[${name}]\ntype = aor\ncontact = ${contact}\n`
@@ -15,8 +15,8 @@ const names = ['pbx-berlin', 'köln.example.com']
 const desks = ['+4930123', '5002']
 const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
 
-const office = (own: number, other: number): Kind => ({
-  ...plain,
+const officeTemplate = (own: number, other: number): PbxTemplate => ({
+  ...plainAsterisk,
   files: {
     'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
     'pjsip.conf':
@@ -31,12 +31,15 @@ const office = (own: number, other: number): Kind => ({
   },
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
-  const life = fileLifetime()
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
+  const lifetime = fileLifetime()
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(life, [office(0, 1), office(1, 0)])) as [PbxServer, PbxServer]
+    ;[a, b] = (await startPbxServers(lifetime, [officeTemplate(0, 1), officeTemplate(1, 0)])) as [
+      PbxServer,
+      PbxServer,
+    ]
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
     }
@@ -47,37 +50,37 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
   })
 
   test('hot desking: calls ring where the user has logged in, also after a restart of all nodes', async () => {
-    const [first, second] = [await Phone.plug(a, 5001), await Phone.plug(b, 5002)]
-    const knows = (server: PbxServer, desk: string): Promise<void> =>
+    const [first, second] = [await Phone.connect(a, 5001), await Phone.connect(b, 5002)]
+    const untilDeskIs = (server: PbxServer, desk: string): Promise<void> =>
       until(async () => (await server.run('lampfield db get desk 104 || true')) === desk)
-    const rings = async (caller: Phone, desk: Phone): Promise<void> => {
+    const expectRings = async (caller: Phone, desk: Phone): Promise<void> => {
       const dialled = caller.dial('104')
       await until(() => desk.isRinging)
       await hangUpAll([a, b], [first, second])
       await dialled
     }
     expect(await first.dial('*11104')).toBe(200)
-    await knows(b, '+4930123@pbx-berlin')
-    await rings(second, first)
-    await rings(first, first)
+    await untilDeskIs(b, '+4930123@pbx-berlin')
+    await expectRings(second, first)
+    await expectRings(first, first)
     expect(await second.dial('*11104')).toBe(200)
-    await knows(a, '5002@köln.example.com')
+    await untilDeskIs(a, '5002@köln.example.com')
     for (const server of [a, b]) await server.run('systemctl stop lampfield')
     expect(await first.dial('*11104')).toBe(503)
     await a.run('systemctl start lampfield')
-    await knows(a, '5002@köln.example.com')
+    await untilDeskIs(a, '5002@köln.example.com')
     await until(
       async () =>
         (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) ===
         '5002@köln.example.com',
     )
-    await rings(first, second)
+    await expectRings(first, second)
     await b.run('systemctl start lampfield')
     expect(await first.dial('*12104')).toBe(200)
     await until(async () =>
       (await b.run('lampfield check --others 1 || true')).includes('all agree'),
     )
-    await knows(b, '')
+    await untilDeskIs(b, '')
     expect(await second.dial('104')).toBe(480)
   })
 
@@ -99,18 +102,18 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
   })
 
   test('the state of a dead script expires, even across a crash of its node', async () => {
-    const show = (state: string): Promise<void> =>
+    const untilBothShow = (state: string): Promise<void> =>
       until(
         async () =>
           (await a.device('Custom:backup')) === state &&
           (await b.device('Custom:backup')) === state,
       )
     await a.run(`set -e\n${example('values.md', '--for 30s')}`)
-    await show('INUSE')
+    await untilBothShow('INUSE')
     await a.run('lampfield set Custom:backup INUSE --for 3s')
     await a.run('kill -9 $(cat /run/lampfield.pid); sleep 3; systemctl start lampfield')
     await until(async () => (await a.run('lampfield asterisk status || true')).includes('in step'))
-    await show('UNKNOWN')
+    await untilBothShow('UNKNOWN')
     expect(await a.run('lampfield db get visitor 4711')).toBe('lobby')
   })
 })

@@ -4,20 +4,21 @@ import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import { createNode } from '../../../src/index.ts'
 import { bundle } from '../../support/bundle.ts'
 import { cli, startNode } from '../../support/cli.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 /** Resolves as soon as the socket of a new daemon exists. */
 async function startDaemon(t: TestContext, ...flags: string[]) {
   const data = mkdtempSync(join(directory, 'data-'))
   const daemon = await startNode(data, flags)
   t.onTestFinished(() => void daemon.process.kill('SIGKILL'))
-  return (line: string, input?: string) => cli([...line.split(' '), '--data-dir', data], input)
+  return (commandLine: string, input?: string) =>
+    cli([...commandLine.split(' '), '--data-dir', data], input)
 }
 
 describe('a node that is still joining', () => {
@@ -55,7 +56,7 @@ describe('a node whose peer is frozen', () => {
   async function start(t: TestContext, data: string, ...flags: string[]) {
     const daemon = await startNode(data, flags)
     t.onTestFinished(() => void daemon.process.kill('SIGKILL'))
-    const client = new ControlClient(data)
+    const client = new ApiClient(data)
     return { ...daemon, client, address: (await client.node()).addresses[0]! }
   }
 
@@ -65,8 +66,8 @@ describe('a node whose peer is frozen', () => {
     const data = mkdtempSync(join(directory, 'data-'))
     const { client } = await start(t, data, '--peer', peer.address)
 
-    const words = [await bundle('src/cli/main.ts'), 'db', 'deltree', 'cidname', '--data-dir', data]
-    const deletion = spawn(process.execPath, words)
+    const args = [await bundle('src/cli/main.ts'), 'db', 'deltree', 'cidname', '--data-dir', data]
+    const deletion = spawn(process.execPath, args)
     expect(String(await once(deletion.stderr, 'data'))).toContain('waiting for a configured peer')
     deletion.kill('SIGINT')
     await once(deletion, 'exit')

@@ -3,13 +3,13 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { NodeConf } from '../../../src/cli/setup/inspect/node-conf.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
-import { cli, startNode, type CliResult, type StartedNode } from '../../support/cli.ts'
-import { freePort, makeDirectory } from '../../support/machine.ts'
+import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
+import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
-import { publication } from '../../support/pbx/plain.ts'
+import { sipPublicationConfig } from '../../support/pbx/plain.ts'
 import { until } from '../../support/wait.ts'
 
-const sites = makeDirectory()
+const sitesDirectory = makeTempDirectory()
 
 const modules =
   'res_sorcery_{config,memory,astdb} res_pjproject res_pjsip res_pjsip_{endpoint_identifier_ip,pubsub,outbound_publish,publish_asterisk}'
@@ -25,28 +25,28 @@ const pickupListing = `  '_**.' =>  1. Macro(user-callerid)
  * console command with its name.
  */
 function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
-  const directory = mkdtempSync(join(sites, 'site-'))
-  const at = (name: string): string => join(directory, name)
-  for (const name of ['bin', 'etc', 'data', 'console']) mkdirSync(at(name))
-  const asterisk = `echo "  Configuration directory:     ${at('etc')}"
+  const directory = mkdtempSync(join(sitesDirectory, 'site-'))
+  const pathTo = (name: string): string => join(directory, name)
+  for (const name of ['bin', 'etc', 'data', 'console']) mkdirSync(pathTo(name))
+  const asterisk = `echo "  Configuration directory:     ${pathTo('etc')}"
 echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${asteriskPort}"
 printf '%s.so  Module  0  Running  core\\n' ${modules}
 [ "$2" != "dialplan show app-pickup" ] || echo "${pickupListing}"
-[ ! -e "${at('console')}/$2" ] || cat "${at('console')}/$2"
-[ ! -e ${at('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
-  writeFileSync(at('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
+[ ! -e "${pathTo('console')}/$2" ] || cat "${pathTo('console')}/$2"
+[ ! -e ${pathTo('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
+  writeFileSync(pathTo('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
   writeFileSync(
-    at('bin/systemctl'),
-    `#!/bin/sh\necho "$1" > ${at('asked')}\nwhile [ -s ${at('asked')} ]; do sleep 0.1; done\n`,
+    pathTo('bin/systemctl'),
+    `#!/bin/sh\necho "$1" > ${pathTo('asked')}\nwhile [ -s ${pathTo('asked')} ]; do sleep 0.1; done\n`,
     {
       mode: 0o755,
     },
   )
-  writeFileSync(at('asked'), '')
-  writeFileSync(at('etc/pjsip.conf'), pjsipConf, { mode: 0o640, encoding: 'latin1' })
-  writeFileSync(at('etc/pjsip_custom.conf'), '')
-  writeFileSync(at('etc/lampfield.conf'), '')
-  vi.stubEnv('PATH', `${at('bin')}:${process.env['PATH']}`)
+  writeFileSync(pathTo('asked'), '')
+  writeFileSync(pathTo('etc/pjsip.conf'), pjsipConf, { mode: 0o640, encoding: 'latin1' })
+  writeFileSync(pathTo('etc/pjsip_custom.conf'), '')
+  writeFileSync(pathTo('etc/lampfield.conf'), '')
+  vi.stubEnv('PATH', `${pathTo('bin')}:${process.env['PATH']}`)
   onTestFinished(() => void vi.unstubAllEnvs())
   const setup = (flags: readonly string[], input?: string): Promise<CliResult> =>
     cli(
@@ -54,26 +54,32 @@ printf '%s.so  Module  0  Running  core\\n' ${modules}
         'asterisk',
         'setup',
         '--config',
-        at('etc/lampfield.conf'),
+        pathTo('etc/lampfield.conf'),
         '--data-dir',
-        at('data'),
+        pathTo('data'),
         ...flags,
       ],
       input,
     )
   const files = () =>
     Object.fromEntries(
-      readdirSync(at('etc')).map((name) => [name, readFileSync(at(`etc/${name}`), 'latin1')]),
+      readdirSync(pathTo('etc')).map((name) => [
+        name,
+        readFileSync(pathTo(`etc/${name}`), 'latin1'),
+      ]),
     )
-  return { at, setup, files }
+  return { pathTo, setup, files }
 }
 
 /** A site with the files of FreePBX, and these in place of some. */
 function makeFreepbxSite(changed: Readonly<Record<string, string>>) {
   const site = makeSite('[local]\ntype=transport\n')
-  const { 'pjsip.conf': _, ...files } = freepbx({ extensions: [100], grouped: [100] }).files
+  const { 'pjsip.conf': _, ...files } = freepbx({
+    extensions: [100],
+    ringGroupMembers: [100],
+  }).files
   for (const [name, content] of Object.entries({ ...files, ...changed })) {
-    writeFileSync(site.at(`etc/${name}`), content)
+    writeFileSync(site.pathTo(`etc/${name}`), content)
   }
   return site
 }
@@ -82,46 +88,49 @@ describe('asterisk setup with a scripted console', () => {
   test('is idempotent, and --undo restores all files', async () => {
     const sipPort = await freePort()
     const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
-    asterisk.own.set('PJSIP/100', 'INUSE')
+    asterisk.ownStates.set('PJSIP/100', 'INUSE')
     await asterisk.start()
     onTestFinished(() => asterisk.kill())
     // As an old editor on Windows saved it.
-    const { at, setup, files } = makeSite('; Büro\r\n[local]\r\ntype=transport\r\n', asterisk.port)
+    const { pathTo, setup, files } = makeSite(
+      '; Büro\r\n[local]\r\ntype=transport\r\n',
+      asterisk.port,
+    )
     writeFileSync(
-      at('etc/lampfield.conf'),
+      pathTo('etc/lampfield.conf'),
       `; Our PBX\n[asterisk]\nsip_listen = 127.0.0.1:${sipPort}\n\n[hints]\n`,
     )
     const before = files()
 
-    let node: StartedNode | undefined
+    let node: DaemonProcess | undefined
     onTestFinished(async () => void (await node?.stop()))
     /** Runs the setup, and does with the node what systemd is asked for. */
-    const setUp = async (...flags: readonly string[]): Promise<CliResult> => {
+    const runSetupWithSystemd = async (...flags: readonly string[]): Promise<CliResult> => {
       const result = setup(flags)
       for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
-        await until(() => readFileSync(at('asked'), 'utf8') === `${verb}\n`)
+        await until(() => readFileSync(pathTo('asked'), 'utf8') === `${verb}\n`)
         if (verb !== 'start') await node?.stop()
         if (verb !== 'stop') {
-          node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+          node = await startNode(pathTo('data'), ['--config', pathTo('etc/lampfield.conf')])
         }
-        writeFileSync(at('asked'), '')
+        writeFileSync(pathTo('asked'), '')
       }
       return result
     }
 
-    expect(await setUp('--yes')).toMatchObject({
+    expect(await runSetupWithSystemd('--yes')).toMatchObject({
       code: 0,
       out: expect.stringContaining('Asterisk is connected.'),
     })
     await until(
-      async () => (await cli(['get', 'PJSIP/100', '--data-dir', at('data')])).out === 'INUSE\n',
+      async () => (await cli(['get', 'PJSIP/100', '--data-dir', pathTo('data')])).out === 'INUSE\n',
     )
     const after = files()
     expect(after['pjsip.conf']).toBe(`${before['pjsip.conf']}#tryinclude pjsip_lampfield.conf\n`)
-    expect(await setUp()).toMatchObject({ code: 0 })
+    expect(await runSetupWithSystemd()).toMatchObject({ code: 0 })
     expect(files()).toEqual(after)
 
-    expect(await setUp('--undo')).toMatchObject({ code: 0 })
+    expect(await runSetupWithSystemd('--undo')).toMatchObject({ code: 0 })
     expect(files()).toEqual(before)
   })
 
@@ -143,27 +152,30 @@ describe('asterisk setup with a scripted console', () => {
   })
 
   describe('with a custom extension on FreePBX', () => {
-    const ours = '#tryinclude extensions_lampfield.conf\n'
+    const lampfieldInclude = '#tryinclude extensions_lampfield.conf\n'
     const included = '[from-internal-custom]\ninclude => door\n[door]\n'
-    const later = ours + included
+    const includedAfterOurs = lampfieldInclude + included
     const extension = (name: string, steps = 4): string =>
       `exten => ${name},1,NoOp()\n${' same => n(label),NoOp()\n'.repeat(steps - 1)}`
     const planFor = async (custom: string): Promise<string> =>
       (await makeFreepbxSite({ 'extensions_custom.conf': custom }).setup(['--dry-run'])).out
 
     test.each([
-      ['has a caller ID', later + extension('**55/100')],
-      ['has numbered steps', `${later}exten => **55,3,NoOp()\nexten => **55,n,NoOp()\n`],
-      ['is a pattern', later + extension('_**-Nx')],
-      ['is a pattern with sets', later + extension('_[*#][*0-9][5-7]!')],
+      ['has a caller ID', includedAfterOurs + extension('**55/100')],
+      [
+        'has numbered steps',
+        `${includedAfterOurs}exten => **55,3,NoOp()\nexten => **55,n,NoOp()\n`,
+      ],
+      ['is a pattern', includedAfterOurs + extension('_**-Nx')],
+      ['is a pattern with sets', includedAfterOurs + extension('_[*#][*0-9][5-7]!')],
       [
         'is for phones with their own context',
         `[lobby]\ninclude => from-internal-custom\ninclude => door\n[door]\n${extension('**55')}`,
       ],
-      ['matches everything', later + extension('_.')],
+      ['matches everything', includedAfterOurs + extension('_.')],
       [
         'is included at certain times',
-        `${later}include => day,9:00-17:00,*,*,*\n[day]\n${extension('**55')}`,
+        `${includedAfterOurs}include => day,9:00-17:00,*,*,*\n[day]\n${extension('**55')}`,
       ],
       [
         'is in a context that FreePBX includes',
@@ -175,11 +187,14 @@ describe('asterisk setup with a scripted console', () => {
 
     test.each([
       ['is included before ours', included + extension('**55')],
-      ['is not included', `${later}include => door\n[menu]\n${extension('**55')}`],
+      ['is not included', `${includedAfterOurs}include => door\n[menu]\n${extension('**55')}`],
       ['is hidden by the pickup of FreePBX', `[ext-local-custom]\n${extension('_.')}`],
-      ['has three steps', later + extension('**55', 3)],
-      ['has one digit', later + extension('**5')],
-      ['has another code', later + extension('_*X.') + extension('_X.') + extension('**XX')],
+      ['has three steps', includedAfterOurs + extension('**55', 3)],
+      ['has one digit', includedAfterOurs + extension('**5')],
+      [
+        'has another code',
+        includedAfterOurs + extension('_*X.') + extension('_X.') + extension('**XX'),
+      ],
     ])('lists no members if it %s', async (_, custom) => {
       const plan = await planFor(custom)
 
@@ -196,8 +211,8 @@ describe('asterisk setup with a scripted console', () => {
   })
 
   test('points to the FreePBX GUI if there is no UDP transport', async () => {
-    const { at, setup } = makeSite('#include pjsip_custom.conf\n', 5060, 'tcp')
-    writeFileSync(at('etc/extensions.conf'), '#include extensions_additional.conf\n')
+    const { pathTo, setup } = makeSite('#include pjsip_custom.conf\n', 5060, 'tcp')
+    writeFileSync(pathTo('etc/extensions.conf'), '#include extensions_additional.conf\n')
     expect(await setup(['--yes'])).toMatchObject({
       code: 1,
       err: expect.stringContaining('Settings > Asterisk SIP Settings'),
@@ -210,7 +225,7 @@ const transport = '[local]\ntype=transport\n'
 /** The warnings of a dry run, which must succeed, on a site with these files. */
 async function dryRunWith(files: Readonly<Record<string, string>>) {
   const site = makeSite(transport)
-  for (const [name, content] of Object.entries(files)) writeFileSync(site.at(name), content)
+  for (const [name, content] of Object.entries(files)) writeFileSync(site.pathTo(name), content)
 
   const { code, out, err } = await site.setup(['--dry-run'])
   expect(code).toBe(0)
@@ -239,8 +254,8 @@ describe('asterisk setup beside res_corosync', () => {
   })
 
   test('warns before it asks for confirmation, with the menu of FreePBX', async () => {
-    const { at, setup } = makeFreepbxSite({})
-    writeFileSync(at('console/corosync show config'), corosyncConfig('mwi'))
+    const { pathTo, setup } = makeFreepbxSite({})
+    writeFileSync(pathTo('console/corosync show config'), corosyncConfig('mwi'))
     expect((await setup([], 'n\n')).out).toMatch(
       /warning: .*res_corosync.*Admin > Asterisk Modules[^]*Continue\?/,
     )
@@ -251,21 +266,21 @@ describe('status beside res_corosync', () => {
   test('reports maintenance until the module is disabled', async () => {
     const sipPort = await freePort()
     const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
-    asterisk.own.set('PJSIP/100', 'INUSE')
+    asterisk.ownStates.set('PJSIP/100', 'INUSE')
     await asterisk.start()
     onTestFinished(() => asterisk.kill())
 
     // This connection was configured by hand, so the setup has never warned.
-    const { at } = makeSite(transport, asterisk.port)
+    const { pathTo } = makeSite(transport, asterisk.port)
     writeFileSync(
-      at('etc/lampfield.conf'),
+      pathTo('etc/lampfield.conf'),
       `[asterisk]\nmode = bridge\nsip_listen = ${sipPort}\nasterisk = 127.0.0.1:${asterisk.port}\n`,
     )
-    writeFileSync(at('console/corosync show config'), corosyncConfig('device_state'))
-    const node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+    writeFileSync(pathTo('console/corosync show config'), corosyncConfig('device_state'))
+    const node = await startNode(pathTo('data'), ['--config', pathTo('etc/lampfield.conf')])
     onTestFinished(async () => void (await node.stop()))
     const status = async (): Promise<unknown> =>
-      JSON.parse((await cli(['status', '--json', '--data-dir', at('data')])).out)
+      JSON.parse((await cli(['status', '--json', '--data-dir', pathTo('data')])).out)
 
     await expect.poll(status).toMatchObject({
       healthy: false,
@@ -273,10 +288,10 @@ describe('status beside res_corosync', () => {
         expect.objectContaining({ kind: 'corosync', severity: 'maintenance' }),
       ]),
     })
-    const { out } = await cli(['check', '--data-dir', at('data')])
+    const { out } = await cli(['check', '--data-dir', pathTo('data')])
     expect(out).toMatch(/^maintenance: .*res_corosync/m)
 
-    writeFileSync(at('console/corosync show config'), 'No such command\n')
+    writeFileSync(pathTo('console/corosync show config'), 'No such command\n')
     await expect.poll(status).toMatchObject({ healthy: true })
   })
 })
@@ -289,11 +304,13 @@ describe('asterisk setup beside XMPP', () => {
     '[pbx]\r\n Distribute_Events => TRUE ; BLF\r\n',
     '[base](!)\ndistribute_events=yes\n[pbx](base)\n',
   ])('names the line in %j', async (conf) => {
-    const { at, warnings } = await dryRunWith({
+    const { pathTo, warnings } = await dryRunWith({
       'console/module show': running,
       'etc/xmpp.conf': conf,
     })
-    expect(warnings).toContain(`"distribute_events = no" at ${at('etc/xmpp.conf')}:2, and restart`)
+    expect(warnings).toContain(
+      `"distribute_events = no" at ${pathTo('etc/xmpp.conf')}:2, and restart`,
+    )
   })
 
   test.each([
@@ -311,37 +328,39 @@ describe('asterisk setup beside XMPP', () => {
 })
 
 describe('asterisk setup beside SIP publication', () => {
-  const sends = (name: string, event: string, lines = ''): string =>
+  const outboundSection = (name: string, event: string, lines = ''): string =>
     `[${name}]\ntype=outbound-publish\nevent=${event}\n${lines}\n`
-  const accepts = (name: string, lines: string): string =>
+  const inboundSection = (name: string, lines: string): string =>
     `[${name}]\ntype=asterisk-publication\n${lines}\n`
-  const sendsAll = sends('devices', 'asterisk-devicestate') + sends('mailboxes', 'asterisk-mwi')
-  const acceptsDevices = (name: string, filter: string): string =>
-    accepts(name, `mailbox_state=yes\ndevice_state=yes\ndevice_state_filter=${filter}`)
+  const allOutboundSections =
+    outboundSection('devices', 'asterisk-devicestate') +
+    outboundSection('mailboxes', 'asterisk-mwi')
+  const inboundDevicesSection = (name: string, filter: string): string =>
+    inboundSection(name, `mailbox_state=yes\ndevice_state=yes\ndevice_state_filter=${filter}`)
 
   const dryRun = (sections: string, files = {}) =>
     dryRunWith({ 'etc/pjsip.conf': transport + sections, ...files })
   const settingsIn = (warnings: string): string[] => warnings.match(/(?<=^ {2})\w+ = .*/gm) ?? []
 
   test('names the sections, and suggests no settings if they have no filters', async () => {
-    const { at, warnings } = await dryRun('#include old.conf\n', {
-      'etc/old.conf': publication('192.0.2.2'),
+    const { pathTo, warnings } = await dryRun('#include old.conf\n', {
+      'etc/old.conf': sipPublicationConfig('192.0.2.2'),
     })
 
-    expect(warnings).toContain(`[other] at ${at('etc/old.conf')}:21, [other-states] at`)
+    expect(warnings).toContain(`[other] at ${pathTo('etc/old.conf')}:21, [other-states] at`)
     expect(warnings).toMatch(/^warning: .*"Move each server".*step 1\)\.\n$/)
   })
 
   test('ignores its own sections, and publications to a presence server', async () => {
-    const { warnings } = await dryRun(sends('kamailio', 'presence'))
+    const { warnings } = await dryRun(outboundSection('kamailio', 'presence'))
     expect(warnings).toBe('')
   })
 
   test('translates each filter into the setting for the same direction', async () => {
     const { warnings } = await dryRun(
-      sends('devices', 'asterisk-devicestate', '@device_state_filter=^PJSIP/1') +
-        sends('mailboxes', 'asterisk-mwi', '@mailbox_state_filter=^1') +
-        acceptsDevices('pbx2', '^PJSIP/2') +
+      outboundSection('devices', 'asterisk-devicestate', '@device_state_filter=^PJSIP/1') +
+        outboundSection('mailboxes', 'asterisk-mwi', '@mailbox_state_filter=^1') +
+        inboundDevicesSection('pbx2', '^PJSIP/2') +
         'mailbox_state_filter=^2\n',
     )
 
@@ -355,13 +374,15 @@ describe('asterisk setup beside SIP publication', () => {
   })
 
   test('blocks mailboxes if only devices were shared', async () => {
-    const sections = sends('devices', 'asterisk-devicestate') + accepts('pbx2', 'device_state=yes')
+    const sections =
+      outboundSection('devices', 'asterisk-devicestate') +
+      inboundSection('pbx2', 'device_state=yes')
     const { warnings } = await dryRun(sections)
     expect(settingsIn(warnings)).toEqual(['mailboxes_in = ^$', 'mailboxes_out = ^$'])
   })
 
   test('blocks nothing if a database may have more sections', async () => {
-    const { warnings } = await dryRun(acceptsDevices('pbx2', '^PJSIP/'), {
+    const { warnings } = await dryRun(inboundDevicesSection('pbx2', '^PJSIP/'), {
       'etc/sorcery.conf': `[res_pjsip_outbound_publish]
 outbound-publish=config,pjsip.conf,criteria=type=outbound-publish
 outbound-publish=realtime,ps_outbound_publishes\n`,
@@ -375,7 +396,9 @@ outbound-publish=realtime,ps_outbound_publishes\n`,
     ['^PJSIP/2', '', [], true],
   ])('merges the filters %j and %j of two peers', async (first, second, settings, differ) => {
     const { warnings } = await dryRun(
-      sendsAll + acceptsDevices('pbx2', first) + acceptsDevices('pbx3', second),
+      allOutboundSections +
+        inboundDevicesSection('pbx2', first) +
+        inboundDevicesSection('pbx3', second),
     )
 
     expect(settingsIn(warnings)).toEqual(settings)
@@ -388,8 +411,10 @@ outbound-publish=realtime,ps_outbound_publishes\n`,
     ['^Custom:door #1', 'Custom:door #1', 'Custom:door #2'],
     ['^Custom:Büro', 'Custom:Büro', 'Custom:Buro'],
   ])('prints %s so that the node reads the same filter', async (filter, passes, fails) => {
-    const { at, warnings } = await dryRun(sendsAll + acceptsDevices('pbx2', filter))
-    const config = at('etc/lampfield.conf')
+    const { pathTo, warnings } = await dryRun(
+      allOutboundSections + inboundDevicesSection('pbx2', filter),
+    )
+    const config = pathTo('etc/lampfield.conf')
     writeFileSync(config, `[asterisk]\n${settingsIn(warnings).join('\n')}\n`)
 
     const { devicesOut } = new NodeConf({ config }, {}).settings

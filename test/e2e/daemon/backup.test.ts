@@ -9,15 +9,15 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const program = await bundle('src/cli/main.ts')
-const execute = promisify(execFile)
+const execFileAsync = promisify(execFile)
 
-const commands = {
+const stubScripts = {
   lampfield: `exec '${process.execPath}' '${program}' "$@"`,
   // Like systemd it makes the data directory, and returns when the node is ready or has stopped.
   systemctl: `case $1 in
@@ -43,7 +43,7 @@ class Machine {
     for (const folder of ['bin', 'etc/lampfield', 'var/lib/lampfield', 'var/backups']) {
       mkdirSync(this.path(folder), { recursive: true })
     }
-    for (const [name, text] of Object.entries(commands)) {
+    for (const [name, text] of Object.entries(stubScripts)) {
       writeFileSync(this.path(`bin/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 })
     }
     t.onTestFinished(async () => void (await this.run('systemctl stop lampfield')))
@@ -65,29 +65,29 @@ class Machine {
       `${prelude}\n${script}`,
       this.#disk,
     ]
-    return (await execute('ip', ['netns', 'exec', this.host, ...shell])).stdout
+    return (await execFileAsync('ip', ['netns', 'exec', this.host, ...shell])).stdout
   }
 
   /** Waits until the other server agrees, and these are the values. */
-  async shows(values: Readonly<Record<string, string>>): Promise<void> {
-    const ask = (...args: string[]) =>
+  async untilValuesAre(values: Readonly<Record<string, string>>): Promise<void> {
+    const runCli = (...args: string[]) =>
       cli([...args, '--json', '--data-dir', this.path('var/lib/lampfield')])
     await until(async () =>
-      (await ask('check', '--others', '1')).out.includes('"verdict": "agrees"'),
+      (await runCli('check', '--others', '1')).out.includes('"verdict": "agrees"'),
     )
     await expect
-      .poll(async () => JSON.parse((await ask('db', 'show')).out))
+      .poll(async () => JSON.parse((await runCli('db', 'show')).out))
       .toEqual(Object.entries(values).map(([key, value]) => ({ key, value })))
   }
 }
 
 describe("the manual's page on backup", () => {
-  test.runIf(has('root', 'ip', 'unshare', 'mount', 'tar'))(
+  test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount', 'tar'))(
     'has working steps for backup, restore and new hardware',
     async (t) => {
       const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
       const [pbx1, pbx2, spare] = machines as [Machine, Machine, Machine]
-      const both = (script: string): Promise<unknown> =>
+      const runOnBoth = (script: string): Promise<unknown> =>
         Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
       const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
       await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
@@ -98,17 +98,17 @@ describe("the manual's page on backup", () => {
           `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
         )
       }
-      await both('systemctl start lampfield')
+      await runOnBoth('systemctl start lampfield')
       await pbx1.run('lampfield db put desk 1 007')
       await pbx2.run(
         'lampfield db put desk 2 old; lampfield db put desk 3 old; lampfield set Custom:door INUSE; lampfield mwi set 100 2',
       )
       const saved = { 'desk/1': '007', 'desk/2': 'old', 'desk/3': 'old' }
-      await pbx1.shows(saved)
-      await pbx2.shows(saved)
+      await pbx1.untilValuesAre(saved)
+      await pbx2.untilValuesAre(saved)
 
       await pbx1.run(example('backup.md', 'db export'))
-      await both(backUp)
+      await runOnBoth(backUp)
       expect(
         await pbx1.run('stat -c %a /var/backups/lampfield.tar.gz; head -1 /var/backups/*.csv'),
       ).toBe('600\n\ufeffkey,value,expires\n')
@@ -120,38 +120,38 @@ describe("the manual's page on backup", () => {
         'lampfield db del desk 2; lampfield db put desk 3 new; lampfield db put desk 4 new',
       )
       const later = { 'desk/1': '007', 'desk/3': 'new', 'desk/4': 'new' }
-      await pbx2.shows(later)
+      await pbx2.untilValuesAre(later)
       await pbx2.run(restore)
-      await pbx2.shows(later)
-      await pbx1.shows(later)
+      await pbx2.untilValuesAre(later)
+      await pbx1.untilValuesAre(later)
       expect(await pbx2.run('lampfield get Custom:door')).toBe('INUSE\n')
 
       await pbx1.run(example('backup.md', 'db import /var'))
-      await pbx2.shows({ ...saved, 'desk/4': 'new' })
+      await pbx2.untilValuesAre({ ...saved, 'desk/4': 'new' })
 
       // An export that fails leaves the last one. After a restore of all servers, everything of the
       // backup is back.
       await pbx1.run('lampfield db deltree desk')
-      await pbx2.shows({})
-      await both('systemctl stop lampfield')
+      await pbx2.untilValuesAre({})
+      await runOnBoth('systemctl stop lampfield')
       await expect(pbx1.run(example('backup.md', 'db export'))).rejects.toMatchObject({ code: 1 })
       expect(await pbx1.run('cat /var/backups/lampfield-values.csv')).toContain('desk/1')
-      await both(restore)
-      await pbx1.shows(saved)
-      await pbx2.shows(saved)
+      await runOnBoth(restore)
+      await pbx1.untilValuesAre(saved)
+      await pbx2.untilValuesAre(saved)
 
       // Without an archive, the values come from the other server.
       await pbx1.run(
         'systemctl stop lampfield; rm -r /var/lib/lampfield; systemctl start lampfield',
       )
-      await pbx1.shows(saved)
+      await pbx1.untilValuesAre(saved)
 
       await pbx2.run(backUp.replace('systemctl start', 'systemctl disable'))
       await spare.run(
         `systemctl start lampfield; cp ${pbx2.path('var/backups/lampfield.tar.gz')} /var/backups\n${restore}`,
       )
-      await spare.shows(saved)
-      await pbx1.shows(saved)
+      await spare.untilValuesAre(saved)
+      await pbx1.untilValuesAre(saved)
       expect(await pbx1.run(example('backup.md', 'lampfield forget'))).toMatch(
         /pbx2 +left[^]*all agree\n$/,
       )
@@ -163,26 +163,26 @@ describe("the manual's page on backup", () => {
     },
   )
 
-  test.runIf(has('root', 'ip', 'unshare', 'mount'))(
+  test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount'))(
     'is right that only a merged data directory brings deletions to a new cluster',
     async (t) => {
       const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
-      const [production, trial] = machines as [Machine, Machine]
+      const [production, testSystem] = machines as [Machine, Machine]
       await production.run(`lampfield keygen /etc/lampfield/cluster.key
 printf '[general]\\ncluster = office\\nkey_file = cluster.key\\n' >/etc/lampfield/lampfield.conf
 systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2 real`)
-      await trial.run(
+      await testSystem.run(
         'systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1',
       )
       const invitation = await production.run('lampfield invite')
 
-      const beginEmpty = example('backup.md', 'lampfield join')
-      await trial.run(`{ ${beginEmpty} } <<<'${invitation}'; systemctl start lampfield`)
-      await trial.shows({ 'desk/1': 'real', 'desk/2': 'real' })
+      const joinEmptyScript = example('backup.md', 'lampfield join')
+      await testSystem.run(`{ ${joinEmptyScript} } <<<'${invitation}'; systemctl start lampfield`)
+      await testSystem.untilValuesAre({ 'desk/1': 'real', 'desk/2': 'real' })
 
-      await trial.run(`systemctl stop lampfield; cd /var/lib/lampfield
+      await testSystem.run(`systemctl stop lampfield; cd /var/lib/lampfield
 rm -r store; mv store.* store; systemctl start lampfield`)
-      await production.shows({ 'desk/2': 'real' })
+      await production.untilValuesAre({ 'desk/2': 'real' })
     },
   )
 })

@@ -1,20 +1,20 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import { cli, startNode } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
-import { makeDirectory } from '../../support/machine.ts'
-import { pass, until } from '../../support/wait.ts'
-import { addRouter, Line } from '../../support/wan-link.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
+import { sleep, until } from '../../support/wait.ts'
+import { addRouter, WanLink } from '../../support/wan-link.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const checkCount = Number(process.env['CHECKS'] ?? 21)
 
 test('check passes on three daemons, one 40 ms away, that each make 30 changes a second', async (t) => {
   const { hosts } = new Lan(t, 3)
-  const line = await Line.open(t, addRouter(hosts), { roundTripMs: 40 })
+  const wanLink = await WanLink.open(t, addRouter(hosts), { roundTripMs: 40 })
   const directories = await Promise.all(
-    [hosts[0]!, hosts[1]!, line.host].map(async (host) => {
+    [hosts[0]!, hosts[1]!, wanLink.host].map(async (host) => {
       const flags = ['--name', host, '--listen', '0.0.0.0:4001', '--peer', '10.77.0.1']
       const node = await startNode(join(directory, host), flags, undefined, host)
       t.onTestFinished(async () => void (await node.stop('SIGKILL')))
@@ -26,11 +26,11 @@ test('check passes on three daemons, one 40 ms away, that each make 30 changes a
   for (const turn of [0, 1, 2]) await until(async () => (await check(turn)).code === 0)
 
   let isBusy = true
-  const writers = directories.map(async (each, server) => {
-    const client = new ControlClient(each)
+  const writers = directories.map(async (dataDirectory, server) => {
+    const client = new ApiClient(dataDirectory)
     for (let change = 0; isBusy; change += 1) {
       const state = change % 400 < 200 ? 'INUSE' : 'NOT_INUSE'
-      await Promise.all([client.setDeviceState(`PJSIP/${server}${change % 200}`, state), pass(33)])
+      await Promise.all([client.setDeviceState(`PJSIP/${server}${change % 200}`, state), sleep(33)])
     }
   })
 

@@ -5,10 +5,10 @@ import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const program = await bundle('src/cli/main.ts')
 
 /**
@@ -26,7 +26,7 @@ function clockAhead(minutes: number): string[] {
 }
 
 describe('lasting values of real daemons', () => {
-  test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
+  test.runIf(hasPrerequisites('root', 'ip', 'faketime')).for([0, 10])(
     'follow the last write, with a clock that is %i minutes ahead',
     async (minutes, t) => {
       const lan = new Lan(t, 3)
@@ -38,7 +38,7 @@ describe('lasting values of real daemons', () => {
         conf,
         `[reducers]\nlatest = Custom:night*\n[hooks]\non_change = ${hook}\npattern = Custom:*\n`,
       )
-      const dataOf = (name: string): string => join(directory, `${name}${minutes}`)
+      const dataDirectoryOf = (name: string): string => join(directory, `${name}${minutes}`)
       const [first] = ['a', 'b', 'c'].map((name, index) => {
         const start = [
           ...clockAhead(name === 'a' ? minutes : 0),
@@ -50,7 +50,7 @@ describe('lasting values of real daemons', () => {
           '--name',
           name,
           '--data-dir',
-          dataOf(name),
+          dataDirectoryOf(name),
         ]
         const child = spawn('ip', ['netns', 'exec', lan.hosts[index]!, ...start], {
           stdio: 'ignore',
@@ -59,52 +59,60 @@ describe('lasting values of real daemons', () => {
         t.onTestFinished(() => void child.kill('SIGKILL'))
         return child
       })
-      const on = async (name: string, command: string): Promise<string> =>
-        (await cli([...command.split(' '), '--data-dir', dataOf(name)])).out
-      const set = async (name: string, state: string, messages: number): Promise<void> => {
-        await on(name, `set Custom:night ${state}`)
-        await on(name, `mwi set 200@default ${messages}`)
+      const runOn = async (name: string, command: string): Promise<string> =>
+        (await cli([...command.split(' '), '--data-dir', dataDirectoryOf(name)])).out
+      const setStateAndMailbox = async (
+        name: string,
+        state: string,
+        messages: number,
+      ): Promise<void> => {
+        await runOn(name, `set Custom:night ${state}`)
+        await runOn(name, `mwi set 200@default ${messages}`)
       }
-      const show = async (
+      const expectShown = async (
         names: readonly string[],
         state: string,
         messages: number,
       ): Promise<void> => {
         for (const name of names) {
-          await expect.poll(() => on(name, 'get Custom:night')).toBe(`${state}\n`)
-          await expect.poll(() => on(name, 'mwi get 200@default')).toBe(`${messages} new, 0 old\n`)
+          await expect.poll(() => runOn(name, 'get Custom:night')).toBe(`${state}\n`)
+          await expect
+            .poll(() => runOn(name, 'mwi get 200@default'))
+            .toBe(`${messages} new, 0 old\n`)
         }
       }
-      const isFirst = async (status: string): Promise<void> => {
+      const untilFirstServerIs = async (status: string): Promise<void> => {
         for (const name of ['b', 'c']) {
-          await until(async () => new RegExp(`\\ba +${status}`).test(await on(name, 'members')))
+          await until(async () => new RegExp(`\\ba +${status}`).test(await runOn(name, 'members')))
         }
       }
 
-      await isFirst('alive')
-      await until(async () => (await on('a', 'members')) !== '')
-      expect(/The clock of a .* is 10 minutes ahead/.test(await on('b', 'check'))).toBe(minutes > 0)
-      await set('a', 'INUSE', 2)
-      await show(['b', 'c'], 'INUSE', 2)
+      await untilFirstServerIs('alive')
+      await until(async () => (await runOn('a', 'members')) !== '')
+      expect(/The clock of a .* is 10 minutes ahead/.test(await runOn('b', 'check'))).toBe(
+        minutes > 0,
+      )
+      await setStateAndMailbox('a', 'INUSE', 2)
+      await expectShown(['b', 'c'], 'INUSE', 2)
       lan.unplug(lan.hosts[0]!)
-      await isFirst('dead')
-      await set('b', 'NOT_INUSE', 0)
+      await untilFirstServerIs('dead')
+      await setStateAndMailbox('b', 'NOT_INUSE', 0)
       lan.plug(lan.hosts[0]!)
-      await isFirst('alive')
-      await show(['a', 'b', 'c'], 'NOT_INUSE', 0)
+      await untilFirstServerIs('alive')
+      await expectShown(['a', 'b', 'c'], 'NOT_INUSE', 0)
 
-      await set('a', 'INUSE', 1)
-      await show(['b', 'c'], 'INUSE', 1)
+      await setStateAndMailbox('a', 'INUSE', 1)
+      await expectShown(['b', 'c'], 'INUSE', 1)
       first!.kill('SIGKILL')
-      await isFirst('dead')
-      await show(['b', 'c'], 'INUSE', 1)
-      const hooks = (): string[] =>
-        readFileSync(`${dataOf('b')}.hooks`, 'utf8')
+      await untilFirstServerIs('dead')
+      await expectShown(['b', 'c'], 'INUSE', 1)
+      const hookCalls = (): string[] =>
+        readFileSync(`${dataDirectoryOf('b')}.hooks`, 'utf8')
           .trim()
           .split('\n')
-      await expect.poll(hooks).toEqual(['>INUSE', 'INUSE>NOT_INUSE', 'NOT_INUSE>INUSE'])
-      await set('c', 'NOT_INUSE', 0)
-      await show(['b', 'c'], 'NOT_INUSE', 0)
+      await expect.poll(hookCalls).toEqual(['>INUSE', 'INUSE>NOT_INUSE', 'NOT_INUSE>INUSE'])
+      await setStateAndMailbox('c', 'NOT_INUSE', 0)
+      await expectShown(['b', 'c'], 'NOT_INUSE', 0)
     },
   )
 })

@@ -4,12 +4,12 @@ import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { cli, startNode, type CliResult, type StartedNode } from '../../support/cli.ts'
+import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
 import { run } from '../../../src/cli/program.ts'
-import { freePort, makeDirectory } from '../../support/machine.ts'
+import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const conf = join(directory, 'lampfield.conf')
 const hook = join(directory, 'hook')
 const hookLog = join(directory, 'hook.log')
@@ -20,10 +20,10 @@ const alpha = (...args: readonly string[]): Promise<CliResult> =>
 const beta = (...args: readonly string[]): Promise<CliResult> =>
   cli([...args, '--data-dir', join(directory, 'beta')])
 
-const betaShows = (device: string, state: string): Promise<void> =>
+const untilBetaShows = (device: string, state: string): Promise<void> =>
   until(async () => (await beta('get', device)).out.trim() === state)
 
-let nodes: { alpha: StartedNode; beta: StartedNode }
+let nodes: { alpha: DaemonProcess; beta: DaemonProcess }
 
 beforeAll(async () => {
   writeFileSync(hook, `#!/bin/sh\necho "$@" >> ${hookLog}\n`)
@@ -45,21 +45,21 @@ afterAll(async () => {
 describe('the commands of running daemons', () => {
   test('set and unset change the state on the other server', async () => {
     expect(await alpha('set', 'Custom:lamp', 'inuse')).toEqual({ code: 0, out: '', err: '' })
-    await betaShows('Custom:lamp', 'INUSE')
+    await untilBetaShows('Custom:lamp', 'INUSE')
     expect((await beta('devices', 'Custom:*')).out).toBe('DEVICE       STATE\nCustom:lamp  INUSE\n')
     expect(JSON.parse((await beta('devices', '--json')).out)).toEqual([
       { name: 'Custom:lamp', state: 'INUSE' },
     ])
     expect((await alpha('hints')).out).toContain('1234@default  Custom:lamp&PJSIP/alice  InUse')
     expect((await alpha('unset', 'Custom:lamp')).code).toBe(0)
-    await betaShows('Custom:lamp', 'INVALID')
+    await untilBetaShows('Custom:lamp', 'INVALID')
   })
 
   test('explain shows the entry of each server, and their history', async () => {
     await alpha('set', 'PJSIP/alice', 'INUSE')
-    await betaShows('PJSIP/alice', 'INUSE')
+    await untilBetaShows('PJSIP/alice', 'INUSE')
     await beta('set', 'PJSIP/alice', 'RINGING')
-    await betaShows('PJSIP/alice', 'RINGINUSE')
+    await untilBetaShows('PJSIP/alice', 'RINGINUSE')
     const { out } = await beta('explain', 'PJSIP/alice', '--since', '1h')
     expect(out).toMatch(/ {2}alpha reports INUSE\n/)
     expect(out).toMatch(/ {2}PJSIP\/alice: INUSE -> RINGINUSE by beta\n/)
@@ -183,12 +183,12 @@ describe('the commands of running daemons', () => {
   })
 
   test('watch resumes after a restart of the node', async () => {
-    const start = (): Promise<StartedNode> => startNode(join(directory, 'watched'))
+    const start = (): Promise<DaemonProcess> => startNode(join(directory, 'watched'))
     const node = await start()
     const [stdout, stderr] = [new PassThrough(), new PassThrough()]
-    let seen = ''
+    let output = ''
     for (const stream of [stdout, stderr]) {
-      stream.on('data', (part: Buffer) => (seen += part.toString()))
+      stream.on('data', (chunk: Buffer) => (output += chunk.toString()))
     }
     void run(['watch', '--data-dir', join(directory, 'watched')], {
       env: {},
@@ -199,13 +199,13 @@ describe('the commands of running daemons', () => {
     const change = (state: string): Promise<void> =>
       until(async () => {
         await cli(['set', 'PJSIP/dora', state, '--data-dir', join(directory, 'watched')])
-        return seen.includes(`-> ${state} by`)
+        return output.includes(`-> ${state} by`)
       })
     await change('INUSE')
     await node.stop()
-    await until(() => seen.includes('waiting until it is back'))
+    await until(() => output.includes('waiting until it is back'))
     const next = await start()
-    await until(() => seen.includes('connected again'))
+    await until(() => output.includes('connected again'))
     await change('BUSY')
     await next.stop()
   })
@@ -265,7 +265,7 @@ describe('the daemon', () => {
 
   test('keeps its states on other servers while systemd restarts it', async () => {
     await alpha('set', 'Custom:restart', 'INUSE')
-    await betaShows('Custom:restart', 'INUSE')
+    await untilBetaShows('Custom:restart', 'INUSE')
     expect(await nodes.alpha.stop('SIGUSR2')).toBe(0)
     expect((await beta('get', 'Custom:restart')).out).toBe('INUSE\n')
     writeFileSync(conf, '')

@@ -10,29 +10,29 @@ import { promisify } from 'node:util'
 import { createNode, defineChannel, isFiniteNumber, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { systemClock } from '../../../src/cluster/environment.ts'
-import { ControlClient, socketPath } from '../../../src/control/client/client.ts'
+import { ApiClient, controlSocketPath } from '../../../src/control/client/client.ts'
 import {
   conditionKinds,
-  sentenceOf,
+  formatCondition,
   type Condition,
   type ConditionKind,
 } from '../../../src/model/condition.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { bundle } from '../../support/bundle.ts'
-import { cli, startNode, type StartedNode } from '../../support/cli.ts'
+import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
-import { freePort, has, makeDirectory } from '../../support/machine.ts'
+import { freePort, hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const entityId = '02:00:00:00:00:01'
 const numbersDb = defineChannel({ name: 'shared_db', value: isFiniteNumber })
 
 class Daemon {
   readonly home = mkdtempSync(join(directory, 'home-'))
   readonly data = join(this.home, 'data')
-  readonly client = new ControlClient(this.data)
-  node!: StartedNode
+  readonly client = new ApiClient(this.data)
+  node!: DaemonProcess
   address = ''
 
   constructor(
@@ -73,7 +73,7 @@ class Daemon {
     await this.start(
       `${settings}\n[asterisk]\nmode = bridge\nsip_listen = ${port}\nasterisk = ${asterisk.port}`,
     )
-    await until(async () => (await this.ask('asterisk status')).out.includes('in step'))
+    await until(async () => (await this.runCli('asterisk status')).out.includes('in step'))
     return asterisk
   }
 
@@ -91,17 +91,17 @@ class Daemon {
     return node
   }
 
-  ask(line: string) {
+  runCli(line: string) {
     return cli([...line.split(' '), '--data-dir', this.data])
   }
 
-  runs(): string {
+  hookCalls(): string {
     return readFileSync(join(this.home, 'runs'), 'utf8')
   }
 
   async metrics(): Promise<string> {
     const [response] = await once(
-      get({ socketPath: socketPath(this.data), path: '/metrics' }),
+      get({ socketPath: controlSocketPath(this.data), path: '/metrics' }),
       'response',
     )
     return text(response as IncomingMessage)
@@ -119,8 +119,8 @@ class Daemon {
     return textOf(Banners({ live: { node: await this.client.node() } }))
   }
 
-  async find(kind: string): Promise<Condition | undefined> {
-    return (await this.client.node()).conditions?.find((each) => each.kind === kind)
+  async findCondition(kind: string): Promise<Condition | undefined> {
+    return (await this.client.node()).conditions?.find((condition) => condition.kind === kind)
   }
 
   #configure(settings: string): void {
@@ -132,10 +132,10 @@ class Daemon {
 }
 
 /** Causes a condition, and returns what ends it. */
-type Cause = (daemon: Daemon) => Promise<() => unknown>
+type ConditionTrigger = (daemon: Daemon) => Promise<() => unknown>
 
-const byNode =
-  (options: NodeOptions, settings = '', act = (_: Node): unknown => undefined): Cause =>
+const triggerByNode =
+  (options: NodeOptions, settings = '', act = (_: Node): unknown => undefined): ConditionTrigger =>
   async (daemon) => {
     await daemon.start(settings)
     const node = await daemon.addNode(options)
@@ -144,8 +144,8 @@ const byNode =
   }
 
 /** On a full disk the lock of the store does not keep a second daemon away. */
-async function startSecond({ data }: Daemon): Promise<unknown> {
-  const words = [
+async function startSecondDaemon({ data }: Daemon): Promise<unknown> {
+  const args = [
     await bundle('src/cli/main.ts'),
     'start',
     '--no-mdns',
@@ -154,7 +154,7 @@ async function startSecond({ data }: Daemon): Promise<unknown> {
     '--data-dir',
     data,
   ]
-  return promisify(execFile)(process.execPath, words, { timeout: 30_000 })
+  return promisify(execFile)(process.execPath, args, { timeout: 30_000 })
 }
 
 /** A port that accepts connections, and is silent. */
@@ -165,24 +165,24 @@ async function occupyPort(t: TestContext) {
   return { server, address: `127.0.0.1:${(server.address() as AddressInfo).port}` }
 }
 
-const causes: Partial<Record<ConditionKind, Cause>> = {
+const triggers: Partial<Record<ConditionKind, ConditionTrigger>> = {
   async 'server-dead'(daemon) {
     await daemon.start()
     const other = await new Daemon(daemon.t, 'pbx2').start(`peer = ${daemon.address}`)
-    await until(async () => (await daemon.ask('check --others 1')).code === 0)
+    await until(async () => (await daemon.runCli('check --others 1')).code === 0)
     await other.node.stop('SIGKILL')
-    await until(() => daemon.runs().includes('server-dead'))
+    await until(() => daemon.hookCalls().includes('server-dead'))
 
     await daemon.node.stop('SIGUSR2')
     await daemon.start()
     expect(await daemon.metrics()).toContain('lampfield_members{status="dead"} 1')
-    return () => daemon.ask('forget pbx2')
+    return () => daemon.runCli('forget pbx2')
   },
 
   async asterisk(daemon) {
     const asterisk = await daemon.startPbx()
     asterisk.kill()
-    await until(async () => (await daemon.ask('asterisk status')).out.includes('Start Asterisk'))
+    await until(async () => (await daemon.runCli('asterisk status')).out.includes('Start Asterisk'))
     return () => asterisk.start()
   },
 
@@ -236,7 +236,7 @@ const causes: Partial<Record<ConditionKind, Cause>> = {
   },
 
   async 'not-kept'(daemon) {
-    if (!has('root', 'mount')) daemon.t.skip()
+    if (!hasPrerequisites('root', 'mount')) daemon.t.skip()
     mkdirSync(daemon.data)
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=256k', 'tmpfs', daemon.data])
     daemon.t.onTestFinished(() => void execFileSync('umount', [daemon.data]))
@@ -244,8 +244,8 @@ const causes: Partial<Record<ConditionKind, Cause>> = {
 
     const filler = join(daemon.data, 'filler')
     expect(() => appendFileSync(filler, Buffer.alloc(300_000))).toThrow('ENOSPC')
-    await until(async () => (await daemon.ask(`db put a b ${'x'.repeat(1000)}`)).code === 1)
-    await expect(startSecond(daemon)).rejects.toThrow('another node uses')
+    await until(async () => (await daemon.runCli(`db put a b ${'x'.repeat(1000)}`)).code === 1)
+    await expect(startSecondDaemon(daemon)).rejects.toThrow('another node uses')
     return () => writeFileSync(filler, '')
   },
 
@@ -273,68 +273,75 @@ const causes: Partial<Record<ConditionKind, Cause>> = {
     return () => node.start()
   },
 
-  'entity-conflict': byNode({ entityId }, `entity_id = ${entityId}`),
-  'clock-differs': byNode({ clock: { ...systemClock, wallMs: () => Date.now() + 600_000 } }),
-  'heartbeat-differs': byNode({ heartbeatMs: 900 }),
-  'channel-differs': byNode({ latestDevices: ['Custom:night'] }),
-  'entry-limit': byNode({}, 'entries_max = 1000', async (node) => {
+  'entity-conflict': triggerByNode({ entityId }, `entity_id = ${entityId}`),
+  'clock-differs': triggerByNode({ clock: { ...systemClock, wallMs: () => Date.now() + 600_000 } }),
+  'heartbeat-differs': triggerByNode({ heartbeatMs: 900 }),
+  'channel-differs': triggerByNode({ latestDevices: ['Custom:night'] }),
+  'entry-limit': triggerByNode({}, 'entries_max = 1000', async (node) => {
     for (let number = 0; number < 950; number += 1) {
       await node.set('device_state', `PJSIP/${number}`, 'INUSE')
     }
   }),
-  'value-refused': byNode({ channels: [numbersDb] }, '', (node) =>
+  'value-refused': triggerByNode({ channels: [numbersDb] }, '', (node) =>
     node.set(numbersDb, 'desk/104', 5001),
   ),
 }
 
 describe('invariant 21: all surfaces of a daemon', () => {
   test('are tested here, but for conditions that need a tunnel or a real Asterisk', () => {
-    expect(Object.keys(conditionKinds).filter((kind) => !(kind in causes))).toEqual([
+    expect(Object.keys(conditionKinds).filter((kind) => !(kind in triggers))).toEqual([
       'stalled',
       'setup',
       'corosync',
     ])
   })
 
-  test.concurrent.for(Object.entries(causes))('report %s and its end', async ([kind, cause], t) => {
-    const { expect } = t
-    const daemon = new Daemon(t)
-    const end = await cause(daemon)
+  test.concurrent.for(Object.entries(triggers))(
+    'report %s and its end',
+    async ([kind, trigger], t) => {
+      const { expect } = t
+      const daemon = new Daemon(t)
+      const clearCondition = await trigger(daemon)
 
-    const severity = kind === 'joining' ? 'pending' : conditionKinds[kind as ConditionKind].severity
-    await expect.poll(() => daemon.find(kind)).toMatchObject({ severity })
-    if (kind !== 'joining') await until(async () => (await daemon.client.node()).joined === true)
-    const condition = (await daemon.find(kind))!
-    const { server } = condition
-    // Each retry of LevelDB fails at another file, and the log and the hook have the first message.
-    const sentence = sentenceOf(condition).replace(/\(IO error.*/, '')
-    const code = severity === 'note' ? 0 : 1
+      const severity =
+        kind === 'joining' ? 'pending' : conditionKinds[kind as ConditionKind].severity
+      await expect.poll(() => daemon.findCondition(kind)).toMatchObject({ severity })
+      if (kind !== 'joining') await until(async () => (await daemon.client.node()).joined === true)
+      const condition = (await daemon.findCondition(kind))!
+      const { server } = condition
+      // Each retry of LevelDB fails at another file, and the log and the hook have the first message.
+      const message = formatCondition(condition).replace(/\(IO error.*/, '')
+      const code = severity === 'note' ? 0 : 1
 
-    // A dead server has a line of its own in a check, and a banner of its own.
-    const isDead = kind === 'server-dead'
-    const line = `${severity}: ${sentence}`
-    expect(await daemon.ask('status')).toMatchObject({ code, out: expect.stringContaining(line) })
-    expect(await daemon.ask('check')).toMatchObject({
-      code,
-      out: expect.stringContaining(isDead ? 'has crashed' : line),
-    })
-    expect(await daemon.client.check()).toMatchObject({ agreed: code === 0 })
-    expect(await daemon.banners()).toContain(isDead ? `${server}: crashed` : sentence)
-    await expect.poll(() => daemon.node.log()).toContain(sentence)
+      // A dead server has a line of its own in a check, and a banner of its own.
+      const isDead = kind === 'server-dead'
+      const line = `${severity}: ${message}`
+      expect(await daemon.runCli('status')).toMatchObject({
+        code,
+        out: expect.stringContaining(line),
+      })
+      expect(await daemon.runCli('check')).toMatchObject({
+        code,
+        out: expect.stringContaining(isDead ? 'has crashed' : line),
+      })
+      expect(await daemon.client.check()).toMatchObject({ agreed: code === 0 })
+      expect(await daemon.banners()).toContain(isDead ? `${server}: crashed` : message)
+      await expect.poll(() => daemon.node.log()).toContain(message)
 
-    const metrics = await daemon.metrics()
-    expect(metrics).toContain(`{kind="${kind}",severity="${severity}",server="${server}"} 1`)
-    expect(/^lampfield_alarms [1-9]/m.test(metrics)).toBe(severity === 'alarm')
+      const metrics = await daemon.metrics()
+      expect(metrics).toContain(`{kind="${kind}",severity="${severity}",server="${server}"} 1`)
+      expect(/^lampfield_alarms [1-9]/m.test(metrics)).toBe(severity === 'alarm')
 
-    const runsHook = severity === 'alarm' || kind === 'unheard'
-    await expect
-      .poll(() => daemon.runs().includes(`${kind} begun ${server} ${sentence}`))
-      .toBe(runsHook)
+      const runsHook = severity === 'alarm' || kind === 'unheard'
+      await expect
+        .poll(() => daemon.hookCalls().includes(`${kind} begun ${server} ${message}`))
+        .toBe(runsHook)
 
-    await end()
-    await expect.poll(() => daemon.find(kind)).toBeUndefined()
-    await expect.poll(() => daemon.runs().includes(`${kind} over ${server}`)).toBe(runsHook)
-    await expect.poll(() => daemon.ask('status')).toMatchObject({ code: 0 })
-    await expect.poll(() => daemon.metrics()).toContain('\nlampfield_alarms 0')
-  })
+      await clearCondition()
+      await expect.poll(() => daemon.findCondition(kind)).toBeUndefined()
+      await expect.poll(() => daemon.hookCalls().includes(`${kind} over ${server}`)).toBe(runsHook)
+      await expect.poll(() => daemon.runCli('status')).toMatchObject({ code: 0 })
+      await expect.poll(() => daemon.metrics()).toContain('\nlampfield_alarms 0')
+    },
+  )
 })

@@ -3,18 +3,20 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, test as anyTest } from 'vitest'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
 
-const test = anyTest.runIf(has('root', 'unshare', 'ip', 'mount', 'curl', 'script', 'setpriv'))
+const test = anyTest.runIf(
+  hasPrerequisites('root', 'unshare', 'ip', 'mount', 'curl', 'script', 'setpriv'),
+)
 /** Inside the package, so that examples can import it by its name. */
-const scratch = join(root, '.artifacts', 'readme')
+const scratchDirectory = join(root, '.artifacts', 'readme')
 
 /**
  * Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an
  * empty home, /tmp and /var/lib.
  */
-function run(script: string): string {
+function runIsolated(script: string): string {
   const prelude = `set -eu
 ip link set lo up
 mount -t tmpfs tmpfs /mnt
@@ -50,8 +52,8 @@ cd /mnt/lampfield
 
 beforeAll(() => {
   execFileSync('npm', ['run', 'build'], { cwd: root })
-  rmSync(scratch, { recursive: true, force: true })
-  mkdirSync(scratch, { recursive: true })
+  rmSync(scratchDirectory, { recursive: true, force: true })
+  mkdirSync(scratchDirectory, { recursive: true })
 })
 
 describe('the commands of README and the manual', () => {
@@ -63,7 +65,7 @@ describe('the commands of README and the manual', () => {
     expect(example('README.md', '--web')).toMatch(/^npx lampfield demo --web /)
     // bench.test.ts runs it.
     expect(example('README.md', 'npm run bench')).toMatch(/^npm run bench /)
-    const output = run(`npm start >/mnt/log 2>&1 &
+    const output = runIsolated(`npm start >/mnt/log 2>&1 &
 until grep 'looking for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
     expect(output).toContain('looking for the cluster lampfield')
@@ -74,12 +76,14 @@ ${demo}`)
     expect(output).toMatch(/(pbx\d ● RINGINUSE, Bob +){3}/)
     // Closing its terminal must not leave its nodes behind.
     expect(
-      run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home'),
+      runIsolated(
+        'TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home',
+      ),
     ).toBe('')
   })
 
   test('start two nodes that share a state and serve the page', () => {
-    const output = run(`${example('README.md', 'lampfield start')}
+    const output = runIsolated(`${example('README.md', 'lampfield start')}
 curl -fsS http://127.0.0.1:8090/`)
 
     expect(output).toMatch(/^INUSE$/m)
@@ -87,7 +91,7 @@ curl -fsS http://127.0.0.1:8090/`)
   })
 
   test('print working next steps in a terminal', () => {
-    const output = run(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
+    const output = runIsolated(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
 until grep -q 'open the page' /mnt/log; do kill -0 $!; sleep 0.2; done
 printed() { grep "$1" /mnt/log | grep -o 'npm start -- [[:print:]]*'; }
 eval "$(printed 'second node')" >/dev/null &
@@ -105,7 +109,7 @@ until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
     ['only its data', 'true'],
     ['also a key', "printf '[general]\\nkey_file = cluster.key\\n' >lampfield.conf"],
   ])('print a working start command beside a service with %s', ([, configure]) => {
-    const output = run(`mkdir -m 700 /var/lib/lampfield
+    const output = runIsolated(`mkdir -m 700 /var/lib/lampfield
 mkdir -p /etc/lampfield
 (cd /etc/lampfield; lampfield keygen cluster.key; ${configure})
 chown nobody /mnt/home
@@ -122,7 +126,7 @@ until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
     const [set, get] = example('tutorial.md', 'lampfield get').split('\n')
     const untilShown = (state: string): string =>
       `until ${get} | grep -x ${state}; do sleep 0.2; done`
-    const output = run(`${alpha} >/dev/null 2>&1 &
+    const output = runIsolated(`${alpha} >/dev/null 2>&1 &
 ${beta} >/dev/null 2>&1 &
 until npx lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
 ${set}
@@ -145,7 +149,7 @@ ${untilShown('RINGINUSE')}`)
       'npm install --global ./lampfield-*.tgz',
       'true',
     )
-    const output = run(`${commands}
+    const output = runIsolated(`${commands}
 lampfield asterisk config
 lampfield keygen /etc/lampfield/cluster.key
 sed -i 's/^;* *mode = .*/mode = bridge/; s/^;* *key_file = .*/key_file = \\/etc\\/lampfield\\/cluster.key/' /etc/lampfield/lampfield.conf
@@ -157,7 +161,7 @@ cat /etc/systemd/system/lampfield.service`)
   })
 
   test('diagnose a wrong lamp and monitor a node', () => {
-    const output = run(`useradd --system lampfield && mkdir -p /etc/lampfield
+    const output = runIsolated(`useradd --system lampfield && mkdir -p /etc/lampfield
 ${example('monitoring.md', 'urandom')}
 echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
 lampfield start --name paris >/dev/null &
@@ -173,8 +177,8 @@ lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield
   })
 
   test('run the shortest example of the library', () => {
-    writeFileSync(join(scratch, 'count.mjs'), example('README.md', 'createNode'))
-    const output = run(`node .artifacts/readme/count.mjs >/mnt/log &
+    writeFileSync(join(scratchDirectory, 'count.mjs'), example('README.md', 'createNode'))
+    const output = runIsolated(`node .artifacts/readme/count.mjs >/mnt/log &
 until grep -qx 1 /mnt/log; do sleep 0.2; done
 node .artifacts/readme/count.mjs >/mnt/second &
 until grep -qx 2 /mnt/log && grep -qx 2 /mnt/second; do sleep 0.2; done
@@ -186,7 +190,7 @@ cat /mnt/log`)
   })
 
   test('run the example of virtual time', () => {
-    writeFileSync(join(scratch, 'online.test.ts'), example('library.md', 'VirtualCluster'))
-    expect(run('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
+    writeFileSync(join(scratchDirectory, 'online.test.ts'), example('library.md', 'VirtualCluster'))
+    expect(runIsolated('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
   })
 })

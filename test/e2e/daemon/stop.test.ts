@@ -6,12 +6,12 @@ import { join } from 'node:path'
 import { describe, expect, test, vi, type TestContext } from 'vitest'
 import { createNode } from '../../../src/index.ts'
 import { cli, startNode } from '../../support/cli.ts'
-import { makeDirectory } from '../../support/machine.ts'
-import { pass, until } from '../../support/wait.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
+import { sleep, until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
-function newServer(t: TestContext, hook = '') {
+function createServer(t: TestContext, hook = '') {
   const data = mkdtempSync(join(directory, 'data-'))
   const conf = join(data, 'lampfield.conf')
   writeFileSync(join(data, 'hook'), `#!/bin/sh\ncd ${data}\ntouch begun\n${hook}\n`, {
@@ -48,7 +48,7 @@ describe('a stop', () => {
   test('for a restart keeps the lamps on, and cuts off a slow hook', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
     await other.start()
-    const server = newServer(t, 'sleep 9')
+    const server = createServer(t, 'sleep 9')
     const first = await server.start('--peer', other.addresses()[0]!)
     await other.settled()
     await server.triggerHook()
@@ -60,7 +60,7 @@ describe('a stop', () => {
   })
 
   test('for a restart repeats the hook that it has cut off', async (t) => {
-    const server = newServer(t, 'mkdir first && sleep 9; touch finished-$4')
+    const server = createServer(t, 'mkdir first && sleep 9; touch finished-$4')
     const first = await server.start()
     await server.triggerHook()
 
@@ -70,7 +70,7 @@ describe('a stop', () => {
   })
 
   test('for a restart reports a state that went back while its hook was cut off', async (t) => {
-    const server = newServer(t, 'touch from-$3-to-$4; mkdir first && sleep 9')
+    const server = createServer(t, 'touch from-$3-to-$4; mkdir first && sleep 9')
     const first = await server.start()
     await server.triggerHook()
     await cli(['unset', 'Custom:door', '--data-dir', server.data])
@@ -83,7 +83,7 @@ describe('a stop', () => {
   test('leaves no frozen states in the cluster while a hook still runs', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
     await other.start()
-    const server = newServer(t, 'until [ -e dropped ]; do sleep 0.1; done; touch finished')
+    const server = createServer(t, 'until [ -e dropped ]; do sleep 0.1; done; touch finished')
     const daemon = await server.start('--peer', other.addresses()[0]!)
     await server.triggerHook()
     await other.until(() => other.get('device_state', 'Custom:door'))
@@ -96,7 +96,7 @@ describe('a stop', () => {
   })
 
   test('cuts off a slow hook', async (t) => {
-    const server = newServer(t, 'sleep 20')
+    const server = createServer(t, 'sleep 20')
     const daemon = await server.start()
     await server.triggerHook()
 
@@ -105,7 +105,7 @@ describe('a stop', () => {
   })
 
   test('lets a quick hook finish', async (t) => {
-    const server = newServer(t, 'sleep 1; touch finished')
+    const server = createServer(t, 'sleep 1; touch finished')
     const daemon = await server.start()
     await server.triggerHook()
 
@@ -114,21 +114,21 @@ describe('a stop', () => {
   })
 
   test('lets an HTTP request finish', async (t) => {
-    const server = newServer(t)
+    const server = createServer(t)
     const daemon = await server.start()
     const upload = await server.beginUpload()
 
     const [[response], exitCode] = await Promise.all([
       once(upload, 'response'),
       daemon.stop(),
-      pass(500).then(() => upload.end('{"value":"5001"}')),
+      sleep(500).then(() => upload.end('{"value":"5001"}')),
     ])
     expect(response.statusCode).toBe(204)
     expect(exitCode).toBe(0)
   })
 
   test('logs the HTTP request that it cuts off', async (t) => {
-    const server = newServer(t)
+    const server = createServer(t)
     const daemon = await server.start()
     const upload = await server.beginUpload()
 
@@ -139,7 +139,7 @@ describe('a stop', () => {
 
 describe('a reload', () => {
   test('ends the event streams of a replaced token, and no others', async (t) => {
-    const server = newServer(t)
+    const server = createServer(t)
     const replacedFile = join(server.data, 'token')
     const keptFile = join(server.data, 'read-token')
     writeFileSync(replacedFile, 'the-token-that-is-replaced', { mode: 0o600 })

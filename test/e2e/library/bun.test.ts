@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { root } from '../../support/manual-pages.ts'
-import { Server } from '../../support/servers.ts'
+import { NodeProcess } from '../../support/servers.ts'
 
 describe('a node under Bun', () => {
   test('exchanges states with one under Node.js, with a cluster key', async (t) => {
@@ -26,7 +26,7 @@ describe('a node under Bun', () => {
       ],
       { stdio: 'pipe' },
     )
-    const server = await Server.start(t, { clusterKey: new Uint8Array(32) })
+    const server = await NodeProcess.start(t, { clusterKey: new Uint8Array(32) })
     // Only long messages need the cipher that Bun can lack.
     const peers = await server.run(async ({ node }) => {
       for (let number = 0; number < 500; number += 1) {

@@ -7,13 +7,13 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { Lan } from '../../support/lan.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const root = join(import.meta.dirname, '../../..')
 
-class Program {
+class ExampleProcess {
   #process!: ChildProcess
   /** What all runs of this server printed. */
   output = ''
@@ -67,21 +67,25 @@ class Program {
   }
 }
 
-async function startThree(
+async function startThreeProcesses(
   context: TestContext,
   name: string,
-): Promise<[Program, Program, Program]> {
+): Promise<[ExampleProcess, ExampleProcess, ExampleProcess]> {
   const { hosts } = new Lan(context, 3)
   const file = await bundle(`test/examples/${name}.ts`)
-  return hosts.map((host) => new Program(context, file, host)) as [Program, Program, Program]
+  return hosts.map((host) => new ExampleProcess(context, file, host)) as [
+    ExampleProcess,
+    ExampleProcess,
+    ExampleProcess,
+  ]
 }
 
 describe('the examples on three servers', () => {
   test('presence shows a user online while any server has a connection', async (context) => {
-    const servers = await startThree(context, 'presence')
+    const servers = await startThreeProcesses(context, 'presence')
     const [a, b, c] = servers
     /** A browser of a user. It shows who is online. */
-    const open = (server: Program, user: string): { shown(): string; close(): void } => {
+    const open = (server: ExampleProcess, user: string): { shown(): string; close(): void } => {
       const source = `import { WebSocket } from 'ws'
       const connect = () => new WebSocket('ws://127.0.0.1:8080/${user}')
         .on('message', (data) => console.log(JSON.parse(data).join())).on('error', () => setTimeout(connect, 100))
@@ -116,7 +120,7 @@ describe('the examples on three servers', () => {
   })
 
   test('flags outlive their server, and reach one that was down', async (context) => {
-    const [a, b, c] = await startThree(context, 'flags')
+    const [a, b, c] = await startThreeProcesses(context, 'flags')
     for (const server of [a, b, c]) {
       await expect.poll(() => server.request('checkout')).toBe('false')
     }
@@ -134,32 +138,33 @@ describe('the examples on three servers', () => {
   })
 
   test('cron runs its job on one server, with failover', async (context) => {
-    const servers = await startThree(context, 'cron')
-    const timesOf = ({ output }: Program): number[] =>
+    const servers = await startThreeProcesses(context, 'cron')
+    const reportTimesOf = ({ output }: ExampleProcess): number[] =>
       [...output.matchAll(/report at (\d+)/g)].map(([, time]) => Number(time))
-    const leaders = (): Program[] => servers.filter((server) => timesOf(server).length >= 3)
+    const leaders = (): ExampleProcess[] =>
+      servers.filter((server) => reportTimesOf(server).length >= 3)
     await expect.poll(() => leaders().length).toBe(1)
     const [first] = leaders()
     first!.kill()
     await expect.poll(() => leaders().length).toBe(2)
     first!.start()
     const [second] = leaders().filter((server) => server !== first)
-    const before = timesOf(second!).length
-    await expect.poll(() => timesOf(second!).length).toBeGreaterThan(before + 5)
+    const before = reportTimesOf(second!).length
+    await expect.poll(() => reportTimesOf(second!).length).toBeGreaterThan(before + 5)
     // No run was too early, whichever server did it, also while the first one came back.
-    const times = servers.flatMap(timesOf).sort((a, b) => a - b)
+    const times = servers.flatMap(reportTimesOf).sort((a, b) => a - b)
     expect(times.filter((time, index) => index > 0 && time < times[index - 1]! + 1000)).toEqual([])
     await second!.expectCleanStop()
   })
 
   test('slots adds up the live servers', async (context) => {
-    const [a, b, c] = await startThree(context, 'slots')
+    const [a, b, c] = await startThreeProcesses(context, 'slots')
     await expect.poll(() => a.request('')).toBe('30')
-    for (let place = 0; place < 4; place += 1) b.request('', 'POST')
+    for (let slot = 0; slot < 4; slot += 1) b.request('', 'POST')
     await expect.poll(() => a.request('')).toBe('26')
     c.kill()
     await expect.poll(() => a.request('')).toBe('16')
-    for (let place = 0; place < 6; place += 1) b.request('', 'POST')
+    for (let slot = 0; slot < 6; slot += 1) b.request('', 'POST')
     expect(b.request('', 'POST')).toBe('no place is free here')
     await expect.poll(() => a.request('')).toBe('10')
     await a.expectCleanStop()

@@ -16,16 +16,20 @@ import {
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { ip, Lan } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
-import { pass, until } from '../../support/wait.ts'
-import type { Inside } from '../../support/server-process.ts'
-import { hasJoined, Server, startAll } from '../../support/servers.ts'
+import { sleep, until } from '../../support/wait.ts'
+import type { ProcessContext } from '../../support/server-process.ts'
+import { hasJoined, NodeProcess, startCluster } from '../../support/servers.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 /** "ip netns exec" shows these files in /etc. */
-function giveFiles(t: TestContext, host: string, files: Readonly<Record<string, string>>): void {
+function writeEtcFiles(
+  t: TestContext,
+  host: string,
+  files: Readonly<Record<string, string>>,
+): void {
   mkdirSync(`/etc/netns/${host}`, { recursive: true })
   t.onTestFinished(() => rmSync(`/etc/netns/${host}`, { recursive: true }))
   for (const [name, text] of Object.entries(files)) {
@@ -38,33 +42,39 @@ describe('no error escapes into the application', () => {
    * An uncaught error or an unhandled rejection ends the process of a server, and the next call
    * fails.
    */
-  async function startPair(
-    t: TestContext,
-  ): Promise<{ pid: number; survive(key: string, during: Fault): Promise<void> }> {
-    const [here, there] = new Lan(t, 2).hosts as [string, string]
-    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+  async function startPair(t: TestContext): Promise<{
+    pid: number
+    expectSurvives(key: string, injectFault: FaultInjector): Promise<void>
+  }> {
+    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
     const dataDirectory = mkdtempSync(join(directory, 'data-'))
     const [server, other] = await Promise.all([
-      Server.start(t, { host: here, mdns: true, peers: ['other.example'], dataDirectory }),
-      Server.start(t, { host: there, mdns: true }),
+      NodeProcess.start(t, {
+        host: localHost,
+        mdns: true,
+        peers: ['other.example'],
+        dataDirectory,
+      }),
+      NodeProcess.start(t, { host: remoteHost, mdns: true }),
     ])
     await server.until(hasJoined, 2)
-    const write = async ({ node }: Inside, key: string): Promise<void> =>
+    const write = async ({ node }: ProcessContext, key: string): Promise<void> =>
       node.set('device_state', key, 'INUSE').catch((error: { readonly code: string }) => {
         if (error.code !== 'not-kept') throw error
       })
     return {
       pid: await server.run(() => process.pid),
-      async survive(key, during) {
-        await during(async () => {
+      async expectSurvives(key, injectFault) {
+        await injectFault(async () => {
           await server.run(write, `Custom:${key} here`)
           await server.run(({ node }) => node.usePeers([]))
           await server.run(({ node }) => node.usePeers(['other.example']))
           await other.run(({ node }) => node.stop().then(() => node.start()))
           await other.run(write, `Custom:${key} there`)
         })
-        for (const each of [server, other]) {
-          await each.until(
+        for (const nodeProcess of [server, other]) {
+          await nodeProcess.until(
             ({ node }, pattern) => node.list('device_state', pattern).length === 2,
             `Custom:${key} *`,
           )
@@ -75,37 +85,37 @@ describe('no error escapes into the application', () => {
   }
 
   /** Lets the nodes write, look up a name and connect again while something fails. */
-  type Fault = (work: () => Promise<void>) => Promise<void>
+  type FaultInjector = (work: () => Promise<void>) => Promise<void>
 
   test('when the process has no file descriptor for six seconds', async (t) => {
-    if (!has('prlimit')) t.skip()
-    const { pid, survive } = await startPair(t)
+    if (!hasPrerequisites('prlimit')) t.skip()
+    const { pid, expectSurvives } = await startPair(t)
     const limit = (count: number): void =>
       void execFileSync('prlimit', [`--pid=${pid}`, `--nofile=${count}:`])
-    await survive('descriptors', async (work) => {
+    await expectSurvives('descriptors', async (work) => {
       limit(3)
-      await Promise.all([work(), pass(6000)])
+      await Promise.all([work(), sleep(6000)])
       limit(1000)
     })
   })
 
   test('when file descriptors run out while the node starts, or just after', async (t) => {
-    if (!has('prlimit')) t.skip()
+    if (!hasPrerequisites('prlimit')) t.skip()
     const [host] = new Lan(t, 1).hosts as [string]
-    const server = await Server.start(t, { host, mdns: true })
+    const server = await NodeProcess.start(t, { host, mdns: true })
     execFileSync('prlimit', [`--pid=${await server.run(() => process.pid)}`, '--nofile=200:'])
     await server.run(async ({ node }) => {
       const { openSync, closeSync } = process.getBuiltinModule('fs')
       const { setTimeout: sleep } = process.getBuiltinModule('timers/promises')
-      const held: number[] = []
+      const openDescriptors: number[] = []
       const leaveFree = (count: number): void => {
         try {
-          for (;;) held.push(openSync('/dev/null', 'r'))
+          for (;;) openDescriptors.push(openSync('/dev/null', 'r'))
         } catch {
-          for (const descriptor of held.splice(0, count)) closeSync(descriptor)
+          for (const descriptor of openDescriptors.splice(0, count)) closeSync(descriptor)
         }
       }
-      const asker = process.getBuiltinModule('dgram').createSocket('udp4').bind(0)
+      const querySocket = process.getBuiltinModule('dgram').createSocket('udp4').bind(0)
       for (let count = 0; count <= 8; count += 1) {
         await node.stop()
         leaveFree(count)
@@ -114,7 +124,7 @@ describe('no error escapes into the application', () => {
       }
       leaveFree(0)
       // A DNS query without questions.
-      asker.send(Buffer.alloc(12), 5353, '127.0.0.1')
+      querySocket.send(Buffer.alloc(12), 5353, '127.0.0.1')
       await sleep(6000)
       leaveFree(200)
     })
@@ -123,7 +133,7 @@ describe('no error escapes into the application', () => {
 
   test('when other programs have the ports of both discovery and the node', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
-    const server = await Server.start(t, { host, mdns: true })
+    const server = await NodeProcess.start(t, { host, mdns: true })
     await server.run(async ({ node }) => {
       await node.stop()
       const { once: onceIn } = process.getBuiltinModule('events')
@@ -138,7 +148,7 @@ describe('no error escapes into the application', () => {
    * System calls, their error, and the open files for which they fail. Node.js itself cannot live
    * without reading and writing.
    */
-  const faults: readonly [calls: string, error: string, files?: RegExp][] = [
+  const syscallFaults: readonly [calls: string, error: string, files?: RegExp][] = [
     ['socket', 'EMFILE'],
     ['accept4,socketpair,pipe2,openat', 'EMFILE'],
     ['connect', 'ENETUNREACH'],
@@ -152,15 +162,15 @@ describe('no error escapes into the application', () => {
   ]
 
   test('when each system call fails in turn, and the cluster converges afterwards', async (t) => {
-    if (!has('strace')) t.skip()
-    const { pid, survive } = await startPair(t)
-    for (const [calls, error, files] of faults) {
+    if (!hasPrerequisites('strace')) t.skip()
+    const { pid, expectSurvives } = await startPair(t)
+    for (const [calls, error, files] of syscallFaults) {
       // The first four lead to this test.
       const descriptors = readdirSync(`/proc/${pid}/fd`).filter((number) => Number(number) > 3)
       const paths = descriptors
-        .map((number) => linkOf(`/proc/${pid}/fd/${number}`))
+        .map((number) => readLinkOrEmpty(`/proc/${pid}/fd/${number}`))
         .filter((path) => files?.test(path))
-      await survive(`${calls}-${error}`, async (work) => {
+      await expectSurvives(`${calls}-${error}`, async (work) => {
         // Other processors lack some of these calls.
         const set = calls.replaceAll(/\w+/g, '?$&')
         const filter = [
@@ -180,7 +190,7 @@ describe('no error escapes into the application', () => {
         await work()
         await until(() => seen.has('INJECTED'))
         // The timers of a node come round each second.
-        await pass(1200)
+        await sleep(1200)
         strace.kill()
         await once(strace, 'exit')
       })
@@ -188,7 +198,7 @@ describe('no error escapes into the application', () => {
   })
 
   /** Empty for a file that has just been closed. */
-  function linkOf(path: string): string {
+  function readLinkOrEmpty(path: string): string {
     try {
       return readlinkSync(path)
     } catch {
@@ -202,7 +212,7 @@ describe('no handle outlives the stop', () => {
    * Resolves with what still holds the event loop three seconds after the stop. What the cases
    * below begin would last twice as long, or more.
    */
-  async function leftovers({ node }: Inside): Promise<string[]> {
+  async function handlesAfterStop({ node }: ProcessContext): Promise<string[]> {
     await node.stop()
     process.channel!.unref()
     return new Promise((resolve) => {
@@ -213,11 +223,11 @@ describe('no handle outlives the stop', () => {
 
   test('of a node whose name server is silent, which blocks no lookup of the application', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
-    giveFiles(t, host, {
+    writeEtcFiles(t, host, {
       'resolv.conf': 'nameserver 127.0.0.1\noptions timeout:30\n',
       hosts: '10.77.0.7 database.example\n',
     })
-    const server = await Server.start(t, { host })
+    const server = await NodeProcess.start(t, { host })
     const address = await server.run(async ({ node }) => {
       const silent = process.getBuiltinModule('dgram').createSocket('udp4').bind(53).unref()
       node.usePeers(['a.example', 'b.example', 'c.example', 'd.example'])
@@ -229,21 +239,23 @@ describe('no handle outlives the stop', () => {
       ])
     })
     expect(address).toEqual({ address: '10.77.0.7', family: 4 })
-    expect(await server.run(leftovers)).toEqual([])
+    expect(await server.run(handlesAfterStop)).toEqual([])
   })
 
   test('of a node with a silent peer, pending calls and stalled handshakes', async (t) => {
-    const [server, frozen] = (await startAll(t, [
+    const [server, frozen] = (await startCluster(t, [
       { heartbeatMs: 3000 },
       { heartbeatMs: 3000 },
-    ])) as [Server, Server]
+    ])) as [NodeProcess, NodeProcess]
     frozen.signal('SIGSTOP')
     await server.run(async ({ node }) => {
       const net = process.getBuiltinModule('net')
-      const mute = net.createServer((socket) => socket.on('error', () => {}).unref()).unref()
-      await new Promise<void>((resolve) => mute.listen(0, '127.0.0.1', resolve))
-      node.usePeers([`127.0.0.1:${(mute.address() as { port: number }).port}`])
-      await new Promise((resolve) => mute.once('connection', resolve))
+      const silentServer = net
+        .createServer((socket) => socket.on('error', () => {}).unref())
+        .unref()
+      await new Promise<void>((resolve) => silentServer.listen(0, '127.0.0.1', resolve))
+      node.usePeers([`127.0.0.1:${(silentServer.address() as { port: number }).port}`])
+      await new Promise((resolve) => silentServer.once('connection', resolve))
       const port = Number(node.addresses()[0]!.split('/')[4])
       net
         .connect(port, '127.0.0.1')
@@ -260,51 +272,55 @@ describe('no handle outlives the stop', () => {
       }
       await new Promise((resolve) => setTimeout(resolve, 100))
     })
-    expect(await server.run(leftovers)).toEqual([])
+    expect(await server.run(handlesAfterStop)).toEqual([])
   })
 
   test('of a node that probes the port of a server that has gone', async (t) => {
-    if (!has('root', 'ip', 'nft')) t.skip()
-    const [here, there] = new Lan(t, 2).hosts as [string, string]
-    const [server, other] = (await startAll(t, [{ host: here }, { host: there }])) as [
-      Server,
-      Server,
-    ]
+    if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
+    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    const [server, other] = (await startCluster(t, [
+      { host: localHost },
+      { host: remoteHost },
+    ])) as [NodeProcess, NodeProcess]
     ip(
-      `netns exec ${there} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`,
+      `netns exec ${remoteHost} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`,
     )
     other.signal('SIGKILL')
     await server.until(({ node }) => node.members()[1]?.connected === false)
-    expect(await server.run(leftovers)).toEqual([])
+    expect(await server.run(handlesAfterStop)).toEqual([])
   })
 
   test('of a node that has just sent its first query', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
-    const server = await Server.start(t, { host, mdns: true })
-    expect(await server.run(leftovers)).toEqual([])
+    const server = await NodeProcess.start(t, { host, mdns: true })
+    expect(await server.run(handlesAfterStop)).toEqual([])
   })
 
   test('of a node that is given values while it stops', async (t) => {
-    const server = await Server.start(t, { mdns: false })
+    const server = await NodeProcess.start(t, { mdns: false })
     await server.run(async ({ node }) => {
       const stopped = node.stop()
       await node.set('device_state', 'Custom:late', 'INUSE', { ttlMs: 60_000 }).catch(() => {})
       await stopped
     })
-    expect(await server.run(leftovers)).toEqual([])
+    expect(await server.run(handlesAfterStop)).toEqual([])
   })
 })
 
 describe('a peer is found by its name without getent', () => {
-  async function findByName(t: TestContext, server: Server, there: string): Promise<void> {
-    await Server.start(t, { host: there })
+  async function findByName(
+    t: TestContext,
+    server: NodeProcess,
+    remoteHost: string,
+  ): Promise<void> {
+    await NodeProcess.start(t, { host: remoteHost })
     await server.run(({ node }) => node.usePeers(['other.example']))
     await expect.poll(() => server.run(hasJoined, 2), { timeout: 20_000 }).toBe(true)
   }
 
   test('under the permission model of Node.js', async (t) => {
-    const [here, there] = new Lan(t, 2).hosts as [string, string]
-    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
     const flags = process.allowedNodeEnvironmentFlags
     const nodeFlags = [
       flags.has('--permission') ? '--permission' : '--experimental-permission',
@@ -312,29 +328,29 @@ describe('a peer is found by its name without getent', () => {
       `--allow-fs-read=${root}/*`,
       '--no-warnings',
     ]
-    await findByName(t, await Server.start(t, { host: here, nodeFlags }), there)
+    await findByName(t, await NodeProcess.start(t, { host: localHost, nodeFlags }), remoteHost)
   })
 
   test('if getent does not know ahosts', async (t) => {
-    const [here, there] = new Lan(t, 2).hosts as [string, string]
-    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
     const getent = join(directory, 'getent')
     writeFileSync(getent, '#!/bin/sh\necho "Unknown database: $1" >&2\nexit 1\n', { mode: 0o755 })
 
     // "ip netns exec" has given the server a mount namespace of its own.
-    const server = await Server.start(t, { host: here })
+    const server = await NodeProcess.start(t, { host: localHost })
     const pid = await server.run(() => process.pid)
     const mount = ['mount', '--bind', getent, '/usr/bin/getent']
     execFileSync('nsenter', [`--target=${pid}`, '--mount', ...mount])
-    await findByName(t, server, there)
+    await findByName(t, server, remoteHost)
   })
 })
 
 describe('the lookup of peer names', () => {
   test('uses the search domain', async (t) => {
-    const [here, there] = new Lan(t, 2).hosts as [string, string]
-    giveFiles(t, here, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
-    const other = await Server.start(t, { host: there })
+    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    writeEtcFiles(t, localHost, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
+    const other = await NodeProcess.start(t, { host: remoteHost })
     await other.run(() => {
       const socket = process
         .getBuiltinModule('dgram')
@@ -362,17 +378,17 @@ describe('the lookup of peer names', () => {
         })
       socket.bind(53)
     })
-    const server = await Server.start(t, { host: here, peers: ['pbx2'] })
+    const server = await NodeProcess.start(t, { host: localHost, peers: ['pbx2'] })
     await expect.poll(() => server.run(hasJoined, 2)).toBe(true)
   })
 
   test('starts one process in each turn of the event loop, for 200 names', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
-    giveFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
-    const server = await Server.start(t, { host })
+    writeEtcFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
+    const server = await NodeProcess.start(t, { host })
 
-    const mostInTurn = await server.run(async ({ node }, peers) => {
+    const maxSpawnsPerTurn = await server.run(async ({ node }, peers) => {
       const { setImmediate: nextTurn } = process.getBuiltinModule('timers/promises')
       let started = 0
       process.getBuiltinModule('diagnostics_channel').subscribe('child_process', () => {
@@ -388,7 +404,7 @@ describe('the lookup of peer names', () => {
       }
       return most
     }, names)
-    expect(mostInTurn).toBe(1)
+    expect(maxSpawnsPerTurn).toBe(1)
   })
 })
 
@@ -397,7 +413,7 @@ describe('a node whose cable is pulled', () => {
     const [host] = new Lan(t, 1).hosts as [string]
     // Without its other end, the card has an address and no carrier.
     ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)
-    const server = await Server.start(t, { host, mdns: true })
+    const server = await NodeProcess.start(t, { host, mdns: true })
     await expect
       .poll(() => server.run(({ warnings }) => warnings))
       .toEqual([expect.stringMatching(/only a loopback address\. Check the cable/)])

@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 describe('under the permission model of Node.js', () => {
   test('a data directory opens without access to /dev/fd', async () => {
@@ -18,18 +18,18 @@ describe('under the permission model of Node.js', () => {
       await node.start()
       console.log(node.get('device_state', 'Custom:night'))
       await node.stop()`
-    const known = process.allowedNodeEnvironmentFlags
+    const supportedFlags = process.allowedNodeEnvironmentFlags
     // The loader of LevelDB's addon looks for /etc/alpine-release.
     const readable = [join(import.meta.dirname, '../../..'), directory, '/etc/alpine-release']
     const flags = [
-      known.has('--permission') ? '--permission' : '--experimental-permission',
-      ...['--allow-addons', '--allow-net'].filter((flag) => known.has(flag)),
+      supportedFlags.has('--permission') ? '--permission' : '--experimental-permission',
+      ...['--allow-addons', '--allow-net'].filter((flag) => supportedFlags.has(flag)),
       ...readable.map((path) => `--allow-fs-read=${path}`),
       `--allow-fs-write=${directory}`,
     ]
 
-    const words = ['--input-type=module', '-e', script, await bundle('src/index.ts'), directory]
-    const { stdout } = await promisify(execFile)(process.execPath, [...flags, ...words])
+    const args = ['--input-type=module', '-e', script, await bundle('src/index.ts'), directory]
+    const { stdout } = await promisify(execFile)(process.execPath, [...flags, ...args])
     expect(stdout).toBe('INUSE\n')
   })
 })

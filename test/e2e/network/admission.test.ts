@@ -5,17 +5,17 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { ip, Lan, route } from '../../support/lan.ts'
-import { pass } from '../../support/wait.ts'
-import type { Inside } from '../../support/server-process.ts'
-import { hasJoined, Server } from '../../support/servers.ts'
+import { ip, Lan, connectByRouter } from '../../support/lan.ts'
+import { sleep } from '../../support/wait.ts'
+import type { ProcessContext } from '../../support/server-process.ts'
+import { hasJoined, NodeProcess } from '../../support/servers.ts'
 
 /** 203.0.113.1 and .2 on one network, and behind a router 198.51.100.1 and .2, and 100.64.0.1. */
-function internet(t: TestContext) {
+function createRoutedNetworks(t: TestContext) {
   const lans = ['203.0.113', '198.51.100', '100.64.0'].map(
     (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
   )
-  route(t, lans)
+  connectByRouter(t, lans)
   return lans.map(({ hosts }) => hosts as [string, string]) as [
     [string, string],
     [string, string],
@@ -23,24 +23,24 @@ function internet(t: TestContext) {
   ]
 }
 
-const refusals = ({ warnings }: Inside): string[] =>
+const refusals = ({ warnings }: ProcessContext): string[] =>
   warnings.filter((warning) => warning.includes('was refused'))
-const alarms = ({ node }: Inside): string => node.members()[0]!.alarms.join()
-const closed = { admit: 'known', mdns: true } as const
+const alarms = ({ node }: ProcessContext): string => node.members()[0]!.alarms.join()
+const knownOnlyOptions = { admit: 'known', mdns: true } as const
 
 describe('admission without a cluster key', () => {
   test('admit = known accepts only local and private addresses', async (t) => {
-    const [[here, beside], [far], [vpn]] = internet(t)
-    const server = await Server.start(t, { ...closed, host: here })
+    const [[here, sameLanHost], [far], [vpn]] = createRoutedNetworks(t)
+    const server = await NodeProcess.start(t, { ...knownOnlyOptions, host: here })
     await server.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
-    const stranger = await Server.start(t, { host: far, peers: ['203.0.113.1'] })
-    await stranger.run(({ node }) => node.set('device_state', 'Custom:night', 'INUSE'))
-    await Server.start(t, { ...closed, host: beside })
-    await Server.start(t, { host: vpn, peers: ['203.0.113.1'] })
+    const outsider = await NodeProcess.start(t, { host: far, peers: ['203.0.113.1'] })
+    await outsider.run(({ node }) => node.set('device_state', 'Custom:night', 'INUSE'))
+    await NodeProcess.start(t, { ...knownOnlyOptions, host: sameLanHost })
+    await NodeProcess.start(t, { host: vpn, peers: ['203.0.113.1'] })
     await server.until(hasJoined, 3)
 
     // An announcement that comes through a router does not make the server dial.
-    const announce = `const tag = '_lampfield-' + crypto.hash('sha1', 'lampfield').slice(0, 8) + '._udp.local'
+    const announceScript = `const tag = '_lampfield-' + crypto.hash('sha1', 'lampfield').slice(0, 8) + '._udp.local'
     const answers = [{ name: tag, type: 'PTR', data: tag }, { name: tag, type: 'TXT', data: 'dnsaddr=/ip4/198.51.100.1/tcp/4001/p2p/' + process.argv[1] }]
     const socket = dgram.createSocket('udp4')
     socket.send(require('dns-packet').encode({ type: 'response', answers }), 5353, '203.0.113.1', () => socket.close())`
@@ -50,11 +50,11 @@ describe('admission without a cluster key', () => {
       far,
       process.execPath,
       '-e',
-      announce,
-      await stranger.run(({ node }) => node.peer),
+      announceScript,
+      await outsider.run(({ node }) => node.peer),
     ])
-    await stranger.until(({ node }) => node.members()[0]!.alarms.join().includes('is isolated'))
-    await pass(2000)
+    await outsider.until(({ node }) => node.members()[0]!.alarms.join().includes('is isolated'))
+    await sleep(2000)
 
     expect(await server.run(refusals)).toEqual([
       expect.stringMatching(/^198\.51\.100\.1 was refused.*lampfield invite/),
@@ -64,7 +64,7 @@ describe('admission without a cluster key', () => {
       ['PJSIP/alice'],
     )
     expect(
-      await stranger.run(({ node }) => [
+      await outsider.run(({ node }) => [
         node.members().length,
         node.get('device_state', 'PJSIP/alice'),
       ]),
@@ -72,7 +72,7 @@ describe('admission without a cluster key', () => {
   })
 
   test('admit = known accepts a named peer and the servers that it knows', async (t) => {
-    const [[here], [peer, other]] = internet(t)
+    const [[here], [peer, other]] = createRoutedNetworks(t)
     // "ip netns exec" shows this folder as /etc.
     mkdirSync(`/etc/netns/${here}`, { recursive: true })
     t.onTestFinished(() => rmSync(`/etc/netns/${here}`, { recursive: true }))
@@ -83,19 +83,23 @@ describe('admission without a cluster key', () => {
         `netns exec ${host} nft table inet t { chain c { type filter hook input priority 0 ; ip saddr 203.0.113.1 tcp dport 4001 drop ; } ; }`,
       )
     }
-    const server = await Server.start(t, { ...closed, host: here, peers: ['branch.example'] })
-    await Server.start(t, { ...closed, host: peer, peers: ['203.0.113.1'] })
-    await Server.start(t, { ...closed, host: other })
+    const server = await NodeProcess.start(t, {
+      ...knownOnlyOptions,
+      host: here,
+      peers: ['branch.example'],
+    })
+    await NodeProcess.start(t, { ...knownOnlyOptions, host: peer, peers: ['203.0.113.1'] })
+    await NodeProcess.start(t, { ...knownOnlyOptions, host: other })
     await server.until(
       ({ node }) => node.members().filter(({ connected }) => connected).length === 3,
     )
   })
 
   test('the default accepts every host, with an alarm on a public address', async (t) => {
-    const [[here], [far], [vpn]] = internet(t)
-    const server = await Server.start(t, { host: here })
+    const [[here], [far], [vpn]] = createRoutedNetworks(t)
+    const server = await NodeProcess.start(t, { host: here })
     const others = await Promise.all(
-      [far, vpn].map((host) => Server.start(t, { host, peers: ['203.0.113.1'] })),
+      [far, vpn].map((host) => NodeProcess.start(t, { host, peers: ['203.0.113.1'] })),
     )
     await server.until(hasJoined, 3)
     expect(await server.run(alarms)).toMatch(

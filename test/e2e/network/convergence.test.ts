@@ -6,11 +6,11 @@ import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { readOptions } from '../../../src/cluster/options.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
-import { pass, until } from '../../support/wait.ts'
-import { startAll } from '../../support/servers.ts'
+import { sleep, until } from '../../support/wait.ts'
+import { startCluster } from '../../support/servers.ts'
 
 /** Nodes on loopback in this process, with a firewall that decides who can dial whom. */
-class Firewalled {
+class FirewalledCluster {
   readonly nodes: Node[] = []
 
   constructor(
@@ -24,7 +24,7 @@ class Firewalled {
     options: NodeOptions = {},
     isStandby = false,
   ): Promise<Node> {
-    const all = {
+    const nodeOptions = {
       name,
       mdns: false,
       listen: ['127.0.0.1:0'],
@@ -33,7 +33,7 @@ class Firewalled {
     }
     const isOpen = (address: string): boolean =>
       this.nodes.some((to) => to.addresses().includes(address) && this.mayDial(name, to.name))
-    class Network extends Libp2pNetwork {
+    class FirewalledNetwork extends Libp2pNetwork {
       override dial(
         addresses: readonly string[],
         peer?: string,
@@ -42,7 +42,10 @@ class Firewalled {
         return super.dial(addresses.filter(isOpen), peer, responseMs)
       }
     }
-    const node = createNode({ ...all, network: () => new Network(readOptions(all)) })
+    const node = createNode({
+      ...nodeOptions,
+      network: () => new FirewalledNetwork(readOptions(nodeOptions)),
+    })
     this.t.onTestFinished(async () => {
       this.nodes.length = 0
       await node.stop()
@@ -56,10 +59,10 @@ class Firewalled {
 
 describe('the convergence of real nodes', () => {
   test('two sites of 7 servers share all states over the one link between them, which comes up last', async (t) => {
-    let isUp = false
-    const cluster = new Firewalled(
+    let isLinkUp = false
+    const cluster = new FirewalledCluster(
       t,
-      (from, to) => from[0] === to[0] || (isUp && from === 'b0' && to === 'a0'),
+      (from, to) => from[0] === to[0] || (isLinkUp && from === 'b0' && to === 'a0'),
     )
     const { nodes } = cluster
     for (const site of ['a', 'b']) {
@@ -72,10 +75,10 @@ describe('the convergence of real nodes', () => {
       ),
     )
     // Gossipsub fills its mesh with the peers of the site.
-    await pass(1000)
-    isUp = true
+    await sleep(1000)
+    isLinkUp = true
     await until(() => nodes.every((node) => node.list('device_state').length === 14))
-    await pass(3000)
+    await sleep(3000)
 
     // Gossip carries the changes across the link, so they need no sync each.
     const seen: unknown[] = []
@@ -83,18 +86,18 @@ describe('the convergence of real nodes', () => {
     const states = Array.from({ length: 100 }, (_, index) =>
       index % 2 === 0 ? 'RINGING' : 'INUSE',
     )
-    const questions = nodes[0]!.stats()['questions']!
+    const requestsBefore = nodes[0]!.stats()['questions']!
     for (const [index, state] of states.entries()) {
       await nodes[13]!.set('device_state', 'b6', state)
       await until(() => seen.length > index)
     }
     expect(seen).toEqual(states)
-    expect(nodes[0]!.stats()['questions']! - questions).toBeLessThan(states.length / 2)
+    expect(nodes[0]!.stats()['questions']! - requestsBefore).toBeLessThan(states.length / 2)
     for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
   })
 
   test('a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power', async (t) => {
-    const [leader, observer, third] = await startAll(t, [
+    const [leader, observer, third] = await startCluster(t, [
       { name: 'leader' },
       { name: 'observer' },
       { name: 'third' },
@@ -112,7 +115,7 @@ describe('the convergence of real nodes', () => {
           2000,
         ),
     )
-    await pass(5000)
+    await sleep(5000)
     leader!.signal('SIGSTOP')
     await observer!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
     for (const server of [observer!, third!]) {
@@ -125,7 +128,7 @@ describe('the convergence of real nodes', () => {
   })
 
   test('a branch joins, although another one behind NAT has a standby pair', async (t) => {
-    const cluster = new Firewalled(t, (from, to) => to === 'office' || from[0] === to[0])
+    const cluster = new FirewalledCluster(t, (from, to) => to === 'office' || from[0] === to[0])
     const office = await cluster.start('office', [])
     const entityId = '02:00:00:00:00:77'
     await cluster.start('pair1', [office], { entityId })

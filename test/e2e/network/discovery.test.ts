@@ -7,14 +7,14 @@ import { join } from 'node:path'
 import * as dns from 'dns-packet'
 import type { Plugin } from 'esbuild'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
-import { ip, Lan, route } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
-import { pass, until } from '../../support/wait.ts'
-import { Server } from '../../support/servers.ts'
+import { ip, Lan, connectByRouter } from '../../support/lan.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import { sleep, until } from '../../support/wait.ts'
+import { NodeProcess } from '../../support/servers.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 const withoutSupplement: Plugin = {
   name: 'without-supplement',
@@ -39,7 +39,7 @@ type Program = keyof typeof programs
 const serviceTagOf = (cluster: string): string =>
   `_lampfield-${hash('sha1', cluster).slice(0, 8)}._udp.local`
 
-function run(t: TestContext, host: string, ...args: readonly string[]): ChildProcess {
+function spawnOnHost(t: TestContext, host: string, ...args: readonly string[]): ChildProcess {
   const child = spawn('ip', ['netns', 'exec', host, process.execPath, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
@@ -47,23 +47,25 @@ function run(t: TestContext, host: string, ...args: readonly string[]): ChildPro
   return child
 }
 
-async function startDaemon(t: TestContext, host: string, program: Program): Promise<ControlClient> {
-  const client = new ControlClient(join(directory, host))
+async function startDaemon(t: TestContext, host: string, program: Program): Promise<ApiClient> {
+  const client = new ApiClient(join(directory, host))
   const flags = ['--data-dir', client.dataDirectory, '--log-level', 'error']
-  run(t, host, programs[program], 'start', ...flags)
+  spawnOnHost(t, host, programs[program], 'start', ...flags)
   await until(() => client.node().then(Boolean, () => false))
   return client
 }
 
 /** Two hosts on an ordinary IPv4 network. */
-function twoHosts(t: TestContext): [string, string] {
+function createTwoHosts(t: TestContext): [string, string] {
   const { hosts } = new Lan(t, 2)
   for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
   return hosts as [string, string]
 }
 
-const alone = '@libp2p/mdns alone'
-const releases = (Object.keys(programs) as Program[]).filter((program) => program !== alone)
+const libp2pMdnsOnly = '@libp2p/mdns alone'
+const releases = (Object.keys(programs) as Program[]).filter(
+  (program) => program !== libp2pMdnsOnly,
+)
 
 /** The UDP packets that the host of a process has sent, over IPv4 and IPv6. */
 function packetsSentBy({ pid }: ChildProcess): number {
@@ -76,13 +78,13 @@ const nodeCount = Number(process.env['SERVERS'] ?? 30)
 
 describe('mDNS discovery', () => {
   test.for<[finder: Program, found: Program, first: 'finder' | 'found']>([
-    [alone, alone, 'finder'],
-    [alone, alone, 'found'],
-    ...releases.map((release): [Program, Program, 'found'] => [release, alone, 'found']),
-    ...releases.map((release): [Program, Program, 'found'] => [alone, release, 'found']),
+    [libp2pMdnsOnly, libp2pMdnsOnly, 'finder'],
+    [libp2pMdnsOnly, libp2pMdnsOnly, 'found'],
+    ...releases.map((release): [Program, Program, 'found'] => [release, libp2pMdnsOnly, 'found']),
+    ...releases.map((release): [Program, Program, 'found'] => [libp2pMdnsOnly, release, 'found']),
   ])('%s finds %s, when the %s one starts first', async ([finder, found, first], t) => {
-    if (!has('root', 'nft')) t.skip()
-    const [here, there] = twoHosts(t)
+    if (!hasPrerequisites('root', 'nft')) t.skip()
+    const [here, there] = createTwoHosts(t)
     // Only the finder can dial.
     const rule = 'type filter hook input priority 0; tcp flags & (syn | ack) == syn drop;'
     execFileSync('ip', ['netns', 'exec', here, 'nft', `table inet t { chain c { ${rule} }; }`])
@@ -92,7 +94,7 @@ describe('mDNS discovery', () => {
     const earlier = await startFirst!()
     await earlier.setDeviceState('PJSIP/alice', 'INUSE')
     // A node answers once a second, and has just answered its own query.
-    await pass(1000)
+    await sleep(1000)
     const later = await startSecond!()
 
     const stateOf = async () => (await later.deviceState('PJSIP/alice')).state
@@ -103,12 +105,12 @@ describe('mDNS discovery', () => {
     const lans = ['10.77.0', '10.78.0'].map(
       (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
     )
-    route(t, lans)
+    connectByRouter(t, lans)
     const [here, near, far] = lans.flatMap(({ hosts }) => hosts) as [string, string, string]
-    const server = await Server.start(t, { host: here, cluster: 'office', mdns: true })
+    const server = await NodeProcess.start(t, { host: here, cluster: 'office', mdns: true })
 
     for (const host of [far, near]) {
-      const other = await Server.start(t, {
+      const other = await NodeProcess.start(t, {
         host,
         cluster: 'office',
         name: host === far ? 'far' : 'near',
@@ -129,37 +131,42 @@ describe('mDNS discovery', () => {
 
     const names = () => server.run(({ node }) => node.members().map(({ name }) => name))
     await expect.poll(names).toContain('near')
-    await pass(1000)
+    await sleep(1000)
     expect(await names()).not.toContain('far')
   })
 
   test(`${nodeCount} nodes send few packets at rest, and under a flood of queries`, async (t) => {
-    const [here, there] = twoHosts(t)
-    const crowd = run(t, here, await bundle('test/support/mdns-nodes.ts'), String(nodeCount))
-    await once(crowd.stdout!, 'data')
-    await pass(3000)
+    const [here, there] = createTwoHosts(t)
+    const nodesProcess = spawnOnHost(
+      t,
+      here,
+      await bundle('test/support/mdns-nodes.ts'),
+      String(nodeCount),
+    )
+    await once(nodesProcess.stdout!, 'data')
+    await sleep(3000)
 
     const packetsPerSecond = async (phase: string, seconds: number): Promise<number> => {
-      const before = packetsSentBy(crowd)
-      await pass(1000 * seconds)
-      const rate = (packetsSentBy(crowd) - before) / seconds
+      const before = packetsSentBy(nodesProcess)
+      await sleep(1000 * seconds)
+      const rate = (packetsSentBy(nodesProcess) - before) / seconds
       process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
       return rate
     }
     // Each node queries once a minute. About three nodes answer in a second, and one announces.
-    const rateMax = nodeCount / 60 + 10
-    expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(rateMax)
+    const maxRate = nodeCount / 60 + 10
+    expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(maxRate)
 
     const query = dns.encode({
       type: 'query',
       questions: [{ name: serviceTagOf('crowd'), type: 'PTR' }],
     })
-    const flood = `const socket = dgram.createSocket('udp4')
+    const floodScript = `const socket = dgram.createSocket('udp4')
     setInterval(() => socket.send(Buffer.from('${query.toString('hex')}', 'hex'), 5353, '224.0.0.251'), 10)
     console.log('flooding')`
-    await once(run(t, there, '-e', flood).stdout!, 'data')
+    await once(spawnOnHost(t, there, '-e', floodScript).stdout!, 'data')
     const flooded = await packetsPerSecond('under 100 queries a second', nodeCount / 5)
-    expect(flooded).toBeLessThan(rateMax)
+    expect(flooded).toBeLessThan(maxRate)
     expect(flooded, 'the nodes still answer').toBeGreaterThan(1)
   })
 })

@@ -1,15 +1,15 @@
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
-import type { Inside } from '../../support/server-process.ts'
+import type { ProcessContext } from '../../support/server-process.ts'
 import { Lan } from '../../support/lan.ts'
-import { expectWithin, hasJoined, startAll, type Server } from '../../support/servers.ts'
+import { expectWithin, hasJoined, startCluster, type NodeProcess } from '../../support/servers.ts'
 
-const lampsOf = (servers: readonly Server[]): string[] =>
+const lampsOf = (servers: readonly NodeProcess[]): string[] =>
   servers.map((_, index) => `PJSIP/${index + 1}`)
 
 /** Each server sets its own lamp. */
-async function set(servers: readonly Server[], state: string): Promise<void> {
-  const setLamp = ({ node }: Inside, lamp: string, state: string): Promise<void> =>
+async function setLamps(servers: readonly NodeProcess[], state: string): Promise<void> {
+  const setLamp = ({ node }: ProcessContext, lamp: string, state: string): Promise<void> =>
     node.set('device_state', lamp, state as 'INUSE')
   await Promise.all(
     lampsOf(servers).map((lamp, index) => servers[index]!.run(setLamp, lamp, state)),
@@ -17,95 +17,98 @@ async function set(servers: readonly Server[], state: string): Promise<void> {
 }
 
 /** Resolves when each of these servers shows all these lamps in this state. */
-async function show(
-  servers: readonly Server[],
+async function untilAllShow(
+  servers: readonly NodeProcess[],
   lamps: readonly string[],
   state: string | undefined,
 ): Promise<void> {
-  const shows = ({ node }: Inside, lamps: readonly string[], state: string | undefined): boolean =>
-    lamps.every((lamp) => node.get('device_state', lamp) === state)
-  await Promise.all(servers.map((each) => each.until(shows, lamps, state)))
+  const shows = (
+    { node }: ProcessContext,
+    lamps: readonly string[],
+    state: string | undefined,
+  ): boolean => lamps.every((lamp) => node.get('device_state', lamp) === state)
+  await Promise.all(servers.map((server) => server.until(shows, lamps, state)))
 }
 
-const areNear = ({ node }: Inside): boolean =>
+const areNear = ({ node }: ProcessContext): boolean =>
   node.members().every(({ connected, distance }) => connected && distance === 'near')
 
-async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
+async function partitionAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const name = mdns ? 'with mDNS' : 'without mDNS'
   const lan = new Lan(t, 3)
   // With mDNS no server knows an address.
   const options = lan.hosts.map((host) => ({ host, mdns, ...(mdns && { peers: [] }) }))
-  const servers = await startAll(t, options)
-  const [staying, away] = [servers.slice(0, 2), servers.slice(2)]
+  const servers = await startCluster(t, options)
+  const [connected, isolated] = [servers.slice(0, 2), servers.slice(2)]
   const lamps = lampsOf(servers)
-  await set(servers, 'INUSE')
-  await show(servers, lamps, 'INUSE')
+  await setLamps(servers, 'INUSE')
+  await untilAllShow(servers, lamps, 'INUSE')
   // On a busy machine a neighbour looks far until one ping is quick. While its first pings are
   // under way, it can look near without one.
-  await Promise.all(servers.map((each) => each.until(areNear)))
+  await Promise.all(servers.map((server) => server.until(areNear)))
   await setTimeout(3000)
-  await Promise.all(servers.map((each) => each.until(areNear)))
+  await Promise.all(servers.map((server) => server.until(areNear)))
 
   lan.unplug(lan.hosts[2]!)
-  const isHealed = setTimeout(15_000)
-  const isSeen = Promise.all([
-    show(staying, lamps.slice(2), undefined),
-    show(away, lamps.slice(0, 2), undefined),
+  const partitionElapsed = setTimeout(15_000)
+  const failureDetected = Promise.all([
+    untilAllShow(connected, lamps.slice(2), undefined),
+    untilAllShow(isolated, lamps.slice(0, 2), undefined),
   ])
-  await expectWithin(5000, `${name}, a silent death is seen`, isSeen)
-  await set(servers, 'RINGING')
-  await isHealed
+  await expectWithin(5000, `${name}, a silent death is seen`, failureDetected)
+  await setLamps(servers, 'RINGING')
+  await partitionElapsed
   lan.plug(lan.hosts[2]!)
-  await show(servers, lamps, 'RINGING')
+  await untilAllShow(servers, lamps, 'RINGING')
 }
 
 describe('real nodes under faults', () => {
   test('detect a partition within 5 s, and converge after it', async (t) => {
-    await Promise.all([true, false].map((mdns) => cutAndHeal(t, mdns)))
+    await Promise.all([true, false].map((mdns) => partitionAndHeal(t, mdns)))
   })
 
   test('detect a killed process before it misses a heartbeat', async (t) => {
     const heartbeatMs = 10_000
-    const servers = await startAll(t, [{ heartbeatMs }, { heartbeatMs }, { heartbeatMs }])
-    await set(servers, 'INUSE')
+    const servers = await startCluster(t, [{ heartbeatMs }, { heartbeatMs }, { heartbeatMs }])
+    await setLamps(servers, 'INUSE')
     // A neighbour that still looks far is no witness of the crash of a near one.
-    await Promise.all(servers.map((each) => each.until(areNear)))
+    await Promise.all(servers.map((server) => server.until(areNear)))
     // One of them has heard more of the third than the other.
     await servers[0]!.run(async ({ node }) => void (await node.check()))
     servers[2]!.signal('SIGKILL')
     const killedAt = performance.now()
-    await show(servers.slice(0, 2), lampsOf(servers).slice(2), undefined)
+    await untilAllShow(servers.slice(0, 2), lampsOf(servers).slice(2), undefined)
     expect(performance.now() - killedAt).toBeLessThan(heartbeatMs)
   })
 
   test('suspect no healthy server after being suspended for 10 s', async (t) => {
-    const servers = await startAll(t, [{}, {}, {}])
-    await set(servers, 'INUSE')
-    await show(servers, lampsOf(servers), 'INUSE')
+    const servers = await startCluster(t, [{}, {}, {}])
+    await setLamps(servers, 'INUSE')
+    await untilAllShow(servers, lampsOf(servers), 'INUSE')
     servers[0]!.signal('SIGSTOP')
     await setTimeout(10_000)
     const continuedAt = Date.now()
     servers[0]!.signal('SIGCONT')
-    await show(servers, lampsOf(servers).slice(0, 1), 'INUSE')
+    await untilAllShow(servers, lampsOf(servers).slice(0, 1), 'INUSE')
     await setTimeout(5000)
     for (const server of servers) {
       expect(await server.run(hasJoined, 3)).toBe(true)
-      const isDeath = ({ events }: Inside, since: number) =>
+      const deathEventsSince = ({ events }: ProcessContext, since: number) =>
         events.filter(
           ({ at, type, detail }) => at > since && type === 'member' && detail.to === 'dead',
         )
-      expect(await server.run(isDeath, continuedAt)).toEqual([])
+      expect(await server.run(deathEventsSince, continuedAt)).toEqual([])
     }
   })
 
   test('honour a planned restart that was announced while they were frozen', async (t) => {
-    const servers = await startAll(t, [{}, {}])
-    const [leaving, frozen] = servers as [Server, Server]
-    await set(servers, 'INUSE')
-    await show(servers, lampsOf(servers), 'INUSE')
+    const servers = await startCluster(t, [{}, {}])
+    const [leaving, frozen] = servers as [NodeProcess, NodeProcess]
+    await setLamps(servers, 'INUSE')
+    await untilAllShow(servers, lampsOf(servers), 'INUSE')
     // It then sends before it reads. The second write to a closed socket fails, and Node.js
     // discards what is still unread.
-    const hasThawed = frozen.run(async ({ node }) => {
+    const thawed = frozen.run(async ({ node }) => {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
       for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
         await node.set('device_state', lamp, 'INUSE')
@@ -117,7 +120,7 @@ describe('real nodes under faults', () => {
     await setTimeout(100)
     await leaving.run(({ node }) => node.stop({ returnMs: 60_000 }))
     leaving.signal('SIGKILL')
-    await hasThawed
+    await thawed
     await frozen.until(({ node }) => node.members().some(({ connected }) => !connected))
     // Longer than a server without a goodbye counts.
     await setTimeout(3000)
@@ -126,7 +129,7 @@ describe('real nodes under faults', () => {
 
   // The time limits of a stream or a socket would end the wait as well, after 40 s or more.
   test('stop although a peer never answers their goodbye', { timeout: 30_000 }, async (t) => {
-    const [leaving, frozen] = (await startAll(t, [{}, {}])) as [Server, Server]
+    const [leaving, frozen] = (await startCluster(t, [{}, {}])) as [NodeProcess, NodeProcess]
     frozen.signal('SIGSTOP')
     await leaving.run(({ node }) => node.stop())
     expect(await leaving.run(({ node }) => node.status)).toBe('stopped')
@@ -134,11 +137,11 @@ describe('real nodes under faults', () => {
 
   test('reach other branches through the head office', async (t) => {
     const lan = new Lan(t, 7)
-    lan.separate(lan.hosts.slice(1))
+    lan.isolateFromEachOther(lan.hosts.slice(1))
     const options = lan.hosts.map((host) => ({ host }))
-    const servers = await startAll(t, options)
-    await set(servers, 'INUSE')
-    await show(servers, lampsOf(servers), 'INUSE')
+    const servers = await startCluster(t, options)
+    await setLamps(servers, 'INUSE')
+    await untilAllShow(servers, lampsOf(servers), 'INUSE')
     await setTimeout(5000)
     for (const server of servers) expect(await server.run(hasJoined, 7)).toBe(true)
   })

@@ -2,9 +2,9 @@ import { cp, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
-import type { Inside } from '../../support/server-process.ts'
+import type { ProcessContext } from '../../support/server-process.ts'
 import { ip, Lan } from '../../support/lan.ts'
-import { expectWithin, hasJoined, Server, startAll } from '../../support/servers.ts'
+import { expectWithin, hasJoined, NodeProcess, startCluster } from '../../support/servers.ts'
 
 async function makeDirectory(test: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'lampfield-live-'))
@@ -12,9 +12,9 @@ async function makeDirectory(test: TestContext): Promise<string> {
   return directory
 }
 
-const setLamp = ({ node }: Inside, state: string): Promise<void> =>
+const setLamp = ({ node }: ProcessContext, state: string): Promise<void> =>
   node.set('device_state', 'Custom:door', state as 'INUSE')
-const shows = ({ node }: Inside, state: string): boolean =>
+const shows = ({ node }: ProcessContext, state: string): boolean =>
   node.get('device_state', 'Custom:door') === state
 
 describe('the identity of a server', () => {
@@ -24,7 +24,7 @@ describe('the identity of a server', () => {
     } = new Lan(t, 1)
     const directory = await makeDirectory(t)
     const starts = ['a', 'b', 'c'].map((name) =>
-      Server.start(t, {
+      NodeProcess.start(t, {
         host: host!,
         mdns: true,
         listen: ['0.0.0.0:0'],
@@ -32,9 +32,10 @@ describe('the identity of a server', () => {
       }),
     )
     const servers = await Promise.all(starts)
-    await Promise.all(servers.map((each) => each.until(hasJoined, 3)))
+    await Promise.all(servers.map((server) => server.until(hasJoined, 3)))
     expect(
-      new Set(await Promise.all(servers.map((each) => each.run(({ node }) => node.entity)))).size,
+      new Set(await Promise.all(servers.map((server) => server.run(({ node }) => node.entity))))
+        .size,
     ).toBe(3)
   })
 
@@ -44,7 +45,7 @@ describe('the identity of a server', () => {
     const entities: string[] = []
     for (const host of hosts) {
       ip(`-n ${host} link delete eth0`)
-      const server = await Server.start(t, { host, dataDirectory })
+      const server = await NodeProcess.start(t, { host, dataDirectory })
       entities.push(await server.run(({ node }) => node.entity))
       await server.run(({ node }) => node.stop())
       // The next one is another machine.
@@ -55,14 +56,17 @@ describe('the identity of a server', () => {
 
   test('needs no repair after the loss of its data directory', async (t) => {
     const dataDirectory = join(await makeDirectory(t), 'data')
-    const [other, before] = (await startAll(t, [{}, { dataDirectory }])) as [Server, Server]
+    const [other, before] = (await startCluster(t, [{}, { dataDirectory }])) as [
+      NodeProcess,
+      NodeProcess,
+    ]
     await before.run(setLamp, 'INUSE')
     await other.until(shows, 'INUSE')
     const entity = await before.run(({ node }) => node.entity)
     before.signal('SIGKILL')
     await rm(dataDirectory, { recursive: true })
     const peers = await other.run(({ node }) => node.addresses())
-    const after = await Server.start(t, { dataDirectory, peers })
+    const after = await NodeProcess.start(t, { dataDirectory, peers })
     await after.run(setLamp, 'RINGING')
     await other.until(shows, 'RINGING')
     const members = await other.run(({ node }) =>
@@ -76,7 +80,7 @@ describe('the identity of a server', () => {
     async (kind, t) => {
       const directory = await makeDirectory(t)
       const [original, copy] = [join(directory, 'original'), join(directory, 'copy')]
-      const servers = await startAll(t, [
+      const servers = await startCluster(t, [
         { name: 'other' },
         { name: 'original', dataDirectory: original },
       ])
@@ -85,14 +89,14 @@ describe('the identity of a server', () => {
       const peers = await servers[0]!.run(({ node }) => node.addresses())
       if (kind === 'with a copied data directory') await cp(original, copy, { recursive: true })
       const entityId = await servers[1]!.run(({ node }) => node.entity)
-      const twin = await Server.start(t, {
+      const twin = await NodeProcess.start(t, {
         name: 'twin',
         peers,
         dataDirectory: copy,
         ...(kind === 'with one entity_id' && { entityId }),
       })
       await twin.run(setLamp, 'RINGING')
-      const isNamed = async ({ node, warnings }: Inside): Promise<boolean> => {
+      const reportsBothNames = async ({ node, warnings }: ProcessContext): Promise<boolean> => {
         const alarms = node.members().flatMap(({ alarms }) => alarms)
         const texts = [alarms.join(), (await node.check()).alarms.join(), warnings.join()]
         return texts.every(
@@ -102,9 +106,9 @@ describe('the identity of a server', () => {
       await expectWithin(
         5000,
         `two servers ${kind} are named`,
-        Promise.all([...servers, twin].map((each) => each.until(isNamed))),
+        Promise.all([...servers, twin].map((server) => server.until(reportsBothNames))),
       )
-      const changes = ({ events }: Inside): string[] =>
+      const changes = ({ events }: ProcessContext): string[] =>
         events.flatMap(({ type, detail }) => (type === 'change' ? [detail.after] : []))
       expect(await servers[0]!.run(changes)).toEqual(['INUSE', 'RINGING'])
     },
@@ -114,38 +118,38 @@ describe('the identity of a server', () => {
 describe('the cluster key', () => {
   test('is rotated server by server without flicker, which locks the old key out', async (t) => {
     const directory = await makeDirectory(t)
-    const [old, next] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)]
+    const [oldKey, newKey] = [new Uint8Array(32).fill(1), new Uint8Array(32).fill(2)]
     const options = ['a', 'b'].map((name) => ({
       name,
       dataDirectory: join(directory, name),
-      clusterKey: [old],
+      clusterKey: [oldKey],
     }))
-    const servers = await startAll(t, options)
+    const servers = await startCluster(t, options)
     for (const [index, server] of servers.entries()) {
       await server.run(({ node }, key) => node.set('device_state', key, 'INUSE'), `Custom:${index}`)
     }
-    for (const clusterKey of [[old, next], [next, old], [next]]) {
+    for (const clusterKey of [[oldKey, newKey], [newKey, oldKey], [newKey]]) {
       for (const index of [0, 1]) {
         const other = servers[1 - index]!
         await other.until(({ node }) => node.list('device_state').length === 2)
         await servers[index]!.run(({ node }) => node.stop({ returnMs: 10_000 }))
         servers[index]!.signal('SIGKILL')
         const peers = await other.run(({ node }) => node.addresses())
-        servers[index] = await Server.start(t, { ...options[index], clusterKey, peers })
-        await Promise.all(servers.map((each) => each.until(hasJoined, 2)))
-        const lost = ({ events }: Inside) =>
+        servers[index] = await NodeProcess.start(t, { ...options[index], clusterKey, peers })
+        await Promise.all(servers.map((server) => server.until(hasJoined, 2)))
+        const lostLamps = ({ events }: ProcessContext) =>
           events.filter(({ type, detail }) => type === 'change' && detail.after === undefined)
-        expect(await other.run(lost)).toEqual([])
+        expect(await other.run(lostLamps)).toEqual([])
       }
     }
     const peers = await servers[0]!.run(({ node }) => node.addresses())
-    for (const clusterKey of [old, undefined]) {
-      const stranger = await Server.start(t, { peers, clusterKey })
+    for (const clusterKey of [oldKey, undefined]) {
+      const outsider = await NodeProcess.start(t, { peers, clusterKey })
       await servers[0]!.until(({ warnings }) =>
         warnings.some((text) => text.includes('127.0.0.1 tried to connect')),
       )
       expect(
-        await stranger.run(({ node }) => [...node.members(), ...node.list('device_state')].length),
+        await outsider.run(({ node }) => [...node.members(), ...node.list('device_state')].length),
       ).toBe(1)
     }
   })

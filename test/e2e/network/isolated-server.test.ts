@@ -6,19 +6,19 @@ import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
-import type { Inside } from '../../support/server-process.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import type { ProcessContext } from '../../support/server-process.ts'
 import { addDockerBridge, ip, Lan } from '../../support/lan.ts'
-import { pass, until } from '../../support/wait.ts'
-import { hasJoined, Server, type ServerOptions } from '../../support/servers.ts'
+import { sleep, until } from '../../support/wait.ts'
+import { hasJoined, NodeProcess, type NodeProcessOptions } from '../../support/servers.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
-const reasonsOf = async ({
+const runCheck = async ({
   node,
-}: Inside): Promise<{ agreed: boolean; alarms: readonly string[] }> => node.check()
+}: ProcessContext): Promise<{ agreed: boolean; alarms: readonly string[] }> => node.check()
 
-const filter = (host: string, rule: string): void => {
+const addFirewallRule = (host: string, rule: string): void => {
   const text = `table inet filter { chain input { type filter hook input priority 0; iifname eth0 ${rule}; }; }`
   execFileSync('ip', ['netns', 'exec', host, 'nft', text])
 }
@@ -27,7 +27,7 @@ const keys = [1, 2].map((number) => new Uint8Array(32).fill(number))
 
 const cases: [
   name: string,
-  servers: readonly ServerOptions[],
+  servers: readonly NodeProcessOptions[],
   reason: RegExp,
   prepare?: (host: string) => void,
 ][] = [
@@ -72,13 +72,13 @@ const cases: [
     'a firewall',
     [{}, {}],
     /10\.77\.0\.\d:4001 was discovered but cannot be reached/,
-    (host) => filter(host, 'tcp dport 4001 drop'),
+    (host) => addFirewallRule(host, 'tcp dport 4001 drop'),
   ],
   [
     'a firewall that refuses',
     [{}, {}],
     /10\.77\.0\.\d:4001 was discovered but cannot be reached/,
-    (host) => filter(host, 'tcp dport 4001 reject with tcp reset'),
+    (host) => addFirewallRule(host, 'tcp dport 4001 reject with tcp reset'),
   ],
 ]
 
@@ -95,18 +95,18 @@ describe('an isolated server', () => {
   test.for(Object.entries(networks))(
     'logs the cause once within 10 s, %s',
     async ([, network], t) => {
-      if (!has('root', 'ip', 'nft')) t.skip()
-      const told = cases.map(async ([name, options, reason, prepare]) => {
+      if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
+      const pendingResults = cases.map(async ([name, options, reason, prepare]) => {
         const { hosts } = new Lan(t, 2)
         for (const host of hosts) for (const step of [network, prepare]) step?.(host)
         const servers = await Promise.all(
           options.map((each, index) =>
-            Server.start(t, { host: hosts[index]!, mdns: true, ...each }),
+            NodeProcess.start(t, { host: hosts[index]!, mdns: true, ...each }),
           ),
         )
-        await pass(9500)
-        const reports = await Promise.all(servers.map((each) => each.run(reasonsOf)))
-        await pass(5000)
+        await sleep(9500)
+        const reports = await Promise.all(servers.map((each) => each.run(runCheck)))
+        await sleep(5000)
         const logs = await Promise.all(
           servers.map((each) =>
             each.run(({ warnings }) => warnings.filter((text) => text.includes('isolated'))),
@@ -114,7 +114,7 @@ describe('an isolated server', () => {
         )
         return { name, reason, reports, logs }
       })
-      for (const { name, reason, reports, logs } of await Promise.all(told)) {
+      for (const { name, reason, reports, logs } of await Promise.all(pendingResults)) {
         const alarms = [expect.stringMatching(reason)]
         for (const report of reports) expect(report, name).toMatchObject({ agreed: false, alarms })
         for (const log of logs) expect(log, name).toEqual(alarms)
@@ -125,9 +125,9 @@ describe('an isolated server', () => {
   test('reports that it has no address', async (t) => {
     const [host] = new Lan(t, 1).hosts
     ip(`-n ${host} address flush dev eth0 scope global`)
-    const server = await Server.start(t, { host: host!, mdns: true })
+    const server = await NodeProcess.start(t, { host: host!, mdns: true })
     await expect
-      .poll(() => server.run(reasonsOf))
+      .poll(() => server.run(runCheck))
       .toMatchObject({
         agreed: true,
         alarms: [
@@ -139,25 +139,27 @@ describe('an isolated server', () => {
   })
 
   test('distinguishes a new firewall from a pulled cable', async (t) => {
-    if (!has('root', 'ip', 'nft')) t.skip()
-    const [walled, cut] = [new Lan(t, 2), new Lan(t, 2)]
+    if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
+    const [firewalledLan, unpluggedLan] = [new Lan(t, 2), new Lan(t, 2)]
     const servers = await Promise.all(
-      [...walled.hosts, ...cut.hosts].map((host) => Server.start(t, { host, mdns: true })),
+      [...firewalledLan.hosts, ...unpluggedLan.hosts].map((host) =>
+        NodeProcess.start(t, { host, mdns: true }),
+      ),
     )
     await Promise.all(servers.map((each) => each.until(hasJoined, 2)))
-    cut.unplug(cut.hosts[0]!)
-    filter(walled.hosts[0]!, 'meta l4proto tcp drop')
+    unpluggedLan.unplug(unpluggedLan.hosts[0]!)
+    addFirewallRule(firewalledLan.hosts[0]!, 'meta l4proto tcp drop')
     for (const server of servers.slice(0, 2)) {
       await expect
-        .poll(() => server.run(reasonsOf))
+        .poll(() => server.run(runCheck))
         .toMatchObject({
           alarms: [expect.stringContaining('was discovered but cannot be reached')],
         })
     }
     // On a busy machine a neighbour can look far, and then has more time.
     for (const server of servers.slice(2)) await server.until(({ warnings }) => warnings.length > 0)
-    await pass(2000)
-    cut.plug(cut.hosts[0]!)
+    await sleep(2000)
+    unpluggedLan.plug(unpluggedLan.hosts[0]!)
     for (const server of servers.slice(2)) {
       await server.until(hasJoined, 2)
       expect(await server.run(({ warnings }) => warnings)).toEqual([
@@ -171,26 +173,26 @@ describe('an isolated server', () => {
     const clusters = ['office', 'office', 'shop']
     const servers = await Promise.all(
       clusters.map((cluster, index) =>
-        Server.start(t, { host: hosts[index]!, mdns: true, cluster }),
+        NodeProcess.start(t, { host: hosts[index]!, mdns: true, cluster }),
       ),
     )
     await Promise.all(servers.slice(0, 2).map((each) => each.until(hasJoined, 2)))
     servers[1]!.signal('SIGKILL')
-    await pass(12_000)
-    expect(await servers[0]!.run(reasonsOf)).toMatchObject({ agreed: false, alarms: [] })
+    await sleep(12_000)
+    expect(await servers[0]!.run(runCheck)).toMatchObject({ agreed: false, alarms: [] })
   })
 
   test('fails check with the cause, unless no other server was heard', async (t) => {
-    if (!has('root', 'ip', 'nft')) t.skip()
+    if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
     const program = await bundle('src/cli/main.ts')
     const keyFile = join(directory, 'key')
     writeFileSync(keyFile, Buffer.from(keys[0]!).toString('hex'), { mode: 0o600 })
-    const takePort = `require('dgram').createSocket('udp4').bind(5353, () => console.log('taken'))`
+    const occupyPortScript = `require('dgram').createSocket('udp4').bind(5353, () => console.log('taken'))`
     const commands: [
       reason: RegExp,
       flags: string[],
       code: number,
-      other?: ServerOptions,
+      other?: NodeProcessOptions,
       prepare?: (host: string) => unknown,
     ][] = [
       [/10\.77\.0\.2 has another cluster key/, ['--key-file', keyFile], 1, { clusterKey: keys[1] }],
@@ -206,40 +208,40 @@ describe('an isolated server', () => {
         [],
         1,
         {},
-        (host) => filter(host, 'meta l4proto tcp drop'),
+        (host) => addFirewallRule(host, 'meta l4proto tcp drop'),
       ],
       [
         /Another program uses UDP port 5353 exclusively/,
         [],
         1,
         undefined,
-        async (host) => once(run(host, ['-e', takePort]).stdout!, 'data'),
+        async (host) => once(spawnOnHost(host, ['-e', occupyPortScript]).stdout!, 'data'),
       ],
       [/No other server was discovered.* peer = /, [], 0],
     ]
-    const run = (host: string, args: readonly string[]): ChildProcess => {
+    const spawnOnHost = (host: string, args: readonly string[]): ChildProcess => {
       const child = spawn('ip', ['netns', 'exec', host, process.execPath, ...args], {
         stdio: ['ignore', 'pipe', 'inherit'],
       })
       t.onTestFinished(() => void child.kill('SIGKILL'))
       return child
     }
-    const told = commands.map(async ([reason, flags, code, other, prepare], index) => {
+    const pendingResults = commands.map(async ([reason, flags, code, other, prepare], index) => {
       const { hosts } = new Lan(t, 2)
       const [host, second] = hosts as [string, string]
       await prepare?.(host)
-      if (other !== undefined) await Server.start(t, { host: second, mdns: true, ...other })
+      if (other !== undefined) await NodeProcess.start(t, { host: second, mdns: true, ...other })
       const data = ['--data-dir', join(directory, String(index))]
-      run(host, [program, 'start', ...data, ...flags]).stdout!.resume()
+      spawnOnHost(host, [program, 'start', ...data, ...flags]).stdout!.resume()
       await until(async () => {
-        await pass(500)
+        await sleep(500)
         return reason.test((await cli(['check', ...data])).out)
       })
-      const check = run(host, [program, 'check', ...data])
+      const check = spawnOnHost(host, [program, 'check', ...data])
       const [out, [exit]] = await Promise.all([text(check.stdout!), once(check, 'exit')])
       expect(out).toMatch(reason)
       expect(exit, out).toBe(code)
     })
-    await Promise.all(told)
+    await Promise.all(pendingResults)
   })
 })

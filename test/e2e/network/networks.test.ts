@@ -7,12 +7,12 @@ import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import * as dns from 'dns-packet'
 import { describe, expect, test } from 'vitest'
-import { has, makeDirectory } from '../../support/machine.ts'
-import type { Inside } from '../../support/server-process.ts'
-import { containerOn, ip, Lan } from '../../support/lan.ts'
-import { expectWithin, hasJoined, Server } from '../../support/servers.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import type { ProcessContext } from '../../support/server-process.ts'
+import { createContainer, ip, Lan } from '../../support/lan.ts'
+import { expectWithin, hasJoined, NodeProcess } from '../../support/servers.ts'
 
-const parent = makeDirectory()
+const parent = makeTempDirectory()
 
 const networks: Readonly<
   Record<
@@ -54,11 +54,13 @@ describe('servers on real networks', () => {
     async ([name, { addressOf, prepare }], t) => {
       const { hosts } = new Lan(t, 2, addressOf)
       for (const host of hosts) prepare?.(host)
-      const servers = await Promise.all(hosts.map((host) => Server.start(t, { host, mdns: true })))
+      const servers = await Promise.all(
+        hosts.map((host) => NodeProcess.start(t, { host, mdns: true })),
+      )
       await expectWithin(
         5000,
         `two servers meet ${name}`,
-        Promise.all(servers.map((each) => each.until(hasJoined, 2))),
+        Promise.all(servers.map((server) => server.until(hasJoined, 2))),
       )
     },
   )
@@ -66,7 +68,7 @@ describe('servers on real networks', () => {
   test('discover a peer that only answers queries, as libp2p specifies', async (t) => {
     const [here, there] = new Lan(t, 2).hosts as [string, string]
     for (const host of [here, there]) ip(`-n ${host} route add default dev eth0`)
-    const other = await Server.start(t, { host: there, cluster: 'office' })
+    const other = await NodeProcess.start(t, { host: there, cluster: 'office' })
     const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
     const tag = `_lampfield-${hash('sha1', 'office').slice(0, 8)}._udp.local`
     // Only `@libp2p/mdns` asks, and only it reads additional records.
@@ -82,38 +84,40 @@ describe('servers on real networks', () => {
       await new Promise<void>((resolve) => socket.bind(5353, resolve))
       socket.addMembership('224.0.0.251')
     }, answer)
-    const server = await Server.start(t, { host: here, cluster: 'office', mdns: true })
+    const server = await NodeProcess.start(t, { host: here, cluster: 'office', mdns: true })
     await expect.poll(() => server.run(hasJoined, 2), { timeout: 20_000 }).toBe(true)
   })
 
   test('stay connected over public addresses after their seed has died', async (t) => {
     const { hosts } = new Lan(t, 3, (number) => `198.18.5.${number}/24`)
-    const [known, ...servers] = await Promise.all(
-      hosts.map((host) => Server.start(t, { host, peers: ['198.18.5.1:4001'] })),
+    const [seed, ...servers] = await Promise.all(
+      hosts.map((host) => NodeProcess.start(t, { host, peers: ['198.18.5.1:4001'] })),
     )
-    await Promise.all(servers.map((each) => each.until(hasJoined, 3)))
+    await Promise.all(servers.map((server) => server.until(hasJoined, 3)))
     await Promise.all(
-      servers.map((each) =>
-        each.until(({ node }) => node.members().every(({ connected }) => connected)),
+      servers.map((server) =>
+        server.until(({ node }) => node.members().every(({ connected }) => connected)),
       ),
     )
-    known!.signal('SIGKILL')
+    seed!.signal('SIGKILL')
     await Promise.all(
-      servers.map((each) =>
-        each.until(({ node }) => node.members().some(({ status }) => status === 'dead')),
+      servers.map((server) =>
+        server.until(({ node }) => node.members().some(({ status }) => status === 'dead')),
       ),
     )
     await setTimeout(2000)
-    for (const each of servers) expect(await each.run(hasJoined, 2)).toBe(true)
+    for (const server of servers) expect(await server.run(hasJoined, 2)).toBe(true)
   })
 
   test('stay alive when a firewall rejects connections between two of three', async (t) => {
-    if (!has('root', 'nft')) t.skip()
+    if (!hasPrerequisites('root', 'nft')) t.skip()
     const { hosts } = new Lan(t, 3)
-    const servers = await Promise.all(hosts.map((host) => Server.start(t, { host, mdns: true })))
+    const servers = await Promise.all(
+      hosts.map((host) => NodeProcess.start(t, { host, mdns: true })),
+    )
     await Promise.all(
-      servers.map((each) =>
-        each.until(
+      servers.map((server) =>
+        server.until(
           ({ node }) =>
             node.members().length === 3 && node.members().every(({ connected }) => connected),
         ),
@@ -131,14 +135,14 @@ describe('servers on real networks', () => {
       'nft',
       `table inet filter { ${chain('input')} }`,
     ])
-    const isApart = ({ node }: Inside): boolean =>
+    const hasLostOneConnection = ({ node }: ProcessContext): boolean =>
       node.members().filter(({ connected }) => connected).length === 2
-    await Promise.all(servers.slice(0, 2).map((each) => each.until(isApart)))
+    await Promise.all(servers.slice(0, 2).map((server) => server.until(hasLostOneConnection)))
     await setTimeout(8000)
-    for (const each of servers) {
-      expect(await each.run(hasJoined, 3)).toBe(true)
+    for (const server of servers) {
+      expect(await server.run(hasJoined, 3)).toBe(true)
       expect(
-        await each.run(({ events }) =>
+        await server.run(({ events }) =>
           events.filter(({ type, detail }) => type === 'member' && detail.to === 'dead'),
         ),
       ).toEqual([])
@@ -147,26 +151,30 @@ describe('servers on real networks', () => {
 
   test('are discovered only on the interface that they listen on', async (t) => {
     const [phones, office] = [new Lan(t, 2), new Lan(t, 2, (number) => `10.78.0.${number}/24`)]
-    const [both, phone] = phones.hosts as [string, string]
+    const [dualHomedHost, phone] = phones.hosts as [string, string]
     // The first host has a card in both networks.
-    ip(`-n ${office.hosts[0]} link set eth0 name eth1 netns ${both}`)
+    ip(`-n ${office.hosts[0]} link set eth0 name eth1 netns ${dualHomedHost}`)
     // As at many hosting providers, the address does not tell its network. Nor does that of a card
     // which has just come up.
-    ip(`-n ${both} address add 10.78.0.1/32 dev eth1`)
-    ip(`-n ${both} link set eth1 up`)
-    ip(`-n ${both} route add 10.78.0.0/24 dev eth1`)
+    ip(`-n ${dualHomedHost} address add 10.78.0.1/32 dev eth1`)
+    ip(`-n ${dualHomedHost} link set eth1 up`)
+    ip(`-n ${dualHomedHost} route add 10.78.0.0/24 dev eth1`)
     // Another program listens on all cards, as Avahi does.
     const listen = `const socket = require('dgram').createSocket({ type: 'udp4', reuseAddr: true })
     socket.bind(5353, () => console.log(socket.addMembership('224.0.0.251', '10.78.0.1')))`
-    const avahi = spawn('ip', ['netns', 'exec', both, process.execPath, '-e', listen])
+    const avahi = spawn('ip', ['netns', 'exec', dualHomedHost, process.execPath, '-e', listen])
     t.onTestFinished(() => void avahi.kill())
     await once(avahi.stdout, 'data')
-    const first = await Server.start(t, { host: both, mdns: true, listen: ['10.77.0.1'] })
-    const stranger = await Server.start(t, { host: office.hosts[1]!, mdns: true })
-    const second = await Server.start(t, { host: phone, mdns: true })
-    await Promise.all([first, second].map((each) => each.until(hasJoined, 2)))
+    const first = await NodeProcess.start(t, {
+      host: dualHomedHost,
+      mdns: true,
+      listen: ['10.77.0.1'],
+    })
+    const outsider = await NodeProcess.start(t, { host: office.hosts[1]!, mdns: true })
+    const second = await NodeProcess.start(t, { host: phone, mdns: true })
+    await Promise.all([first, second].map((server) => server.until(hasJoined, 2)))
     // It would hear a server that it cannot reach.
-    await stranger.until(async ({ node }) =>
+    await outsider.until(async ({ node }) =>
       (await node.check()).alarms.some((text) => text.startsWith('No other server was discovered')),
     )
     expect(await first.run(({ node }) => node.members().length)).toBe(2)
@@ -175,21 +183,23 @@ describe('servers on real networks', () => {
   test('use an interface that appears later', async (t) => {
     const { hosts } = new Lan(t, 2)
     for (const host of hosts) ip(`-n ${host} address flush dev eth0`)
-    const servers = await Promise.all(hosts.map((host) => Server.start(t, { host, mdns: true })))
+    const servers = await Promise.all(
+      hosts.map((host) => NodeProcess.start(t, { host, mdns: true })),
+    )
     for (const [index, host] of hosts.entries()) {
       ip(`-n ${host} address add 10.77.0.${index + 1}/24 dev eth0`)
     }
     await expectWithin(
       8000,
       'two servers meet on a card that appears later',
-      Promise.all(servers.map((each) => each.until(hasJoined, 2))),
+      Promise.all(servers.map((server) => server.until(hasJoined, 2))),
     )
   })
 
   test('reconnect after a change of address, while states keep changing', async (t) => {
     const { hosts } = new Lan(t, 2)
     const [moving, other] = await Promise.all(
-      hosts.map((host) => Server.start(t, { host, mdns: true })),
+      hosts.map((host) => NodeProcess.start(t, { host, mdns: true })),
     )
     await other!.until(hasJoined, 2)
     await moving!.run(
@@ -207,20 +217,20 @@ describe('servers on real networks', () => {
   })
 
   test('are distinct in containers with the same IP and MAC address', async (t) => {
-    if (!has('root', 'nft')) t.skip()
+    if (!hasPrerequisites('root', 'nft')) t.skip()
     const { hosts } = new Lan(t, 2)
-    const containers = hosts.map((host) => containerOn(t, host))
+    const containers = hosts.map((host) => createContainer(t, host))
     // Each container has the same path, and this machine has it only once.
     const [directory, moved] = ['data', 'moved'].map((name) => join(parent, name)) as [
       string,
       string,
     ]
-    const before = await Server.start(t, { host: containers[0]!, dataDirectory: directory })
+    const before = await NodeProcess.start(t, { host: containers[0]!, dataDirectory: directory })
     await before.run(({ node }) => node.stop())
     await rename(directory, moved)
     const servers = await Promise.all(
       [moved, directory].map((dataDirectory, index) =>
-        Server.start(t, {
+        NodeProcess.start(t, {
           host: containers[index]!,
           mdns: true,
           peers: [`10.77.0.${2 - index}`],
@@ -228,7 +238,7 @@ describe('servers on real networks', () => {
         }),
       ),
     )
-    await Promise.all(servers.map((each) => each.until(hasJoined, 2)))
+    await Promise.all(servers.map((server) => server.until(hasJoined, 2)))
     await servers[0]!.run(({ node }) => node.set('device_state', 'Custom:door', 'INUSE'))
     await servers[1]!.until(({ node }) => node.get('device_state', 'Custom:door') === 'INUSE')
     expect(await servers[1]!.run(({ node }) => node.check())).toMatchObject({
@@ -241,11 +251,11 @@ describe('servers on real networks', () => {
     const { hosts } = new Lan(t, 5)
     for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
     const servers = await Promise.all(
-      hosts.slice(0, 4).map((host) => Server.start(t, { host, mdns: true })),
+      hosts.slice(0, 4).map((host) => NodeProcess.start(t, { host, mdns: true })),
     )
-    await Promise.all(servers.map((each) => each.until(hasJoined, 4)))
+    await Promise.all(servers.map((server) => server.until(hasJoined, 4)))
     await setTimeout(4000)
-    const print = `dgram.createSocket('udp4', (_, { address }) => console.log(address)).bind(5353, function () { this.addMembership('224.0.0.251') })`
+    const printSendersScript = `dgram.createSocket('udp4', (_, { address }) => console.log(address)).bind(5353, function () { this.addMembership('224.0.0.251') })`
     const listener = spawn('ip', [
       'netns',
       'exec',
@@ -254,13 +264,13 @@ describe('servers on real networks', () => {
       '22',
       process.execPath,
       '-e',
-      print,
+      printSendersScript,
     ])
     const senders = (await text(listener.stdout)).trim().split('\n')
     // The others can have announced once more before they heard the first one again.
     expect(senders.length).toBeGreaterThanOrEqual(3)
     expect(senders.length).toBeLessThan(12)
     expect(new Set(senders.slice(-2)).size).toBe(1)
-    await (await Server.start(t, { host: hosts[4]!, mdns: true })).until(hasJoined, 5)
+    await (await NodeProcess.start(t, { host: hosts[4]!, mdns: true })).until(hasJoined, 5)
   })
 })

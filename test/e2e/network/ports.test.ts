@@ -6,24 +6,24 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
-const today = await bundle('src/cli/main.ts')
+const directory = makeTempDirectory()
+const currentProgram = await bundle('src/cli/main.ts')
 
 /**
  * Runs a node on a host until it has started. Returns the TCP ports that were open, and its log.
  */
-async function run(program: string, host: string, ...flags: readonly string[]) {
+async function startAndListPorts(program: string, host: string, ...flags: readonly string[]) {
   const start = [process.execPath, program, 'start', '--data-dir', join(directory, host), ...flags]
   const node = spawn('ip', ['netns', 'exec', host, ...start], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
   const exit = once(node, 'exit')
   let log = ''
-  node.stdout.on('data', (part) => (log += part))
+  node.stdout.on('data', (chunk) => (log += chunk))
   try {
     await until(() => log.includes('is open: everyone'))
     const sockets = execFileSync('ip', ['netns', 'exec', host, 'ss', '-Hltn'], { encoding: 'utf8' })
@@ -36,31 +36,36 @@ async function run(program: string, host: string, ...flags: readonly string[]) {
 }
 
 describe('the listening ports', () => {
-  test.runIf(has('root', 'ip'))('are one for a new data directory, across restarts', async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
-    for (let start = 0; start < 2; start++) {
-      const { ports, log } = await run(today, host)
-      expect(ports).toEqual([4001])
-      expect(log).toContain('listens on TCP port 4001 for other nodes, UDP port 5353 for mDNS')
-    }
-  })
+  test.runIf(hasPrerequisites('root', 'ip'))(
+    'are one for a new data directory, across restarts',
+    async (t) => {
+      const [host] = new Lan(t, 1).hosts as [string]
+      for (let start = 0; start < 2; start++) {
+        const { ports, log } = await startAndListPorts(currentProgram, host)
+        expect(ports).toEqual([4001])
+        expect(log).toContain('listens on TCP port 4001 for other nodes, UDP port 5353 for mDNS')
+      }
+    },
+  )
 
-  test.runIf(has('root', 'ip'))(
+  test.runIf(hasPrerequisites('root', 'ip'))(
     'stay two for a data directory of 0.5.0, until one is closed as the manual says',
     async (t) => {
       const [host] = new Lan(t, 1).hosts as [string]
-      const before = await run(await bundleRevision('999e915'), host)
+      const before = await startAndListPorts(await bundleRevision('999e915'), host)
       expect(before.ports).toHaveLength(2)
 
       for (let start = 0; start < 2; start++) {
-        const { ports, log } = await run(today, host)
+        const { ports, log } = await startAndListPorts(currentProgram, host)
         expect(ports).toEqual(before.ports)
         expect(log).toContain(`listens on TCP port 4001 and ${ports[1]} for other nodes`)
       }
 
       const config = join(directory, 'lampfield.conf')
       writeFileSync(config, example('upgrade.md', 'listen = '))
-      expect((await run(today, host, '--config', config)).ports).toEqual([4001])
+      expect((await startAndListPorts(currentProgram, host, '--config', config)).ports).toEqual([
+        4001,
+      ])
     },
   )
 })

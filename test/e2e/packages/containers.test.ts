@@ -1,20 +1,23 @@
 import { describe, expect, test } from 'vitest'
-import { containerOn, Lan } from '../../support/lan.ts'
-import { has } from '../../support/machine.ts'
+import { createContainer, Lan } from '../../support/lan.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
-import { plain } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const dockerEntity = '02:42:ac:11:00:02'
 
 describe('two containers whose Asterisks have one entity ID', () => {
-  test.runIf(has('root', 'ip', 'mmdebstrap', 'nft')).for([
+  test.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft')).for([
     ['both nodes are new', ''],
     ['the first node has this ID too', `entity_id = ${dockerEntity}`],
   ])('share their states: %s', { timeout: 1_200_000 }, async ([, setting], t) => {
-    const containers = new Lan(t, 2).hosts.map((host) => containerOn(t, host))
-    const [a, b] = (await startPbxServers(t, [plain, plain], containers)) as [PbxServer, PbxServer]
-    const show = (device: string, state: string): Promise<void> =>
+    const containers = new Lan(t, 2).hosts.map((host) => createContainer(t, host))
+    const [a, b] = (await startPbxServers(t, [plainAsterisk, plainAsterisk], containers)) as [
+      PbxServer,
+      PbxServer,
+    ]
+    const untilBothShow = (device: string, state: string): Promise<void> =>
       until(async () => (await a.device(device)) === state && (await b.device(device)) === state)
     await a.write('/etc/lampfield/lampfield.conf', `[general]\n${setting}\n`)
     await b.write('/etc/lampfield/lampfield.conf', '[general]\npeer = 10.77.0.1\n')
@@ -24,15 +27,15 @@ describe('two containers whose Asterisks have one entity ID', () => {
     }
     await a.console('devstate change Custom:lamp INUSE')
     await b.console('devstate change Custom:lamp RINGING')
-    await show('Custom:lamp', 'RINGINUSE')
+    await untilBothShow('Custom:lamp', 'RINGINUSE')
     await b.run('systemctl restart lampfield')
     await a.console('devstate change Custom:lamp NOT_INUSE')
-    await show('Custom:lamp', 'RINGING')
+    await untilBothShow('Custom:lamp', 'RINGING')
     await until(async () =>
       (await b.run('lampfield check --others 1 || true')).includes('all agree'),
     )
     // What a program sets replaces the own state of Asterisk.
     await b.run('lampfield set Custom:lamp NOT_INUSE')
-    await show('Custom:lamp', 'NOT_INUSE')
+    await untilBothShow('Custom:lamp', 'NOT_INUSE')
   })
 })

@@ -7,14 +7,14 @@ import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { describe, expect, test as anyTest } from 'vitest'
 import { buildDebianPackage } from '../../support/bundle.ts'
-import { has } from '../../support/machine.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
-import { Lan, route } from '../../support/lan.ts'
-import { DebianSystem, debianWithAsterisk, newDebian } from '../../support/pbx/debian.ts'
+import { Lan, connectByRouter } from '../../support/lan.ts'
+import { DebianSystem, debianWithAsterisk, debianRoot } from '../../support/pbx/debian.ts'
 
-const test = anyTest.runIf(has('root', 'ip', 'mmdebstrap'))
-const execute = promisify(execFile)
+const test = anyTest.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))
+const execFileAsync = promisify(execFile)
 
 const debianPackage = async (): Promise<string> => join(root, await buildDebianPackage())
 
@@ -39,7 +39,7 @@ mkdir -p next/etc/lampfield
 git -C "$2" show 0348c29:src/packaging/lampfield.conf >next/etc/lampfield/lampfield.conf
 echo /etc/lampfield/lampfield.conf >next/DEBIAN/conffiles
 dpkg-deb -Znone --build next earlier.deb`
-  await execute('sh', ['-c', script, 'sh', directory, root])
+  await execFileAsync('sh', ['-c', script, 'sh', directory, root])
 }
 
 describe('the Debian package', () => {
@@ -51,8 +51,8 @@ describe('the Debian package', () => {
       const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
       t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
       const debian = join(directory, 'root')
-      const [fresh] = await Promise.all([newDebian('bookworm'), buildPackages(directory)])
-      await execute('cp', ['--archive', fresh, debian])
+      const [freshRoot] = await Promise.all([debianRoot('bookworm'), buildPackages(directory)])
+      await execFileAsync('cp', ['--archive', freshRoot, debian])
       for (const name of ['first.deb', 'next.deb', 'earlier.deb']) {
         await rename(join(directory, name), join(debian, 'srv', name))
       }
@@ -91,9 +91,9 @@ describe('the Debian package', () => {
 
       const second = '--data-dir /var/tmp/second'
       system.spawn(`lampfield ${second} start --name second`)
-      await until(() => system.shows('lampfield members', 'second'))
+      await until(() => system.outputIncludes('lampfield members', 'second'))
       await system.run('lampfield set Custom:door INUSE')
-      await until(() => system.shows(`lampfield ${second} get Custom:door`, 'INUSE'))
+      await until(() => system.outputIncludes(`lampfield ${second} get Custom:door`, 'INUSE'))
       const changes = system.spawn(`lampfield ${second} watch --json`)
 
       await system.run("sed -i 's/^.general.$/&\\nloglevel = debug/' /etc/lampfield/lampfield.conf")
@@ -111,11 +111,11 @@ describe('the Debian package', () => {
       const changeName = "sed -i 's/^.general.$/&\\nname = first/' /etc/lampfield/lampfield.conf"
       await system.run(`${changeName} && systemctl reload lampfield`)
       await until(() =>
-        system.shows('journalctl --unit lampfield', 'the node must be restarted for name'),
+        system.outputIncludes('journalctl --unit lampfield', 'the node must be restarted for name'),
       )
       await install('next')
-      await until(() => system.shows('lampfield check --others 1', 'all agree'))
-      await until(() => system.shows(`lampfield ${second} members`, 'first'))
+      await until(() => system.outputIncludes('lampfield check --others 1', 'all agree'))
+      await until(() => system.outputIncludes(`lampfield ${second} members`, 'first'))
       expect(changes(), 'no lamp changes during an upgrade').toBe('')
 
       await system.run('apt-get remove -y lampfield')
@@ -152,14 +152,16 @@ describe('the Debian package', () => {
       )
 
       // An old systemd loses notifications, so it must not wait for them.
-      const manner = 'systemctl show --property Type,WatchdogUSec lampfield'
-      const old = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
-      await writeFile(join(debian, 'usr/sbin/systemctl'), old, { mode: 0o755 })
+      const showServiceType = 'systemctl show --property Type,WatchdogUSec lampfield'
+      const oldSystemctl = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
+      await writeFile(join(debian, 'usr/sbin/systemctl'), oldSystemctl, { mode: 0o755 })
       expect(
-        await system.run(`dpkg-reconfigure lampfield && ${manner} && lampfield systemd`),
+        await system.run(`dpkg-reconfigure lampfield && ${showServiceType} && lampfield systemd`),
       ).toMatch(/^Type=simple\nWatchdogUSec=0\n[^]*Type=simple\nNotify/)
       expect(
-        await system.run(`rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${manner}`),
+        await system.run(
+          `rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${showServiceType}`,
+        ),
       ).toBe('Type=notify\nWatchdogUSec=30s')
 
       // A fault that lasts is no reason to start ten times a second.
@@ -167,7 +169,7 @@ describe('the Debian package', () => {
         'systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield',
       )
       await until(() =>
-        system.shows(
+        system.outputIncludes(
           'journalctl --unit lampfield',
           'the store in /var/lib/lampfield/store is damaged',
         ),
@@ -186,22 +188,22 @@ describe('the Debian package', () => {
       const lans = ['203.0.113', '198.51.100'].map(
         (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
       )
-      route(t, lans)
+      connectByRouter(t, lans)
       const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
       t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
       const file = await debianPackage()
-      const [install, invite, joinLine, setUp] = example('README.md', 'apt install')
+      const [install, invite, joinCommand, setupCommand] = example('README.md', 'apt install')
         .split('\n')
         .map((line) => line.replace(/ *#.*/, '')) as [string, string, string, string]
       expect(
         example('security.md', 'lampfield invite') + example('security.md', 'lampfield join'),
-      ).toBe(`${invite}\n${joinLine}\n`)
-      expect(example('asterisk.md', 'asterisk setup')).toBe(`${setUp}\n`)
+      ).toBe(`${invite}\n${joinCommand}\n`)
+      expect(example('asterisk.md', 'asterisk setup')).toBe(`${setupCommand}\n`)
 
       const systems: DebianSystem[] = []
       for (const [index, host] of lans.flatMap(({ hosts }) => hosts).entries()) {
         const debian = join(directory, `pbx${index + 1}`)
-        await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
+        await execFileAsync('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
         await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
         await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
         // A PBX with phones on pjsip.
@@ -221,48 +223,50 @@ describe('the Debian package', () => {
         await system.run(`cd /srv && ${install} -y </dev/null`)
         systems.push(system)
       }
-      const [first, second, far, stranger] = systems as [
+      const [first, second, far, outsider] = systems as [
         DebianSystem,
         DebianSystem,
         DebianSystem,
         DebianSystem,
       ]
-      await stranger.run(
+      await outsider.run(
         "sed -i 's/^admit = known/peer = 203.0.113.1/' /etc/lampfield/lampfield.conf && systemctl restart lampfield",
       )
-      await stranger.run('lampfield set Custom:night INUSE')
-      await until(() => first.shows('journalctl --unit lampfield', '198.51.100.2 was refused'))
+      await outsider.run('lampfield set Custom:night INUSE')
+      await until(() =>
+        first.outputIncludes('journalctl --unit lampfield', '198.51.100.2 was refused'),
+      )
 
       // The first two have met without a key.
-      await until(() => first.shows('lampfield members', 'pbx2'))
+      await until(() => first.outputIncludes('lampfield members', 'pbx2'))
       expect(await first.run(`echo n | ${invite} 2>&1 || ls /etc/lampfield`)).toMatch(
         /without a key: pbx2\.[^]*\nlampfield\.conf$/,
       )
       const line = await first.run(`echo y | ${invite}`)
-      expect(await second.run(`echo ${line} | ${joinLine}`)).toContain('reached pbx1.')
-      expect(await far.run(`${joinLine} ${line}`)).toMatch(/reached pbx1/)
+      expect(await second.run(`echo ${line} | ${joinCommand}`)).toContain('reached pbx1.')
+      expect(await far.run(`${joinCommand} ${line}`)).toMatch(/reached pbx1/)
       expect(
         await far.run('stat -c "%U %a" /etc/lampfield/cluster.key /etc/lampfield/lampfield.conf'),
       ).toBe('lampfield 600\nroot 644')
-      for (const system of [first, second, far]) await system.run(`${setUp} --yes`)
+      for (const system of [first, second, far]) await system.run(`${setupCommand} --yes`)
 
       await far.run('asterisk -rx "devstate change Custom:door INUSE"')
       for (const system of [first, second]) {
-        await until(() => system.shows('asterisk -rx "core show hints"', 'State:InUse'))
+        await until(() => system.outputIncludes('asterisk -rx "core show hints"', 'State:InUse'))
       }
-      await until(() => first.shows('lampfield check --others 2', 'all agree'))
+      await until(() => first.outputIncludes('lampfield check --others 2', 'all agree'))
       await until(() =>
-        first.shows(
+        first.outputIncludes(
           'journalctl --unit lampfield',
           '198.51.100.2 tried to connect without the cluster key',
         ),
       )
-      expect(await stranger.run('lampfield get Custom:door')).toBe('INVALID')
+      expect(await outsider.run('lampfield get Custom:door')).toBe('INVALID')
       expect(await first.run('lampfield get Custom:night')).toBe('INVALID')
 
       // A server that cannot meet the others says why.
       lans[1]!.unplug(lans[1]!.hosts[1]!)
-      expect(await stranger.run(`${joinLine} ${line} || echo failed`)).toMatch(
+      expect(await outsider.run(`${joinCommand} ${line} || echo failed`)).toMatch(
         /reached no other server[^]*203\.0\.113\.1[^]*is isolated[^]*failed$/,
       )
     },

@@ -8,8 +8,8 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
 import { bundle } from '../../support/bundle.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
-import { blocksOf, example, read } from '../../support/manual-pages.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import { codeBlocksOf, example, read } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
 import {
   ContainerNetwork,
@@ -17,14 +17,17 @@ import {
   startProcess,
   type Container,
 } from '../../support/pbx/container-network.ts'
-import { plain } from '../../support/pbx/plain.ts'
-import type { Kind } from '../../support/pbx/server.ts'
+import { plainAsterisk } from '../../support/pbx/plain.ts'
+import type { PbxTemplate } from '../../support/pbx/server.ts'
 
-const updates = Number(process.env['UPDATES'] ?? 1)
-const [forCompose, forKubernetes] = [makeDirectory(), makeDirectory()]
+const updateCount = Number(process.env['UPDATES'] ?? 1)
+const [composeDirectory, kubernetesDirectory] = [makeTempDirectory(), makeTempDirectory()]
 
 /** Runs commands of the manual in a directory. Returns a reader of the files that they made. */
-async function prepare(directory: string, commands: string): Promise<(name: string) => string> {
+async function runManualCommands(
+  directory: string,
+  commands: string,
+): Promise<(name: string) => string> {
   const lampfield = `lampfield() { '${process.execPath}' '${await bundle('src/cli/main.ts')}' "$@"; }`
   execFileSync('sh', ['-ec', `${lampfield}\n${commands}`], {
     cwd: directory,
@@ -34,7 +37,7 @@ async function prepare(directory: string, commands: string): Promise<(name: stri
 }
 
 /** Puts files of root on a file system that cannot be written. */
-async function mount(
+async function mountReadOnly(
   { system }: Container,
   directory: string,
   files: Record<string, string>,
@@ -51,23 +54,26 @@ async function mount(
 const makeVolume = ({ system }: Container) =>
   system.run(`install -d -o ${imageUser.uid} -g ${imageUser.gid} -m 700 /var/lib/lampfield`)
 
-const pbx = (include: string): Kind => ({
-  suite: plain.suite,
+const pbxTemplate = (include: string): PbxTemplate => ({
+  suite: plainAsterisk.suite,
   files: {
     'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n${include}`,
-    'extensions.conf': plain.files['extensions.conf']!,
+    'extensions.conf': plainAsterisk.files['extensions.conf']!,
   },
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () => {
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container manifests', () => {
   test('the nodes of compose.yaml discover each other by their service name', async (t) => {
     const { services, secrets } = parse(read('src/packaging/compose.yaml'))
     const [[name, service]] = Object.entries<any>(services) as [[string, any]]
-    const file = await prepare(forCompose, example('containers.md', 'chgrp'))
+    const readCreatedFile = await runManualCommands(
+      composeDirectory,
+      example('containers.md', 'chgrp'),
+    )
     // Compose mounts the file of the host as it is.
     const [secret] = service.secrets
     const [group, mode] = execFileSync('stat', ['-c', '%g %a', secrets[secret].file], {
-      cwd: forCompose,
+      cwd: composeDirectory,
     })
       .toString()
       .trim()
@@ -75,11 +81,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
     const network = new ContainerNetwork(t, service.deploy.replicas)
     const nodes = []
     while (nodes.length < service.deploy.replicas) {
-      const container = await network.create(name, pbx(''), false)
-      await mount(
+      const container = await network.create(name, pbxTemplate(''), false)
+      await mountReadOnly(
         container,
         '/run/secrets',
-        { [secret]: file(secrets[secret].file) },
+        { [secret]: readCreatedFile(secrets[secret].file) },
         Number(group),
         mode!,
       )
@@ -105,7 +111,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
 
   test(
     'rolling updates of kubernetes.yaml lose no value and no server',
-    { timeout: 300_000 + updates * 120_000 },
+    { timeout: 300_000 + updateCount * 120_000 },
     async (t) => {
       const [service, deployment] = parseAllDocuments(read('src/packaging/kubernetes.yaml')).map(
         (document) => document.toJS(),
@@ -124,27 +130,32 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
         selector: deployment.spec.template.metadata.labels,
       })
       expect(deployment.spec.strategy.rollingUpdate).toEqual({ maxSurge: 1, maxUnavailable: 0 })
-      const file = await prepare(forKubernetes, example('containers.md', 'asterisk config'))
+      const readCreatedFile = await runManualCommands(
+        kubernetesDirectory,
+        example('containers.md', 'asterisk config'),
+      )
       /** The files that "kubectl create" of the manual puts into a secret or a config map. */
       const filesOf = (name: string): Record<string, string> => {
         const line = new RegExp(`kubectl create .* ${name} (.*)`).exec(
           read('src/manual/containers.md'),
         )![1]!
-        return Object.fromEntries(line.match(/(?<==)\S+/g)!.map((each) => [each, file(each)]))
+        return Object.fromEntries(
+          line.match(/(?<==)\S+/g)!.map((fileName) => [fileName, readCreatedFile(fileName)]),
+        )
       }
       const network = new ContainerNetwork(t, deployment.spec.replicas + 1)
 
       const startPod = async () => {
         const container = await network.create(
           service.metadata.name,
-          pbx('#include lampfield/pjsip.conf\n'),
+          pbxTemplate('#include lampfield/pjsip.conf\n'),
           false,
         )
         const { fsGroup } = securityContext
         for (const { name, mountPath } of [...asterisk.volumeMounts, ...sidecar.volumeMounts]) {
           const { secret, configMap } = volumes.find((volume: any) => volume.name === name)
           if (secret !== undefined) {
-            await mount(
+            await mountReadOnly(
               container,
               mountPath,
               filesOf(secret.secretName),
@@ -152,7 +163,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
               secret.defaultMode.toString(8),
             )
           } else if (configMap !== undefined) {
-            await mount(container, mountPath, filesOf(configMap.name), fsGroup, '644')
+            await mountReadOnly(container, mountPath, filesOf(configMap.name), fsGroup, '644')
           } else await container.system.run(`install -d -g ${fsGroup} -m 2777 ${mountPath}`)
         }
         const node = startProcess(container, {
@@ -162,8 +173,10 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
           group: fsGroup,
         })
         const probe = async ({ httpGet: { path, port } }: any): Promise<boolean> => {
-          const ask = `exec 3<>/dev/tcp/${container.address}/${port}; printf "GET ${path} HTTP/1.0\\r\\n\\r\\n" >&3; head -1 <&3`
-          return (await container.system.run(`bash -c '${ask}' || true`)).includes(' 200 ')
+          const requestScript = `exec 3<>/dev/tcp/${container.address}/${port}; printf "GET ${path} HTTP/1.0\\r\\n\\r\\n" >&3; head -1 <&3`
+          return (await container.system.run(`bash -c '${requestScript}' || true`)).includes(
+            ' 200 ',
+          )
         }
         await until(() => probe(sidecar.startupProbe))
         await container.system.startAsterisk()
@@ -179,7 +192,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
       await expect.poll(() => pods[1]!.exec('get Custom:night')).toBe('INUSE')
       await pods[1]!.exec('mwi set 100@default 2 1')
 
-      for (let update = 1; update <= updates; update += 1) {
+      for (let update = 1; update <= updateCount; update += 1) {
         for (const old of pods.slice()) {
           pods.push(await startPod())
           await old.system.killAsterisk()
@@ -203,11 +216,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
 
   test('a node on two networks finds its Asterisk by name, even after either is replaced', async (t) => {
     const network = new ContainerNetwork(t, 2, 'Docker')
-    const conf = blocksOf('src/manual/containers.md').find(({ text }) =>
+    const conf = codeBlocksOf('src/manual/containers.md').find(({ text }) =>
       text.includes('sip_listen'),
     )!.text
     const startNode = async () => {
-      const container = await network.create('lampfield', pbx(''), false)
+      const container = await network.create('lampfield', pbxTemplate(''), false)
       await container.system.write('/etc/lampfield/lampfield.conf', conf)
       // Docker resolves the own name of a container to its address on the first network.
       await container.system.run(
@@ -217,22 +230,22 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () =>
       return { ...container, ...startProcess(container, { args: ['start', '--no-mdns'], env: {} }) }
     }
     let node = await startNode()
-    const kind = pbx(await node.exec('asterisk config'))
-    let asterisk = await network.create('asterisk', kind, true)
-    const expectFlow = async (name: string): Promise<void> => {
+    const template = pbxTemplate(await node.exec('asterisk config'))
+    let asterisk = await network.create('asterisk', template, true)
+    const expectStatesReplicate = async (name: string): Promise<void> => {
       await asterisk.system.console(`devstate change Custom:from-${name} INUSE`)
       await expect.poll(() => node.exec(`get Custom:from-${name}`)).toBe('INUSE')
       await node.exec(`set PJSIP/to-${name} RINGING`)
       await expect.poll(() => asterisk.system.device(`PJSIP/to-${name}`)).toBe('RINGING')
       await expect.poll(() => node.exec('asterisk status')).not.toMatch(/exit \d$/)
     }
-    await expectFlow('first')
+    await expectStatesReplicate('first')
     await asterisk.remove()
     await expect.poll(() => node.exec('get Custom:from-first')).toBe('INVALID')
-    asterisk = await network.create('asterisk', kind, true)
-    await expectFlow('second')
+    asterisk = await network.create('asterisk', template, true)
+    await expectStatesReplicate('second')
     await node.remove()
     node = await startNode()
-    await expectFlow('third')
+    await expectStatesReplicate('third')
   })
 })

@@ -17,14 +17,15 @@ import { promisify } from 'node:util'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { buildDebianPackage } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { read, root } from '../../support/manual-pages.ts'
-import { newDebian } from '../../support/pbx/debian.ts'
+import { debianRoot } from '../../support/pbx/debian.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const env = { PATH: `${process.env['PATH']}:/usr/sbin:/sbin` }
-const execute = promisify(execFile)
-const shell = (script: string, ...args: string[]) => execute('sh', ['-ec', script, 'sh', ...args])
+const execFileAsync = promisify(execFile)
+const shell = (script: string, ...args: string[]) =>
+  execFileAsync('sh', ['-ec', script, 'sh', ...args])
 
 interface Installation {
   /** The words that run `lampfield`. */
@@ -35,10 +36,10 @@ interface Installation {
   readonly volume: string
 }
 
-async function installPackage(place: string): Promise<string> {
-  const system = join(place, 'root')
+async function installPackage(workDirectory: string): Promise<string> {
+  const system = join(workDirectory, 'root')
   const script = 'cp --archive "$1" "$2"; cp "$3" "$2/l.deb"; chroot "$2" dpkg --install /l.deb'
-  await shell(script, await newDebian('bookworm'), system, join(root, await buildDebianPackage()))
+  await shell(script, await debianRoot('bookworm'), system, join(root, await buildDebianPackage()))
   return system
 }
 
@@ -53,36 +54,40 @@ function inSystem(system: string, mode: 'rw' | 'ro', program: readonly string[])
   return { command: ['unshare', '--mount', 'sh', '-ec', script, 'sh', ...program], system, volume }
 }
 
-const installers: Record<string, (place: string) => Promise<Installation>> = {
-  async 'the Debian package'(place) {
-    const system = await installPackage(place)
+const installers: Record<string, (workDirectory: string) => Promise<Installation>> = {
+  async 'the Debian package'(workDirectory) {
+    const system = await installPackage(workDirectory)
     await shell('chroot "$1" install -d -o lampfield /var/lib/lampfield', system)
     return inSystem(system, 'rw', ['lampfield'])
   },
 
-  async 'the files of the image, with a read-only root'(place) {
-    const system = await installPackage(place)
+  async 'the files of the image, with a read-only root'(workDirectory) {
+    const system = await installPackage(workDirectory)
     const dockerfile = read('src/packaging/Dockerfile')
     await shell('cp "$(command -v tini-static)" "$1/usr/bin/tini"', system)
     for (const [, step] of dockerfile.matchAll(/^RUN (?!apt-get)(.*)/gm)) {
-      await execute('chroot', [system, 'sh', '-c', step!])
+      await execFileAsync('chroot', [system, 'sh', '-c', step!])
     }
     return inSystem(system, 'ro', JSON.parse(/^ENTRYPOINT (.*)/m.exec(dockerfile)![1]!))
   },
 
-  async 'the npm tarball'(place) {
+  async 'the npm tarball'(workDirectory) {
     // Packing builds `dist`, which other tests are using in the checkout.
     const script = `mkdir "$2/source" "$2/app"
       cd "$1"; cp -r src package.json tsconfig.json LICENSE "$2/source"
       cd "$2/source"; ln -s "$1/node_modules"; npm pack --pack-destination ../app
       cd ../app; rm -r ../source; echo {} >package.json
       npm install --prefer-offline --no-audit --no-fund ./lampfield-*.tgz`
-    await shell(script, root, place)
-    return { command: [join(place, 'app/node_modules/.bin/lampfield')], system: '/', volume: place }
+    await shell(script, root, workDirectory)
+    return {
+      command: [join(workDirectory, 'app/node_modules/.bin/lampfield')],
+      system: '/',
+      volume: workDirectory,
+    }
   },
 }
 
-function serverOn(
+function createServer(
   t: TestContext,
   host: string,
   name: string,
@@ -95,35 +100,35 @@ function serverOn(
   writeFileSync(join(files, 'hook'), `#!/bin/sh\ntouch "${data}/$2=$4"\n`, { mode: 0o755 })
   writeFileSync(join(files, 'conf'), `[hooks]\non_change = ${data}/hook\n`)
 
-  const wordsOf = (line: string) => [
+  const argsOf = (commandLine: string) => [
     'netns',
     'exec',
     host,
     ...command,
     '--data-dir',
     data,
-    ...line.split(' '),
+    ...commandLine.split(' '),
   ]
   return {
     files,
-    async run(line: string, input = ''): Promise<string> {
-      const running = execute('ip', wordsOf(line), { env, cwd: '/', maxBuffer: 1e8 })
+    async run(commandLine: string, input = ''): Promise<string> {
+      const running = execFileAsync('ip', argsOf(commandLine), { env, cwd: '/', maxBuffer: 1e8 })
       running.child.stdin!.end(input)
       return (await running).stdout
     },
     async fetch(path: string): Promise<string> {
       const curl = ['curl', '--fail', `http://127.0.0.1:8090${path}`]
-      return (await execute('ip', ['netns', 'exec', host, ...curl], { env })).stdout
+      return (await execFileAsync('ip', ['netns', 'exec', host, ...curl], { env })).stdout
     },
     async start() {
-      const line = `start --name ${name} --config ${data}/conf --http 127.0.0.1:8090`
-      const child = spawn('ip', wordsOf(line), { env, cwd: '/' })
+      const commandLine = `start --name ${name} --config ${data}/conf --http 127.0.0.1:8090`
+      const child = spawn('ip', argsOf(commandLine), { env, cwd: '/' })
       const closed = once(child, 'close')
       const crash = async (): Promise<void> => {
         if (child.exitCode !== null || child.signalCode !== null) return
         // In the image, the node is the child of tini.
-        const below = readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')
-        for (const pid of below.match(/\d+/g) ?? []) process.kill(Number(pid), 'SIGKILL')
+        const childPids = readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')
+        for (const pid of childPids.match(/\d+/g) ?? []) process.kill(Number(pid), 'SIGKILL')
         child.kill('SIGKILL')
         await closed
       }
@@ -171,20 +176,23 @@ function flipBitOf(value: string, store: string): void {
   }
 }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap', 'tini', 'curl'))('invariant 18', () => {
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'tini', 'curl'))('invariant 18', () => {
   test.for(Object.entries(installers))(
     '%s: a node replicates after a crash and a flipped bit',
     { timeout: 900_000 },
     async ([, install], t) => {
       const installation = await install(mkdtempSync(join(directory, 'i-')))
       const { hosts } = new Lan(t, 2)
-      const a = serverOn(t, hosts[0]!, 'a', installation)
-      const b = serverOn(t, hosts[1]!, 'b', installation)
+      const a = createServer(t, hosts[0]!, 'a', installation)
+      const b = createServer(t, hosts[1]!, 'b', installation)
       const store = join(b.files, 'store')
-      const [healthy, firstRun] = await Promise.all([a.start(), b.start()])
+      const [healthy, firstIncarnation] = await Promise.all([a.start(), b.start()])
       await expect.poll(() => b.run('check --others 1')).toContain('all agree')
 
-      await Promise.all([untilFirstTable(store).then(firstRun.crash), a.run('db import -', csv)])
+      await Promise.all([
+        untilFirstTable(store).then(firstIncarnation.crash),
+        a.run('db import -', csv),
+      ])
       const afterCrash = await b.start()
       await expect.poll(() => b.run('check --others 1')).toContain('all agree')
       await afterCrash.stop()

@@ -7,14 +7,14 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
 import { buildDebianPackage } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../../support/pbx/debian.ts'
 import { revisions, type Release } from '../../support/releases.ts'
-import { pass } from '../../support/wait.ts'
+import { sleep } from '../../support/wait.ts'
 
-const directory = makeDirectory()
-const execute = promisify(execFile)
+const directory = makeTempDirectory()
+const execFileAsync = promisify(execFile)
 
 /** The lamps 100 to 199 belong to pbx1, 200 to 299 to pbx2, and 300 to 399 to pbx3. */
 const hints = Array.from(
@@ -35,7 +35,7 @@ async function buildPackages(...releases: readonly Release[]): Promise<void> {
     sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
     ln -s "$1/node_modules"; npm run deb; mv *.deb "../$3.deb"`
   for (const release of releases) {
-    await execute('sh', ['-ec', script, 'sh', root, revisions[release], release], {
+    await execFileAsync('sh', ['-ec', script, 'sh', root, revisions[release], release], {
       cwd: directory,
     })
   }
@@ -49,8 +49,10 @@ async function startEarlierServer(
   release: Release,
 ): Promise<DebianSystem> {
   const debian = join(directory, `pbx${number}`)
-  await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
-  await execute('cp', [`${release}.deb`, 'today.deb', join(debian, 'srv')], { cwd: directory })
+  await execFileAsync('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
+  await execFileAsync('cp', [`${release}.deb`, 'today.deb', join(debian, 'srv')], {
+    cwd: directory,
+  })
   await writeFile(join(debian, 'etc/hostname'), `pbx${number}`)
   const changes = Array.from(
     { length: 100 },
@@ -96,7 +98,7 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
   return () => events().match(/(?<=^Exten: )\d+/gm) ?? []
 }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))(
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   'an upgrade of the package from 0.6.0, 0.7.2 and 0.8.0',
   () => {
     test(
@@ -121,7 +123,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
           await expect.poll(() => system.run('lampfield check --others 2')).toContain('all agree')
           expect(await system.run('lampfield status || true')).toContain(version)
           // A bridge withdraws what it takes for stale 5 s after its start.
-          await pass(7000)
+          await sleep(7000)
           const counts = watchers.map((changedLamps) => changedLamps().length)
           expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([
             0, 0, 0,
@@ -129,7 +131,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         }
 
         await restartUnderLoad(systems[0]!)
-        await pass(7000)
+        await sleep(7000)
 
         await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
         for (const changedLamps of watchers) await expect.poll(changedLamps).toEqual(['100'])

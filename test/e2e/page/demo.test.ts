@@ -5,24 +5,24 @@ import { chmodSync, readdirSync } from 'node:fs'
 import { chromium, type Page } from 'playwright-core'
 import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const nobody = { uid: 65_534, gid: 65_534 }
 
-const textOf = (page: Page, selector: string) => (): Promise<string> =>
+const textReader = (page: Page, selector: string) => (): Promise<string> =>
   page.locator(selector).innerText()
 
 /** Waits until the page shows this for the lamp and the value that both sides change. */
 async function expectShown(page: Page, state: string, value: string): Promise<void> {
   const lamp = page.locator('.lamp[data-device="Custom:lamp"]')
   await expect.poll(() => lamp.getAttribute('data-state')).toBe(state)
-  await expect.poll(textOf(page, '#values')).toContain(value)
+  await expect.poll(textReader(page, '#values')).toContain(value)
 }
 
 describe('demo --web', () => {
-  test.runIf(has('chromium', 'script', 'pgrep'))(
+  test.runIf(hasPrerequisites('chromium', 'script', 'pgrep'))(
     'shows a partition, a crash and their recovery, and cleans up on Ctrl-C',
     async (t) => {
       execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
@@ -34,7 +34,7 @@ describe('demo --web', () => {
       })
       t.onTestFinished(() => void demo.kill('SIGKILL'))
       let output = ''
-      demo.stdout.setEncoding('utf8').on('data', (part: string) => (output += part))
+      demo.stdout.setEncoding('utf8').on('data', (chunk: string) => (output += chunk))
       await expect.poll(() => output).toContain('Keys:')
 
       const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
@@ -51,7 +51,7 @@ describe('demo --web', () => {
       demo.stdin.write('p')
       await expectShown(pbx1, 'RINGING', 'Ann')
       await expectShown(pbx3, 'INUSE', 'Bob')
-      await expect.poll(textOf(pbx3, '#notices')).toContain('2 servers are unreachable')
+      await expect.poll(textReader(pbx3, '#notices')).toContain('2 servers are unreachable')
 
       demo.stdin.write('h')
       await expectShown(pbx1, 'RINGINUSE', 'Bob')
@@ -61,7 +61,7 @@ describe('demo --web', () => {
       await expectShown(pbx3, 'INUSE', 'Bob')
       demo.stdin.write('r')
       await expectShown(pbx3, 'RINGINUSE', 'Bob')
-      await expect.poll(textOf(pbx1, '#agreement')).toBe('3 servers agree')
+      await expect.poll(textReader(pbx1, '#agreement')).toBe('3 servers agree')
 
       demo.stdin.write('\u0003')
       await once(demo, 'exit')

@@ -4,25 +4,25 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { chromium, type Browser, type Locator, type Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest, vi } from 'vitest'
-import { ServedNode } from '../../support/served-node.ts'
-import { has } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
-import { Server } from '../../support/servers.ts'
+import { NodeProcess } from '../../support/servers.ts'
 
-const test = anyTest.runIf(has('chromium'))
+const test = anyTest.runIf(hasPrerequisites('chromium'))
 
 const desktop = { width: 1440, height: 900 }
 const phone = { width: 390, height: 844 }
 const numbers = Array.from({ length: 150 }, (_, index) => String(100 + index))
 let browser: Browser
-let pbx1: ServedNode
-let pbx2: ServedNode
+let pbx1: NodeWithApi
+let pbx2: NodeWithApi
 
 beforeAll(async () => {
   execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
   browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
-  pbx1 = await ServedNode.start('pbx1')
-  pbx2 = await ServedNode.start('pbx2', [pbx1])
+  pbx1 = await NodeWithApi.start('pbx1')
+  pbx2 = await NodeWithApi.start('pbx2', [pbx1])
   for (const [index, number] of numbers.entries()) {
     const { node } = index % 2 === 0 ? pbx1 : pbx2
     await node.set('device_state', `PJSIP/${number}`, index % 7 === 0 ? 'INUSE' : 'NOT_INUSE')
@@ -37,7 +37,7 @@ afterAll(async () => {
   await pbx1[Symbol.asyncDispose]()
 })
 
-async function open(query = '', viewport = desktop, url = pbx1.url): Promise<Page> {
+async function openPage(query = '', viewport = desktop, url = pbx1.url): Promise<Page> {
   const page = await browser.newPage({ viewport })
   onTestFinished(() => page.close())
   await page.goto(`${url}/${query}`)
@@ -50,7 +50,7 @@ const button = (parent: Page | Locator, name: string): Locator =>
   parent.getByRole('button', { name, exact: true })
 
 /** The texts of the elements that a user sees whole, without scrolling. */
-const textsInSight = (page: Page, selector: string): Promise<string[]> =>
+const visibleTexts = (page: Page, selector: string): Promise<string[]> =>
   page.evaluate(`new Promise((resolve) => {
     const observer = new IntersectionObserver((entries) => resolve(entries
       .filter(({ intersectionRatio, target }) => intersectionRatio > 0.99 && target.scrollWidth <= target.clientWidth)
@@ -60,15 +60,15 @@ const textsInSight = (page: Page, selector: string): Promise<string[]> =>
 
 describe('the page of an office with 150 phones', () => {
   test('shows all lamps with their numbers in the dense view', async () => {
-    const page = await open()
+    const page = await openPage()
     await button(page, 'Dense').click()
 
-    await expect.poll(() => textsInSight(page, '.lamp b')).toEqual(numbers)
+    await expect.poll(() => visibleTexts(page, '.lamp b')).toEqual(numbers)
   })
 
   test('keeps search, grouping, density and filter across a reload', async () => {
     const url = pbx1.url.replace('//', '//anyone:secret@')
-    const page = await open('', desktop, url)
+    const page = await openPage('', desktop, url)
     await page.locator('#search').fill('PJSIP/10* pbx2')
     await page.getByLabel('Group by').selectOption('Server')
     await button(page, 'Dense').click()
@@ -85,38 +85,38 @@ describe('the page of an office with 150 phones', () => {
   test.for([desktop, phone])(
     'shows matching values and mailboxes without scrolling at $width pixels',
     async (viewport) => {
-      const page = await open('', viewport)
+      const page = await openPage('', viewport)
       await page.locator('#search').fill('234')
 
       await expect
-        .poll(() => textsInSight(page, '#values li > b, #mailboxes li > b'))
+        .poll(() => visibleTexts(page, '#values li > b, #mailboxes li > b'))
         .toEqual(['cidname/4930234', '234@default'])
     },
   )
 
   test('adds, changes and deletes a value', async () => {
-    const page = await open()
+    const page = await openPage()
     const dialog = page.getByRole('dialog')
-    const shared = (): unknown => pbx2.node.get('shared_db', 'blocklist/+49 30?')
+    const sharedValue = (): unknown => pbx2.node.get('shared_db', 'blocklist/+49 30?')
 
     await button(page, 'Add a value').click()
     await dialog.getByLabel('Family and key').fill('blocklist/+49 30?')
     await dialog.getByLabel('Value', { exact: true }).fill('<b>a & b</b>')
     await button(dialog, 'Save').click()
-    await expect.poll(shared).toBe('<b>a & b</b>')
+    await expect.poll(sharedValue).toBe('<b>a & b</b>')
 
     await button(page, 'Edit blocklist/+49 30?').click()
     await dialog.getByLabel('Value', { exact: true }).fill('Dvořák')
     await page.keyboard.press('Enter')
-    await expect.poll(shared).toBe('Dvořák')
+    await expect.poll(sharedValue).toBe('Dvořák')
 
     await button(page, 'Edit blocklist/+49 30?').click()
     await button(dialog, 'Delete').click()
-    await expect.poll(shared).toBe(undefined)
+    await expect.poll(sharedValue).toBe(undefined)
   })
 
   test('warns of a new value that is invalid or would replace another', async () => {
-    const page = await open()
+    const page = await openPage()
     const dialog = page.getByRole('dialog')
     await button(page, 'Add a value').click()
 
@@ -130,7 +130,7 @@ describe('the page of an office with 150 phones', () => {
 
   test('switches a Custom: lamp, with a note if another server overrules it', async () => {
     await pbx1.node.set('device_state', 'Custom:night', 'NOT_INUSE')
-    const page = await open()
+    const page = await openPage()
     const dialog = page.getByRole('dialog')
     await lamp(page, 'Custom:night').click()
 
@@ -147,25 +147,29 @@ describe('the page of an office with 150 phones', () => {
   })
 
   test('offers no changes to the read-only token', async () => {
-    await using wall = await ServedNode.start('wall')
+    await using wall = await NodeWithApi.start('wall')
     await wall.node.set('device_state', 'Custom:door', 'INUSE')
     await wall.node.set('shared_db', 'desk/100', '5001')
     const readTokenFile = join(wall.directory, 'read-token')
     writeFileSync(readTokenFile, 'the-token-that-only-reads', { mode: 0o600 })
-    await wall.server.useHttp({ host: '127.0.0.1', port: 0, readTokenFile })
+    await wall.server.configureHttp({ host: '127.0.0.1', port: 0, readTokenFile })
 
-    const page = await open('', desktop, wall.url.replace('//', '//tv:the-token-that-only-reads@'))
+    const page = await openPage(
+      '',
+      desktop,
+      wall.url.replace('//', '//tv:the-token-that-only-reads@'),
+    )
     await page.getByText('Read-only').waitFor()
     await lamp(page, 'Custom:door').click()
     await page.getByText('Only one server reports it.').waitFor()
 
-    const changing = page.locator('button', { hasText: /^\s*(Set|Withdraw|Add|Edit|Busy)$/ })
-    expect(await changing.allInnerTexts()).toEqual([])
+    const editButtons = page.locator('button', { hasText: /^\s*(Set|Withdraw|Add|Edit|Busy)$/ })
+    expect(await editButtons.allInnerTexts()).toEqual([])
   })
 
   test('says that servers agree only if check does', async () => {
     onTestFinished(() => void vi.restoreAllMocks())
-    const page = await open()
+    const page = await openPage()
     const agreement = (): Promise<string> => page.locator('#agreement').innerText()
     await expect.poll(agreement).toBe('2 servers agree')
 
@@ -177,12 +181,12 @@ describe('the page of an office with 150 phones', () => {
   })
 
   test('does not say that servers agree while their reducers differ', async (t) => {
-    await using here = await ServedNode.start('here')
+    await using here = await NodeWithApi.start('here')
     await here.node.set('device_state', 'Custom:night', 'INUSE')
-    const page = await open('', desktop, here.url)
+    const page = await openPage('', desktop, here.url)
 
     const peers = here.node.addresses()
-    await Server.start(t, { cluster: 'control-test', peers, latestDevices: ['Custom:day'] })
+    await NodeProcess.start(t, { cluster: 'control-test', peers, latestDevices: ['Custom:day'] })
     await page.getByRole('alert').filter({ hasText: 'differently' }).waitFor()
 
     await expect
@@ -191,11 +195,11 @@ describe('the page of an office with 150 phones', () => {
   })
 
   test('says why a server is dead', async (t) => {
-    await using here = await ServedNode.start('here')
+    await using here = await NodeWithApi.start('here')
     await here.node.set('device_state', 'Custom:night', 'INUSE')
     const peers = here.node.addresses()
-    const there = await Server.start(t, { name: 'there', cluster: 'control-test', peers })
-    const page = await open('', desktop, here.url)
+    const there = await NodeProcess.start(t, { name: 'there', cluster: 'control-test', peers })
+    const page = await openPage('', desktop, here.url)
     await expect.poll(() => page.locator('#agreement').innerText()).toBe('2 servers agree')
 
     there.signal('SIGKILL')
@@ -207,13 +211,13 @@ describe('the page of an office with 150 phones', () => {
 
   test('greys out the lamps of a dead server in place, with one event', async (t) => {
     const peers = pbx1.node.addresses()
-    const pbx3 = await Server.start(t, { name: 'pbx3', cluster: 'control-test', peers })
+    const pbx3 = await NodeProcess.start(t, { name: 'pbx3', cluster: 'control-test', peers })
     await pbx3.run(async ({ node }) => {
       for (let number = 50; number < 100; number += 1) {
         await node.set('device_state', `PJSIP/${number}`, 'INUSE')
       }
     })
-    const page = await open('?density=dense')
+    const page = await openPage('?density=dense')
     await expect.poll(() => page.locator('.lamp').count()).toBe(200)
     expect(await page.locator('.lamp').first().innerText()).toBe('50')
     await page.locator('#servers li', { hasText: 'pbx3' }).waitFor()

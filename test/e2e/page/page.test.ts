@@ -8,17 +8,17 @@ import { promisify } from 'node:util'
 import axe from 'axe-core'
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test as anyTest, vi } from 'vitest'
-import { ServedNode } from '../../support/served-node.ts'
-import { has } from '../../support/machine.ts'
-import { Server } from '../../support/servers.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { NodeProcess } from '../../support/servers.ts'
 
-const test = anyTest.runIf(has('chromium'))
+const test = anyTest.runIf(hasPrerequisites('chromium'))
 
 const root = join(import.meta.dirname, '../../..')
 const deviceCount = 20_000
 let browser: Browser
-let alpha: ServedNode
-let beta: ServedNode
+let alpha: NodeWithApi
+let beta: NodeWithApi
 /** Errors of the page, with what its own policy refused. */
 const errors: string[] = []
 /** What is wrong between the first node and its Asterisk. */
@@ -30,11 +30,11 @@ beforeAll(async () => {
     executablePath: '/usr/bin/chromium',
     args: ['--no-sandbox', '--disable-gpu'],
   })
-  alpha = await ServedNode.start('alpha')
+  alpha = await NodeWithApi.start('alpha')
   alpha.node.monitorPlugins.rules.add(() =>
     problems.map((message) => ({ kind: 'asterisk', message })),
   )
-  beta = await ServedNode.start('beta', [alpha])
+  beta = await NodeWithApi.start('beta', [alpha])
 })
 afterAll(async () => {
   await browser.close()
@@ -43,7 +43,7 @@ afterAll(async () => {
   expect(errors).toEqual([])
 })
 
-async function open(url: string, options: BrowserContextOptions = {}): Promise<Page> {
+async function openPage(url: string, options: BrowserContextOptions = {}): Promise<Page> {
   return visit(await browser.newPage({ viewport: { width: 1440, height: 900 }, ...options }), url)
 }
 
@@ -61,7 +61,7 @@ async function visit(page: Page, url: string): Promise<Page> {
   return page
 }
 
-const lamp = (device: string): string => `.lamp[data-device="${device}"]`
+const lampSelector = (device: string): string => `.lamp[data-device="${device}"]`
 
 describe('the page', () => {
   test('works in a browser that refuses its storage', async () => {
@@ -76,11 +76,11 @@ describe('the page', () => {
   })
 
   test('shows and explains a state that was set on the page of another server', async () => {
-    const [here, there] = [await open(alpha.url), await open(beta.url)]
+    const [here, there] = [await openPage(alpha.url), await openPage(beta.url)]
     await here.getByLabel('Device', { exact: true }).fill('Custom:door')
     await here.getByLabel('State', { exact: true }).selectOption('Ringing')
     await here.getByRole('button', { name: 'Set', exact: true }).click()
-    await there.locator(`${lamp('Custom:door')}[data-state=RINGING]`).click()
+    await there.locator(`${lampSelector('Custom:door')}[data-state=RINGING]`).click()
     const dialog = there.getByRole('dialog')
     await dialog.getByText('Only one server reports it.').waitFor()
     await alpha.node.set('device_state', 'Custom:door', 'INUSE')
@@ -99,8 +99,8 @@ describe('the page', () => {
   })
 
   test('shows shared values as text, never as markup', async () => {
-    const page = await open(beta.url)
-    await page.locator(lamp('Custom:door')).waitFor()
+    const page = await openPage(beta.url)
+    await page.locator(lampSelector('Custom:door')).waitFor()
     await alpha.node.set('shared_db', 'desk/104', '<b>5001</b>')
     await page.locator('#values li', { hasText: 'desk/104 <b>5001</b> alpha' }).waitFor()
     await page.locator('#feed li', { hasText: 'desk/104 <b>5001</b>' }).waitFor()
@@ -121,13 +121,13 @@ describe('the page', () => {
       entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
     })
     t.onTestFinished(() => void vi.restoreAllMocks())
-    const page = await open(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
+    const page = await openPage(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
     await page
       .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' })
       .waitFor()
     expiresAt += 60_000
     await page.locator('#values li', { hasText: 'expires Dec 24 18:01:00' }).waitFor()
-    await page.locator(lamp('Custom:door')).click()
+    await page.locator(lampSelector('Custom:door')).click()
     await page.getByRole('dialog').getByText('expires Dec 24 18:00:00').waitFor()
     await beta.node.unset('shared_db', 'visitor/1')
     await page.close()
@@ -138,8 +138,8 @@ describe('the page', () => {
       {},
       { colorScheme: 'dark', viewport: { width: 390, height: 844 } },
     ] as const) {
-      const page = await open(alpha.url, options)
-      await page.locator(lamp('Custom:door')).waitFor()
+      const page = await openPage(alpha.url, options)
+      await page.locator(lampSelector('Custom:door')).waitFor()
       expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth')).toBe(0)
       await page.evaluate(axe.source)
       const { violations } = (await page.evaluate('axe.run()')) as {
@@ -159,7 +159,9 @@ describe('the page', () => {
     for (const state of ['ONHOLD', 'BUSY'] as const) {
       await beta.node.set('device_state', 'Custom:tabs', state)
       await Promise.all(
-        tabs.map((tab) => tab.locator(`${lamp('Custom:tabs')}[data-state=${state}]`).waitFor()),
+        tabs.map((tab) =>
+          tab.locator(`${lampSelector('Custom:tabs')}[data-state=${state}]`).waitFor(),
+        ),
       )
     }
     await beta.node.unset('device_state', 'Custom:tabs')
@@ -174,7 +176,7 @@ describe('the page', () => {
         number % 100 === 0 ? 'BUSY' : 'NOT_INUSE',
       )
     }
-    const page = await open(alpha.url)
+    const page = await openPage(alpha.url)
     await page.locator('#total', { hasText: (deviceCount + 1).toLocaleString('en') }).waitFor()
     await page.getByRole('button', { name: /^Busy 200$/ }).click()
     await page.keyboard.press('/')
@@ -182,8 +184,8 @@ describe('the page', () => {
     await expect.poll(() => page.locator('.lamp').count()).toBe(1)
     await page.getByRole('button', { name: /^Busy/ }).click()
     await page.locator('#search').fill('beta PJSIP/*00 busy')
-    await page.locator(lamp('PJSIP/10000')).waitFor()
-    await page.locator(lamp('PJSIP/10001')).waitFor({ state: 'detached' })
+    await page.locator(lampSelector('PJSIP/10000')).waitFor()
+    await page.locator(lampSelector('PJSIP/10001')).waitFor({ state: 'detached' })
     await page.locator('#search').fill('')
     await page.getByRole('listbox').focus()
     await page.keyboard.press('End')
@@ -200,7 +202,7 @@ describe('the page', () => {
   })
 
   test('announces a silent Asterisk, a dead server and a lost connection', async (t) => {
-    const gamma = await Server.start(t, {
+    const gamma = await NodeProcess.start(t, {
       name: 'gamma',
       cluster: 'control-test',
       peers: alpha.node.addresses(),
@@ -210,7 +212,7 @@ describe('the page', () => {
       await node.set('device_state', 'Custom:door', 'BUSY')
       node.introduce(() => ({ page: 'https://gamma.example/', asterisk: 'silent' }))
     })
-    const page = await open(alpha.url)
+    const page = await openPage(alpha.url)
     problems.push('Asterisk does not answer')
     await page.getByRole('alert').filter({ hasText: 'Asterisk does not answer' }).waitFor()
     await page.locator('#servers [data-status=alive]', { hasText: 'gamma' }).first().waitFor()
@@ -227,11 +229,13 @@ describe('the page', () => {
     await page.getByRole('img', { name: '2 servers alive, 1 dead' }).waitFor()
     // Its lamps are grey, and a click on the server lists them.
     await page.locator('#servers').getByRole('button', { name: 'gamma', exact: true }).click()
-    await page.locator(`${lamp('PJSIP/gamma')}.past`, { hasText: 'Last known at' }).waitFor()
+    await page
+      .locator(`${lampSelector('PJSIP/gamma')}.past`, { hasText: 'Last known at' })
+      .waitFor()
     await expect.poll(() => page.locator('.lamp').count()).toBe(1)
     await page.getByRole('button', { name: 'Forget gamma' }).click()
     await page.getByRole('dialog').getByRole('button', { name: 'Forget gamma' }).click()
-    await page.locator(lamp('PJSIP/gamma')).waitFor({ state: 'detached' })
+    await page.locator(lampSelector('PJSIP/gamma')).waitFor({ state: 'detached' })
     await page
       .getByRole('alert')
       .filter({ hasText: '1 server is unreachable' })
@@ -243,9 +247,9 @@ describe('the page', () => {
       .toBe(0)
 
     const { port } = new URL(alpha.url)
-    await alpha.server.useHttp(undefined)
+    await alpha.server.configureHttp(undefined)
     await page.getByRole('alert').filter({ hasText: 'Connection lost' }).waitFor()
-    await alpha.server.useHttp({ host: '127.0.0.1', port: Number(port) })
+    await alpha.server.configureHttp({ host: '127.0.0.1', port: Number(port) })
     await page.locator('#connection', { hasText: 'Live' }).waitFor()
     await page.close()
   })
@@ -258,7 +262,7 @@ describe('the page', () => {
   })
 
   test('works under a path behind a proxy', async () => {
-    const proxy = createServer((incoming, answer) => {
+    const proxy = createServer((incoming, proxyResponse) => {
       const { method, headers, url = '' } = incoming
       // What Apache does by default.
       const forwarded = {
@@ -270,49 +274,49 @@ describe('the page', () => {
         alpha.url + url.replace('/phones/', '/'),
         { method, headers: forwarded },
         (response) => {
-          answer.writeHead(response.statusCode!, response.headers)
-          response.pipe(answer)
+          proxyResponse.writeHead(response.statusCode!, response.headers)
+          response.pipe(proxyResponse)
         },
       )
-      outgoing.on('error', () => answer.destroy())
+      outgoing.on('error', () => proxyResponse.destroy())
       incoming.pipe(outgoing)
     }).listen(0, '127.0.0.1')
     await once(proxy, 'listening')
-    const page = await open(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`)
+    const page = await openPage(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`)
     await page.getByLabel('Device', { exact: true }).fill('proxy')
     await page.getByRole('button', { name: 'Set', exact: true }).click()
-    await page.locator(`${lamp('Custom:proxy')}[data-state=INUSE]`).waitFor()
+    await page.locator(`${lampSelector('Custom:proxy')}[data-state=INUSE]`).waitFor()
     await page.close()
     proxy.close()
     proxy.closeAllConnections()
   })
 
   test('asks for the token once, and again after it has changed', async (t) => {
-    if (!has('Xvfb', 'xdotool')) return t.skip()
+    if (!hasPrerequisites('Xvfb', 'xdotool')) return t.skip()
     const screen = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], {
       stdio: ['ignore', 'pipe', 'ignore'],
     })
     t.onTestFinished(() => void screen.kill())
     const [number] = (await once(screen.stdout, 'data')) as [Buffer]
     const env = { ...process.env, DISPLAY: `:${number.toString().trim()}` }
-    const visible = await chromium.launch({
+    const headedBrowser = await chromium.launch({
       executablePath: '/usr/bin/chromium',
       headless: false,
       args: ['--no-sandbox', '--disable-gpu'],
       env,
     })
-    const page = await visible.newPage()
+    const page = await headedBrowser.newPage()
     const tokenFile = join(alpha.directory, 'token')
     const useToken = async (token: string): Promise<void> => {
       writeFileSync(tokenFile, token, { mode: 0o600 })
-      await alpha.server.useHttp({
+      await alpha.server.configureHttp({
         host: '127.0.0.1',
         port: Number(new URL(alpha.url).port),
         tokenFile,
       })
     }
     // It reports the answer 401 while the browser shows the dialog.
-    const askForPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
+    const loadPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
     /**
      * Types into the dialog. One that is still opening misses the first keys and leaves its cursor
      * anywhere, so the next attempt needs a new one.
@@ -323,11 +327,11 @@ describe('the page', () => {
           await page.waitForTimeout(1000)
           execFileSync('xdotool', ['type', `anyone\t${token}\n`], { env })
           const live = page.locator('#connection', { hasText: 'Live' }).waitFor({ timeout: 5000 })
-          return live.then(() => 'Live', askForPage)
+          return live.then(() => 'Live', loadPage)
         })
         .toBe('Live')
     await useToken('the-first-token-is-secret')
-    await askForPage()
+    await loadPage()
     await logIn('the-first-token-is-secret')
     // The first comparison of the servers is the last request of a page that loads.
     await page.locator('#agreement[data-tone]').waitFor()
@@ -343,23 +347,23 @@ describe('the page', () => {
         challenges.push(response.headers()['www-authenticate'])
       }
     })
-    const again = page.getByRole('button', { name: 'Log in again' })
-    await again.waitFor()
+    const logInAgainButton = page.getByRole('button', { name: 'Log in again' })
+    await logInAgainButton.waitFor()
     await page.waitForTimeout(3000)
     // The page asks two questions at once, and then no more.
     expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
     const [challenge] = await Promise.all([
       page.waitForResponse(`${alpha.url}/`),
-      again.click({ noWaitAfter: true }),
+      logInAgainButton.click({ noWaitAfter: true }),
     ])
     expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
     await logIn('the-other-token-is-secret')
 
     const address = alpha.url.replace('//', '//anyone:the-other-token-is-secret@')
-    const named = await open(address)
-    await named.locator('#connection', { hasText: 'Live' }).waitFor()
-    await named.close()
-    await visible.close()
-    await alpha.server.useHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port) })
+    const pageWithCredentials = await openPage(address)
+    await pageWithCredentials.locator('#connection', { hasText: 'Live' }).waitFor()
+    await pageWithCredentials.close()
+    await headedBrowser.close()
+    await alpha.server.configureHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port) })
   })
 })

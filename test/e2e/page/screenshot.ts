@@ -6,14 +6,14 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chromium } from 'playwright-core'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import type { DeviceState } from '../../../src/index.ts'
-import { cli, startNode, type StartedNode } from '../../support/cli.ts'
+import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 import { until } from '../../support/wait.ts'
 
 const [path = 'src/control/page/screenshot.png'] = process.argv.slice(2)
 /** The phones that are not idle, by extension. */
-const calls: Record<number, DeviceState> = {
+const busyPhones: Record<number, DeviceState> = {
   102: 'INUSE',
   103: 'RINGING',
   107: 'ONHOLD',
@@ -28,13 +28,13 @@ const calls: Record<number, DeviceState> = {
 
 const directory = mkdtempSync(join(tmpdir(), 'lampfield-screenshot-'))
 const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
-const nodes: StartedNode[] = []
+const nodes: DaemonProcess[] = []
 try {
   const key = join(directory, 'key')
   await cli(['keygen', key])
-  const clients: ControlClient[] = []
+  const clients: ApiClient[] = []
   for (const name of ['pbx1', 'pbx2', 'pbx3']) {
-    const joining =
+    const joinFlags =
       clients.length === 0
         ? ['--http', '127.0.0.1:0']
         : ['--peer', (await clients[0]!.node()).addresses[0]!]
@@ -46,10 +46,10 @@ try {
         'office',
         '--key-file',
         key,
-        ...joining,
+        ...joinFlags,
       ]),
     )
-    clients.push(new ControlClient(join(directory, name)))
+    clients.push(new ApiClient(join(directory, name)))
   }
   await until(
     async () =>
@@ -57,7 +57,7 @@ try {
   )
   await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
   for (let number = 101; number <= 136; number += 1) {
-    await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, calls[number] ?? 'NOT_INUSE')
+    await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, busyPhones[number] ?? 'NOT_INUSE')
   }
   await clients[1]!.setDeviceState('Custom:door', 'RINGING')
 

@@ -7,10 +7,10 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
-import { freePort, makeDirectory } from '../../support/machine.ts'
+import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const releases = [
   await bundleRevision('c085828'),
   await bundleRevision('a9c76c5'),
@@ -21,31 +21,34 @@ const releases = [
 ]
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 
-const output = async (program: string, ...args: readonly string[]): Promise<string> =>
+const runProgram = async (program: string, ...args: readonly string[]): Promise<string> =>
   (await promisify(execFile)(process.execPath, [program, ...args])).stdout
-const found = (text: string, pattern: RegExp): string[] =>
+const captureAll = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map(([, name]) => name!)
 
 /** `least` shows that each earlier release was read at all. */
-function expectKept([today, ...earlier]: readonly (readonly string[])[], least: number): void {
+function expectNoneRemoved(
+  [today, ...earlier]: readonly (readonly string[])[],
+  minCount: number,
+): void {
   for (const before of earlier) {
-    expect(new Set(before).size).toBeGreaterThan(least)
+    expect(new Set(before).size).toBeGreaterThan(minCount)
     expect(before.filter((name) => !today!.includes(name))).toEqual([])
   }
 }
 
 /** A command, its flags, and the same of the commands below it. */
-async function commandsOf(program: string, words: readonly string[] = []): Promise<string[]> {
-  const help = await output(program, ...words, '--help')
-  const names = found(help, /^ {2}(?:-\w, )?(--?[a-z][\w-]*)/gm).map((flag) =>
-    [...words, flag].join(' '),
+async function commandsOf(program: string, commandPath: readonly string[] = []): Promise<string[]> {
+  const help = await runProgram(program, ...commandPath, '--help')
+  const names = captureAll(help, /^ {2}(?:-\w, )?(--?[a-z][\w-]*)/gm).map((flag) =>
+    [...commandPath, flag].join(' '),
   )
   const list = help
     .split('\n\n')
     .filter((section) => /^(?!.*Options|Arguments|Examples).*:\n/.test(section))
     .join('\n')
-  for (const word of found(list, /^ {2}([a-z][\w-]*)/gm)) {
-    if (word !== 'help') names.push(...(await commandsOf(program, [...words, word])))
+  for (const word of captureAll(list, /^ {2}([a-z][\w-]*)/gm)) {
+    if (word !== 'help') names.push(...(await commandsOf(program, [...commandPath, word])))
   }
   return names
 }
@@ -53,7 +56,7 @@ async function commandsOf(program: string, words: readonly string[] = []): Promi
 /**
  * The routes with their parameters, the fields of their answers, and the metrics of a running node.
  */
-async function servedBy(program: string, t: TestContext): Promise<string[]> {
+async function httpInterfaceOf(program: string, t: TestContext): Promise<string[]> {
   const port = await freePort()
   const flags = [
     '--data-dir',
@@ -89,13 +92,13 @@ async function servedBy(program: string, t: TestContext): Promise<string[]> {
   )
   return [
     ...routes,
-    ...found(await (await get('/metrics')).text(), /^# TYPE (lampfield_\w+ \w+)/gm),
+    ...captureAll(await (await get('/metrics')).text(), /^# TYPE (lampfield_\w+ \w+)/gm),
   ]
 }
 
 describe('the public interface of earlier releases', () => {
   test('keeps each command and flag', async () => {
-    expectKept(await Promise.all(programs.map((program) => commandsOf(program))), 60)
+    expectNoneRemoved(await Promise.all(programs.map((program) => commandsOf(program))), 60)
   })
 
   test('keeps each setting', async () => {
@@ -103,18 +106,21 @@ describe('the public interface of earlier releases', () => {
       sample
         .split(/^;? ?(?=\[\w+\]$)/m)
         .flatMap((section) =>
-          found(section, /^;? ?(\w+) =/gm).map((name) => `${section.split('\n')[0]} ${name}`),
+          captureAll(section, /^;? ?(\w+) =/gm).map((name) => `${section.split('\n')[0]} ${name}`),
         )
-    expectKept(
+    expectNoneRemoved(
       await Promise.all(
-        programs.map(async (program) => settingsOf(await output(program, 'config', 'sample'))),
+        programs.map(async (program) => settingsOf(await runProgram(program, 'config', 'sample'))),
       ),
       25,
     )
   })
 
   test('keeps each route, parameter, field and metric', async (t) => {
-    expectKept(await Promise.all(programs.map((program) => servedBy(program, t))), 200)
+    expectNoneRemoved(
+      await Promise.all(programs.map((program) => httpInterfaceOf(program, t))),
+      200,
+    )
   })
 
   test('keeps each export of the library, with its methods', async () => {
@@ -138,6 +144,6 @@ describe('the public interface of earlier releases', () => {
       join(import.meta.dirname, '../../../src'),
       ...releases.map((program) => join(dirname(program), '../../src')),
     ]
-    expectKept(await Promise.all(sources.map(exportsOf)), 70)
+    expectNoneRemoved(await Promise.all(sources.map(exportsOf)), 70)
   })
 })

@@ -9,19 +9,19 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { entityIdOf, VirtualCluster } from '../../../src/testing.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { revisions } from '../../support/releases.ts'
 import { until } from '../../support/wait.ts'
 import { ip, Lan } from '../../support/lan.ts'
 
-const directory = makeDirectory()
-const today = await bundle('src/cli/main.ts')
+const directory = makeTempDirectory()
+const currentProgram = await bundle('src/cli/main.ts')
 const release02 = await bundleRevision('0348c29')
 const release03 = await bundleRevision('c085828')
 const release04 = await bundleRevision('a9c76c5')
@@ -32,7 +32,7 @@ const release08 = await bundleRevision('05ed2a6')
 
 /** A host with a data directory. Any release of the program can run there. */
 class Host {
-  readonly client: ControlClient
+  readonly client: ApiClient
   #process: ChildProcess | undefined
 
   constructor(
@@ -40,7 +40,7 @@ class Host {
     readonly host: string,
     readonly flags: readonly string[] = [],
   ) {
-    this.client = new ControlClient(join(directory, host))
+    this.client = new ApiClient(join(directory, host))
   }
 
   /** Resolves when the node answers. */
@@ -73,20 +73,20 @@ class Host {
     await once(this.#process!, 'exit')
   }
 
-  shows(device: string, state: DeviceState): Promise<void> {
+  untilShows(device: string, state: DeviceState): Promise<void> {
     return until(async () => (await this.client.deviceState(device)).state === state)
   }
 }
 
 /** How long the lamps of some hosts differed at a stretch from what their programs had set. */
-class Comparison {
+class LampDivergenceMonitor {
   /** What is true now. A host can show the state before until the change has arrived. */
   readonly lamps: Map<string, DeviceState> = new Map()
   /** A node that stops can take a change and cut off its answer. Then either state is right. */
-  readonly #unanswered = new Map<string, DeviceState>()
+  readonly #unacknowledged = new Map<string, DeviceState>()
   longestMs = 0
   #wrongSince = new Map<string, number>()
-  #isOver = false
+  #isStopped = false
   readonly #done: Promise<unknown>
 
   constructor(hosts: readonly Host[]) {
@@ -98,30 +98,30 @@ class Comparison {
     try {
       await client.setDeviceState(lamp, state)
       this.lamps.set(lamp, state)
-      this.#unanswered.delete(lamp)
+      this.#unacknowledged.delete(lamp)
     } catch (error) {
       const { cause } = error as { cause?: NodeJS.ErrnoException }
-      if (cause?.code === 'ECONNRESET') this.#unanswered.set(lamp, state)
+      if (cause?.code === 'ECONNRESET') this.#unacknowledged.set(lamp, state)
     }
   }
 
   async end(): Promise<void> {
-    this.#isOver = true
+    this.#isStopped = true
     await this.#done
   }
 
   async #watch({ host, client }: Host): Promise<void> {
-    while (!this.#isOver) {
+    while (!this.#isStopped) {
       const now = performance.now()
       const expected = [...this.lamps]
       // A host whose program is being replaced shows nothing.
       const shown = await client.deviceStates('Custom:lamp*').catch(() => undefined)
       for (const [lamp, state] of expected) {
         const key = `${host} ${lamp}`
-        const states = [state, this.#unanswered.get(lamp)]
+        const states = [state, this.#unacknowledged.get(lamp)]
         const isRight =
           shown === undefined ||
-          shown.some((each) => each.name === lamp && states.includes(each.state)) ||
+          shown.some((device) => device.name === lamp && states.includes(device.state)) ||
           this.lamps.get(lamp) !== state
         if (isRight) this.#wrongSince.delete(key)
         else {
@@ -137,20 +137,20 @@ class Comparison {
 
 describe('a cluster of mixed releases', () => {
   test.for([
-    ['the release 0.2 joins a server of today', release02, today],
-    ['a server of today joins the release 0.2', today, release02],
-    ['the release 0.3 joins a server of today', release03, today],
-    ['a server of today joins the release 0.3', today, release03],
-    ['the release 0.4 joins a server of today', release04, today],
-    ['a server of today joins the release 0.4', today, release04],
-    ['the release 0.5 joins a server of today', release05, today],
-    ['a server of today joins the release 0.5', today, release05],
-    ['the release 0.6 joins a server of today', release06, today],
-    ['a server of today joins the release 0.6', today, release06],
-    ['the release 0.7 joins a server of today', release07, today],
-    ['a server of today joins the release 0.7', today, release07],
-    ['the release 0.8 joins a server of today', release08, today],
-    ['a server of today joins the release 0.8', today, release08],
+    ['the release 0.2 joins a server of today', release02, currentProgram],
+    ['a server of today joins the release 0.2', currentProgram, release02],
+    ['the release 0.3 joins a server of today', release03, currentProgram],
+    ['a server of today joins the release 0.3', currentProgram, release03],
+    ['the release 0.4 joins a server of today', release04, currentProgram],
+    ['a server of today joins the release 0.4', currentProgram, release04],
+    ['the release 0.5 joins a server of today', release05, currentProgram],
+    ['a server of today joins the release 0.5', currentProgram, release05],
+    ['the release 0.6 joins a server of today', release06, currentProgram],
+    ['a server of today joins the release 0.6', currentProgram, release06],
+    ['the release 0.7 joins a server of today', release07, currentProgram],
+    ['a server of today joins the release 0.7', currentProgram, release07],
+    ['the release 0.8 joins a server of today', release08, currentProgram],
+    ['a server of today joins the release 0.8', currentProgram, release08],
   ] as const)(
     'exchanges states and detects failures: %s',
     { timeout: 120_000 },
@@ -166,11 +166,11 @@ describe('a cluster of mixed releases', () => {
       }
       await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
       await b.start(joining)
-      await b.shows('PJSIP/0', 'INUSE')
-      await b.shows('PJSIP/49', 'INUSE')
+      await b.untilShows('PJSIP/0', 'INUSE')
+      await b.untilShows('PJSIP/49', 'INUSE')
       await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
       await b.client.setDeviceState('PJSIP/0', 'RINGING')
-      await a.shows('PJSIP/0', 'RINGINUSE')
+      await a.untilShows('PJSIP/0', 'RINGINUSE')
       for (const { client } of [a, b]) {
         expect(await client.check()).toMatchObject({
           agreed: true,
@@ -182,11 +182,11 @@ describe('a cluster of mixed releases', () => {
       }
 
       await a.stop('SIGKILL')
-      await b.shows('PJSIP/49', 'INVALID')
+      await b.untilShows('PJSIP/49', 'INVALID')
       await a.start(waiting)
-      await a.shows('PJSIP/0', 'RINGING')
+      await a.untilShows('PJSIP/0', 'RINGING')
       await b.stop('SIGKILL')
-      await a.shows('PJSIP/0', 'INVALID')
+      await a.untilShows('PJSIP/0', 'INVALID')
     },
   )
 
@@ -205,39 +205,39 @@ describe('a cluster of mixed releases', () => {
       // Servers of release 0.2 find each other only by a default route.
       for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
       const hosts = lan.hosts.map((host) => new Host(t, host))
-      const hasOthers = async ({ client }: Host): Promise<boolean> =>
+      const seesOthersAlive = async ({ client }: Host): Promise<boolean> =>
         (await client.members()).filter(({ status, complete }) => status === 'alive' && complete)
           .length === 2
       await Promise.all(hosts.map((host) => host.start(release)))
-      for (const host of hosts) await until(() => hasOthers(host))
-      const comparison = new Comparison(hosts)
+      for (const host of hosts) await until(() => seesOthersAlive(host))
+      const monitor = new LampDivergenceMonitor(hosts)
       let isOver = false
       // One program on each host changes a lamp. While the node is being replaced, it tries again.
       const programs = hosts.map(async (host, index) => {
         for (let turn = 0; !isOver; turn += 1) {
-          await comparison.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+          await monitor.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
           await setTimeout(300)
         }
       })
-      await until(() => comparison.lamps.size === 3)
+      await until(() => monitor.lamps.size === 3)
       let restartMs = 0
       for (const host of hosts) {
         await setTimeout(2000)
         const startedAt = performance.now()
         // systemd sends it for a restart.
         await host.stop('SIGUSR2')
-        await host.start(today)
-        await until(() => hasOthers(host))
+        await host.start(currentProgram)
+        await until(() => seesOthersAlive(host))
         restartMs = Math.max(restartMs, performance.now() - startedAt)
       }
       await setTimeout(2000)
       isOver = true
       await Promise.all(programs)
-      await comparison.end()
+      await monitor.end()
       process.stderr.write(
-        `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(comparison.longestMs)} ms\n`,
+        `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(monitor.longestMs)} ms\n`,
       )
-      expect(comparison.longestMs).toBeLessThan(restartMs)
+      expect(monitor.longestMs).toBeLessThan(restartMs)
       for (const { client } of hosts) {
         expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
         expect((await client.members()).map((member) => member.version)).toEqual([
@@ -253,20 +253,20 @@ describe('a cluster of mixed releases', () => {
     'relays shared values through a node of %s',
     async (revision, t) => {
       const lan = new Lan(t, 3)
-      const [first, second, between] = lan.hosts as [string, string, string]
-      lan.separate([first, second])
+      const [first, second, relayHost] = lan.hosts as [string, string, string]
+      lan.isolateFromEachOther([first, second])
       const [a, b] = [first, second].map(
         (host) => new Host(t, host, ['--peer', '10.77.0.3:4001']),
       ) as [Host, Host]
-      const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
+      const old = new Host(t, relayHost, ['--listen', '10.77.0.3:4001'])
       await old.start(await bundleRevision(revision))
-      await Promise.all([a.start(today), b.start(today)])
+      await Promise.all([a.start(currentProgram), b.start(currentProgram)])
       await a.client.putValue('desk/104', '5001')
       await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
       await until(async () => (await b.client.value('desk/104'))?.value === '5001')
       await b.client.deleteValue('desk/104')
       await until(async () => (await a.client.value('desk/104')) === undefined)
-      await old.shows('Custom:job', 'INUSE')
+      await old.untilShows('Custom:job', 'INUSE')
       // An earlier release passes on values in a sync, but signs of life only by gossip, so they
       // can arrive a heartbeat later.
       for (const { client } of [a, b]) {
@@ -293,7 +293,7 @@ describe('a cluster of mixed releases', () => {
     'shares values, deletions and expiries with %s, across its upgrade',
     async ([, release], t) => {
       const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
-      const bothShow = async (...keys: readonly string[]): Promise<void> => {
+      const expectBothShow = async (...keys: readonly string[]): Promise<void> => {
         for (const { client } of [old, upgraded]) {
           await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
           await expect
@@ -301,20 +301,20 @@ describe('a cluster of mixed releases', () => {
             .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
         }
       }
-      await Promise.all([old.start(release), upgraded.start(today)])
+      await Promise.all([old.start(release), upgraded.start(currentProgram)])
       for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
       await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
       await old.client.putValue('old/brief', 'x', 600_000)
       await upgraded.client.putValue('new/brief', 'x', 600_000)
-      await bothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
+      await expectBothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
       await old.client.deleteValue('new/2')
       await upgraded.client.deleteValue('old/2')
       await old.client.putValue('old/brief', 'x', 500)
       await upgraded.client.putValue('new/brief', 'x', 500)
-      await bothShow('new/1', 'old/1')
+      await expectBothShow('new/1', 'old/1')
       await old.stop('SIGUSR2')
-      await old.start(today)
-      await bothShow('new/1', 'old/1')
+      await old.start(currentProgram)
+      await expectBothShow('new/1', 'old/1')
     },
   )
 

@@ -4,25 +4,31 @@ import type { createNode } from 'lampfield'
 import { networks } from './networks.ts'
 import { scenarios } from './scenarios.ts'
 import { tradeOffs } from './trade-offs.ts'
-import { absences, loads, Trial, type Result, type Setting } from './trial.ts'
+import {
+  absences,
+  loads,
+  ScenarioRun,
+  type Measurements,
+  type ScenarioConditions,
+} from './trial.ts'
 
-export interface Case extends Setting {
+export interface ComparisonCase extends ScenarioConditions {
   readonly scenario: keyof typeof scenarios
   /** Such as `job relay busy peer-off`. */
   readonly name: string
 }
 
 export interface Comparison {
-  readonly ours: Result
-  readonly theirs: Result
+  readonly ours: Measurements
+  readonly theirs: Measurements
   /** The measures that are clearly worse, and are no accepted trade-off. */
   readonly worse: readonly Measure[]
 }
 
-type Measure = keyof Result
+type Measure = keyof Measurements
 
 /** The worst result that passes, given that of the other release. */
-const bounds: Record<Measure, (theirs: number) => number> = {
+const worstAcceptable: Record<Measure, (theirs: number) => number> = {
   lost: () => 0,
   flickers: (count) => count,
   stale: (count) => count,
@@ -33,9 +39,9 @@ const bounds: Record<Measure, (theirs: number) => number> = {
 }
 
 const keysOf = <Key extends string>(table: Record<Key, unknown>) => Object.keys(table) as Key[]
-const measures = keysOf(bounds)
+const measures = keysOf(worstAcceptable)
 
-export const cases: readonly Case[] = keysOf(scenarios).flatMap((scenario) =>
+export const cases: readonly ComparisonCase[] = keysOf(scenarios).flatMap((scenario) =>
   keysOf(networks).flatMap((network) =>
     loads.flatMap((load) =>
       absences.map((absence) => {
@@ -46,51 +52,66 @@ export const cases: readonly Case[] = keysOf(scenarios).flatMap((scenario) =>
   ),
 )
 
-export async function run(each: Case, release: typeof createNode, seed = 1): Promise<Result> {
+export async function runCase(
+  testCase: ComparisonCase,
+  release: typeof createNode,
+  seed = 1,
+): Promise<Measurements> {
   // Virtual time never yields to the event loop, which holds on to earlier clusters until it turns.
   await setImmediate()
 
-  const trial = new Trial(each, release, seed)
-  await scenarios[each.scenario](trial)
-  return trial.finish()
+  const scenarioRun = new ScenarioRun(testCase, release, seed)
+  await scenarios[testCase.scenario](scenarioRun)
+  return scenarioRun.finish()
 }
 
 /**
  * The order of dials is a matter of luck. So a case that looks worse runs with more seeds, and is
  * judged by the means.
  */
-export async function compare(
-  each: Case,
+export async function compareReleases(
+  testCase: ComparisonCase,
   release: typeof createNode,
-  other: typeof createNode,
+  otherRelease: typeof createNode,
 ): Promise<Comparison> {
-  const ours = [await run(each, release)]
-  const theirs = [await run(each, other)]
-  const first = judge(each, meanOf(ours), meanOf(theirs))
-  if (first.worse.length === 0 || first.worse.includes('lost')) return first
+  const ours = [await runCase(testCase, release)]
+  const theirs = [await runCase(testCase, otherRelease)]
+  const firstComparison = judgeMeasurements(testCase, meanOf(ours), meanOf(theirs))
+  if (firstComparison.worse.length === 0 || firstComparison.worse.includes('lost')) {
+    return firstComparison
+  }
 
   for (const seed of [2, 3, 4]) {
-    ours.push(await run(each, release, seed))
-    theirs.push(await run(each, other, seed))
+    ours.push(await runCase(testCase, release, seed))
+    theirs.push(await runCase(testCase, otherRelease, seed))
   }
-  return judge(each, meanOf(ours), meanOf(theirs))
+  return judgeMeasurements(testCase, meanOf(ours), meanOf(theirs))
 }
 
-function judge({ name }: Case, ours: Result, theirs: Result): Comparison {
+function judgeMeasurements(
+  { name }: ComparisonCase,
+  ours: Measurements,
+  theirs: Measurements,
+): Comparison {
   const isAccepted = (measure: Measure): boolean =>
     tradeOffs.some(
-      (row) => row.cases.test(name) && row.measure === measure && ours[measure] <= row.upTo,
+      (tradeOff) =>
+        tradeOff.cases.test(name) &&
+        tradeOff.measure === measure &&
+        ours[measure] <= tradeOff.maxValue,
     )
   // A release that loses writes also saves the time and the bytes to deliver them.
-  const judged =
-    theirs.lost > 0 ? measures.filter((each) => each !== 'bytes' && each !== 'stopMs') : measures
-  const worse = judged.filter(
-    (measure) => ours[measure] > bounds[measure](theirs[measure]) && !isAccepted(measure),
+  const judgedMeasures =
+    theirs.lost > 0
+      ? measures.filter((measure) => measure !== 'bytes' && measure !== 'stopMs')
+      : measures
+  const worse = judgedMeasures.filter(
+    (measure) => ours[measure] > worstAcceptable[measure](theirs[measure]) && !isAccepted(measure),
   )
   return { ours, theirs, worse }
 }
 
-function meanOf(results: readonly Result[]): Result {
+function meanOf(results: readonly Measurements[]): Measurements {
   const mean = { ...results[0]! }
   for (const measure of measures) {
     mean[measure] = results.reduce((sum, result) => sum + result[measure], 0) / results.length
@@ -98,30 +119,30 @@ function meanOf(results: readonly Result[]): Result {
   return mean
 }
 
-const seconds = (ms: number): string => (ms / 1000).toFixed(1)
+const formatSeconds = (ms: number): string => (ms / 1000).toFixed(1)
 const columns: Record<Measure, [heading: string, format: (value: number) => string]> = {
   lost: ['lost', String],
   flickers: ['flickers', String],
   stale: ['ready, stale', String],
-  readyMs: ['ready (s)', seconds],
-  stopMs: ['stop (s)', seconds],
-  convergedMs: ['converged (s)', seconds],
+  readyMs: ['ready (s)', formatSeconds],
+  stopMs: ['stop (s)', formatSeconds],
+  convergedMs: ['converged (s)', formatSeconds],
   bytes: ['sent (kB)', (bytes) => (bytes / 1000).toFixed(0)],
 }
 
-const lineOf = (name: string, cells: readonly string[]): string =>
+const formatLine = (name: string, cells: readonly string[]): string =>
   name.padEnd(42) + cells.map((cell) => cell.padStart(15)).join('')
 
-export const heading = lineOf(
+export const tableHeading = formatLine(
   '',
   measures.map((measure) => columns[measure][0]),
 )
 
 /** Each cell has both results. An exclamation mark stands before one that is clearly worse. */
-export function rowOf({ name }: Case, { ours, theirs, worse }: Comparison): string {
+export function formatRow({ name }: ComparisonCase, { ours, theirs, worse }: Comparison): string {
   const cells = measures.map((measure) => {
     const [, format] = columns[measure]
     return `${worse.includes(measure) ? '!' : ''}${format(ours[measure])} / ${format(theirs[measure])}`
   })
-  return lineOf(name, cells)
+  return formatLine(name, cells)
 }

@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util'
 import { createNode } from 'lampfield'
 import { libraryOf, revisions, type Release } from '../../support/releases.ts'
-import { cases, compare, heading, rowOf } from './comparison.ts'
+import { cases, compareReleases, tableHeading, formatRow } from './comparison.ts'
 
 const releases = Object.keys(revisions)
 const { positionals, values } = parseArgs({
@@ -13,22 +13,22 @@ const { positionals, values } = parseArgs({
   },
 })
 
-async function load(release: string): Promise<typeof createNode> {
+async function loadEngine(release: string): Promise<typeof createNode> {
   if (release === 'today') return createNode
   if (releases.includes(release)) return libraryOf(release as Release)
   throw new Error(`there is no release ${release}: use today, ${releases.join(', ')}`)
 }
 
-const ours = await load(values.of)
-const theirs = await load(values.against)
-const chosen = cases.filter(({ name }) => new RegExp(positionals.join(' ')).test(name))
+const ours = await loadEngine(values.of)
+const theirs = await loadEngine(values.against)
+const selectedCases = cases.filter(({ name }) => new RegExp(positionals.join(' ')).test(name))
 
-process.stdout.write(`${values.of} / ${values.against}\n${heading}\n`)
+process.stdout.write(`${values.of} / ${values.against}\n${tableHeading}\n`)
 let worseCount = 0
-for (const each of chosen) {
-  const comparison = await compare(each, ours, theirs)
+for (const testCase of selectedCases) {
+  const comparison = await compareReleases(testCase, ours, theirs)
   if (comparison.worse.length > 0) worseCount += 1
-  process.stdout.write(`${rowOf(each, comparison)}\n`)
+  process.stdout.write(`${formatRow(testCase, comparison)}\n`)
 }
-process.stdout.write(`${worseCount} of ${chosen.length} cases are clearly worse\n`)
-process.exitCode = worseCount === 0 && chosen.length > 0 ? 0 : 1
+process.stdout.write(`${worseCount} of ${selectedCases.length} cases are clearly worse\n`)
+process.exitCode = worseCount === 0 && selectedCases.length > 0 ? 0 : 1

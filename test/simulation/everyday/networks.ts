@@ -2,16 +2,18 @@
 import type { VirtualCluster } from 'lampfield/testing'
 
 /** Lays the WAN links, and returns the option `peers` of each server by its name. */
-type Network = (hub: VirtualCluster['hub']) => Record<string, string[]>
+type NetworkBuilder = (hub: VirtualCluster['hub']) => Record<string, string[]>
 
-const dsl = { roundTripMs: 60, kbitPerSecond: 2000 }
+const dslLink = { roundTripMs: 60, kbitPerSecond: 2000 }
 
-const mesh =
-  (roundTripMs: number): Network =>
+const meshNetwork =
+  (roundTripMs: number): NetworkBuilder =>
   (hub) => {
     const names = Array.from({ length: 10 }, (_, index) => `site${index + 1}`)
     for (const name of names.slice(1)) hub.line([name], { roundTripMs, kbitPerSecond: 10_000 })
-    return Object.fromEntries(names.map((name) => [name, names.filter((each) => each !== name)]))
+    return Object.fromEntries(
+      names.map((name) => [name, names.filter((otherName) => otherName !== name)]),
+    )
   }
 
 export const networks = {
@@ -24,17 +26,17 @@ export const networks = {
   },
 
   branches(hub) {
-    for (const name of ['branch1', 'branch2']) hub.line([name], dsl)
+    for (const name of ['branch1', 'branch2']) hub.line([name], dslLink)
     return { pbx1: [], pbx2: [], branch1: ['pbx1'], branch2: ['pbx1'] }
   },
 
   /** The branch is behind NAT, and only pbx1 has a port forward. */
   relay(hub) {
-    hub.line(['branch'], { ...dsl, nat: true })
+    hub.line(['branch'], { ...dslLink, nat: true })
     for (const name of ['pbx2', 'job']) hub.firewall('branch', name)
     return { pbx1: [], pbx2: [], branch: ['pbx1'] }
   },
 
-  'mesh-80ms': mesh(80),
-  'mesh-300ms': mesh(300),
-} satisfies Record<string, Network>
+  'mesh-80ms': meshNetwork(80),
+  'mesh-300ms': meshNetwork(300),
+} satisfies Record<string, NetworkBuilder>

@@ -6,14 +6,14 @@ import { networks } from './networks.ts'
 export const loads = ['idle', 'busy'] as const
 export const absences = ['complete', 'peer-off', 'peer-frozen'] as const
 
-export interface Setting {
+export interface ScenarioConditions {
   readonly network: keyof typeof networks
   readonly load: (typeof loads)[number]
   readonly absence: (typeof absences)[number]
 }
 
 /** Less is better in each field. */
-export interface Result {
+export interface Measurements {
   /** Acknowledged writes that some running server lacks in the end. */
   lost: number
   /** How often a server dropped a lamp or a value that had not changed. */
@@ -33,12 +33,12 @@ export interface Result {
 const db = 'shared_db'
 const lampsPerServer = 20
 /** A busy server changes a lamp and writes a shared value this often. */
-const busyMs = 500
-const windowMs = 20_000
-const waitMaxMs = 120_000
+const busyIntervalMs = 500
+const minTrafficWindowMs = 20_000
+const maxWaitMs = 120_000
 const stepMs = 25
 
-const emptyResult = (): Result => ({
+const emptyMeasurements = (): Measurements => ({
   lost: 0,
   flickers: 0,
   stale: 0,
@@ -50,71 +50,74 @@ const emptyResult = (): Result => ({
 
 const hasValue = (node: Node, key: string): boolean => node.get(db, key) !== undefined
 
-export class Trial {
+export class ScenarioRun {
   readonly cluster: VirtualCluster
   /** None of them has started yet. */
   readonly servers: readonly VirtualServer[]
-  readonly #setting: Setting
-  readonly #release: typeof createNode
+  readonly #conditions: ScenarioConditions
+  readonly #createNode: typeof createNode
   /** All servers have it as a peer, unless the cluster is complete. */
-  readonly #absentee: VirtualServer
+  readonly #absentPeer: VirtualServer
   readonly #running = new Set<VirtualServer>()
   readonly #networks: VirtualServer['network'][] = []
   /** The keys of the acknowledged shared values. */
-  readonly #written: string[] = []
-  #result = emptyResult()
-  #beginning = { at: 0, bytes: 0 }
+  readonly #writtenKeys: string[] = []
+  #result = emptyMeasurements()
+  #measurementStart = { at: 0, bytes: 0 }
 
-  constructor(setting: Setting, release: typeof createNode, seed: number) {
+  constructor(conditions: ScenarioConditions, release: typeof createNode, seed: number) {
     this.cluster = new VirtualCluster({ seed })
-    this.#setting = setting
-    this.#release = release
+    this.#conditions = conditions
+    this.#createNode = release
 
     const { hub } = this.cluster
-    const plan = Object.entries(networks[setting.network](hub))
-    const absent = setting.absence === 'complete' ? [] : ['absentee']
-    this.servers = plan.map(([name, peers], index) =>
-      this.create(name, { entityId: entityIdOf(index + 1), peers: [...peers, ...absent] }),
+    const peersByServer = Object.entries(networks[conditions.network](hub))
+    const absentPeerNames = conditions.absence === 'complete' ? [] : ['absentee']
+    this.servers = peersByServer.map(([name, peers], index) =>
+      this.createServer(name, {
+        entityId: entityIdOf(index + 1),
+        peers: [...peers, ...absentPeerNames],
+      }),
     )
 
     // Only across a link does a frozen virtual host accept TCP, as a real one does.
-    hub.line(['absentee'], { roundTripMs: setting.network === 'lan' ? 1 : 60 })
-    this.#absentee = this.create('absentee', { entityId: entityIdOf(99) })
-    if (setting.load === 'busy') this.#work(0)
+    hub.line(['absentee'], { roundTripMs: conditions.network === 'lan' ? 1 : 60 })
+    this.#absentPeer = this.createServer('absentee', { entityId: entityIdOf(99) })
+    if (conditions.load === 'busy') this.#generateLoad(0)
   }
 
-  create(name: string, options: NodeOptions): VirtualServer {
+  createServer(name: string, options: NodeOptions): VirtualServer {
     const server = new VirtualServer(this.cluster, name, {
       channels: ['device_state', db],
       ...options,
     })
-    server.release = this.#release
+    server.release = this.#createNode
     return server
   }
 
   /** These servers have run for a while and share a phone book. Then the missing peer has failed. */
-  async establish(servers = this.servers): Promise<void> {
-    const { absence } = this.#setting
-    if (absence !== 'complete') await this.#absentee.start()
+  async establishCluster(servers = this.servers): Promise<void> {
+    const { absence } = this.#conditions
+    if (absence !== 'complete') await this.#absentPeer.start()
     await this.start(servers)
-    if (servers.length > 0) await this.write(servers[0]!, 200)
+    if (servers.length > 0) await this.writeValues(servers[0]!, 200)
     await this.cluster.pass(10_000)
 
-    if (absence === 'peer-off') this.#absentee.kill({ power: true })
+    if (absence === 'peer-off') this.#absentPeer.kill({ power: true })
     if (absence === 'peer-frozen') this.cluster.hub.pause('absentee')
     if (absence !== 'complete') await this.cluster.pass(25_000)
   }
 
   /** What happened so far is not measured. */
-  begin(): void {
-    this.#result = emptyResult()
-    this.#beginning = { at: this.cluster.clock.now(), bytes: this.#bytes() }
+  startMeasuring(): void {
+    this.#result = emptyMeasurements()
+    this.#measurementStart = { at: this.cluster.clock.now(), bytes: this.#totalBytes() }
   }
 
   /** Resolves when they have joined. */
   async start(servers: readonly VirtualServer[]): Promise<void> {
     const running = [...this.#running]
-    const existingKeys = this.#written.filter((key) =>
+    const existingKeys = this.#writtenKeys.filter((key) =>
       running.some(({ node }) => hasValue(node, key)),
     )
 
@@ -144,21 +147,21 @@ export class Trial {
 
   async stop(server: VirtualServer, options?: Parameters<Node['stop']>[0]): Promise<void> {
     this.#running.delete(server)
-    const tookMs = await this.time(server.node.stop(options))
+    const tookMs = await this.timeCall(server.node.stop(options))
     this.#result.stopMs = Math.max(this.#result.stopMs, tookMs)
   }
 
   /** Sets new shared values. */
-  async write({ name, node }: VirtualServer, count: number): Promise<void> {
+  async writeValues({ name, node }: VirtualServer, count: number): Promise<void> {
     for (let number = 0; number < count; number += 1) {
-      const key = `cidname/${name}-${this.#written.length}`
-      await node.set(db, key, `Customer ${this.#written.length}`)
-      this.#written.push(key)
+      const key = `cidname/${name}-${this.#writtenKeys.length}`
+      await node.set(db, key, `Customer ${this.#writtenKeys.length}`)
+      this.#writtenKeys.push(key)
     }
   }
 
   /** Lets a call of a node run, and returns how long it took, or `waitMaxMs`. */
-  async time(call: Promise<unknown>): Promise<number> {
+  async timeCall(call: Promise<unknown>): Promise<number> {
     let outcome: PromiseSettledResult<unknown> | undefined
     void Promise.allSettled([call]).then(([settled]) => (outcome = settled))
 
@@ -167,15 +170,15 @@ export class Trial {
     return tookMs
   }
 
-  async finish(): Promise<Result> {
+  async finish(): Promise<Measurements> {
     const { clock } = this.cluster
     const running = [...this.#running]
     const isMissing = ([channel, key]: readonly [string, string]): boolean =>
       running.some(({ node }) => node.get(channel, key) === undefined)
     let missing = [
-      ...this.#written.map((key) => [db, key] as const),
+      ...this.#writtenKeys.map((key) => [db, key] as const),
       ...running
-        .flatMap((each) => this.#lampsOf(each))
+        .flatMap((server) => this.#lampsOf(server))
         .map((key) => ['device_state', key] as const),
     ]
     await this.#timeUntil(() => {
@@ -184,13 +187,18 @@ export class Trial {
     })
 
     const lost = missing.filter(isMissing).length
-    const convergedMs = clock.now() - this.#beginning.at
-    await this.cluster.pass(Math.max(0, windowMs - convergedMs))
-    return { ...this.#result, lost, convergedMs, bytes: this.#bytes() - this.#beginning.bytes }
+    const convergedMs = clock.now() - this.#measurementStart.at
+    await this.cluster.pass(Math.max(0, minTrafficWindowMs - convergedMs))
+    return {
+      ...this.#result,
+      lost,
+      convergedMs,
+      bytes: this.#totalBytes() - this.#measurementStart.bytes,
+    }
   }
 
   async #timeUntil(condition: () => boolean): Promise<number> {
-    return (await this.cluster.until(condition, waitMaxMs, stepMs)) ?? waitMaxMs
+    return (await this.cluster.until(condition, maxWaitMs, stepMs)) ?? maxWaitMs
   }
 
   /** A job has no lamps. */
@@ -206,18 +214,18 @@ export class Trial {
   }
 
   /** The servers take turns. */
-  #work(turn: number): void {
+  #generateLoad(turn: number): void {
     const { length } = this.servers
     const server = this.servers[turn % length]!
     if (this.#running.has(server)) {
       const state = Math.floor(turn / length) % 2 === 0 ? 'RINGING' : 'INUSE'
       void server.node.set('device_state', `PJSIP/${server.name}-calls`, state)
-      void this.write(server, 1)
+      void this.writeValues(server, 1)
     }
-    this.cluster.clock.after(busyMs / length, () => this.#work(turn + 1))
+    this.cluster.clock.after(busyIntervalMs / length, () => this.#generateLoad(turn + 1))
   }
 
-  #bytes(): number {
+  #totalBytes(): number {
     return this.#networks.reduce((sum, network) => sum + network.stats()['bytes_in']!, 0)
   }
 }

@@ -12,7 +12,7 @@ import type { MailboxCounts } from '../../../src/model/mailbox.ts'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
-import { allAlive, within } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 import { BridgeFingerprint } from '../bridge-fingerprint.ts'
 
 const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
@@ -20,28 +20,29 @@ const mailboxes = ['100@default', '101@default']
 /** Do not disturb and the forwarding of a user. */
 const userKeys = ['DND/104', 'CF/104']
 /** A lamp of each server that a program sets. */
-const door = 'Custom:door'
+const doorDevice = 'Custom:door'
 
 /** A change on an undisturbed server has reached its node within this time. */
-const arrivalMs = 500
+const maxArrivalMs = 500
 
 /** A person or a program changed a switch or a mailbox. */
-interface Act {
+interface UserChange {
   readonly site: VirtualSite
   readonly key: string
   readonly value: string
   readonly atMs: number
   /** The node heard of it at once. */
-  isHeard: boolean
+  isReceived: boolean
   /** An entry stands for it. */
-  isUsed: boolean
+  hasEntry: boolean
 }
 
-const textOf = (value: unknown): string =>
+const formatValue = (value: unknown): string =>
   typeof value === 'object'
     ? `${(value as MailboxCounts).newMessages}/${(value as MailboxCounts).oldMessages}`
     : String(value)
-const countsText = (counts: Counts | undefined): string => `${counts?.new ?? 0}/${counts?.old ?? 0}`
+const formatCounts = (counts: Counts | undefined): string =>
+  `${counts?.new ?? 0}/${counts?.old ?? 0}`
 
 interface HistoryOptions {
   /** Prints each step, and the debug log of the bridges. */
@@ -49,22 +50,22 @@ interface HistoryOptions {
   readonly onEffect?: (effect: string) => void
 }
 
-class History {
+class BridgeHistory {
   readonly #cluster: VirtualCluster
   readonly #options: HistoryOptions
   readonly #sites: VirtualSite[] = []
   readonly #isStorageShared: boolean
   /** Since all servers last agreed. */
-  #acts: Act[] = []
+  #changes: UserChange[] = []
   /**
    * Users are halfway through a change of lamp and key. It ends with the process of their Asterisk.
    */
-  readonly #halves = new Set<{ readonly site: VirtualSite }>()
-  readonly #restarted = new Set<VirtualSite>()
+  readonly #pendingHalfChanges = new Set<{ readonly site: VirtualSite }>()
+  readonly #restartedSites = new Set<VirtualSite>()
   /** What they agreed on. */
-  readonly #agreed = new Map<string, string>()
+  readonly #agreedValues = new Map<string, string>()
   /** Entries that were checked. A node publishes them again when it starts. */
-  readonly #entries = new Set<string>()
+  readonly #checkedEntries = new Set<string>()
   /** The states that the phones of a server have had since its node started. */
   readonly #phoneStates = new Map<VirtualSite, Set<string>>()
   readonly #violations: string[] = []
@@ -76,21 +77,21 @@ class History {
   }
 
   async run(): Promise<void> {
-    await this.#install()
+    await this.#createSites()
     for (let round = 0; round < 4; round++) {
-      await this.#calm()
+      await this.#healAndCheck()
       for (let steps = this.#pick([2, 4, 8, 16]); steps > 0; steps--) {
-        await this.#step(this.#pick(this.#sites))
+        await this.#runRandomStep(this.#pick(this.#sites))
         await this.#pass(
           this.#chance(0.03) ? 40_000 : this.#cluster.random() * this.#pick([5, 100, 2000, 5000]),
         )
       }
     }
-    await this.#calm()
+    await this.#healAndCheck()
     this.#assertNoErrors()
   }
 
-  async #install(): Promise<void> {
+  async #createSites(): Promise<void> {
     const spool = this.#isStorageShared ? new Map<string, Counts>() : undefined
     const mailboxStorage = this.#isStorageShared ? 'shared' : 'separate'
     for (const server of await this.#cluster.add(this.#pick([2, 2, 3]), {
@@ -115,10 +116,10 @@ class History {
       site.onEffect = (effect) =>
         this.#options.onEffect?.(`${this.#cluster.clock.now()} ${server.name} ${effect}`)
       for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--) {
-        asterisk.own.set(this.#phoneOf(site, phone), 'NOT_INUSE')
+        asterisk.ownStates.set(this.#phoneOf(site, phone), 'NOT_INUSE')
       }
       for (const mailbox of mailboxes) asterisk.spool.set(mailbox, { new: 0, old: 0 })
-      asterisk.own.set(switches[0]!, this.#pick(['INUSE', 'NOT_INUSE']))
+      asterisk.ownStates.set(switches[0]!, this.#pick(['INUSE', 'NOT_INUSE']))
       const poll = (): void => {
         if (asterisk.isBooted) asterisk.poll()
         this.#cluster.clock.after(10_000, poll)
@@ -127,7 +128,7 @@ class History {
     }
   }
 
-  async #step(site: VirtualSite): Promise<void> {
+  async #runRandomStep(site: VirtualSite): Promise<void> {
     const { asterisk, bridge } = site
     const steps: (readonly [
       isPossible: boolean,
@@ -138,7 +139,7 @@ class History {
       [asterisk.isBooted, 5, 'a person sets a switch', () => this.#setSwitch(site)],
       [asterisk.isBooted, 4, 'a message is left or heard', () => this.#useMailbox(site)],
       [asterisk.isBooted, 5, 'a user sets a switch', () => this.#setUserSwitch(site)],
-      [asterisk.isBooted, 2, 'calls', () => this.#call(site)],
+      [asterisk.isBooted, 2, 'calls', () => this.#simulateCalls(site)],
       [asterisk.isBooted, 1, 'core reload', () => asterisk.reload()],
       [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
       [asterisk.isBooted, 1, 'Asterisk is overloaded', () => this.#overload(site)],
@@ -150,13 +151,18 @@ class History {
         () => (this.#killAsterisk(site), this.#startAsterisk(site)),
       ],
       [!asterisk.isRunning, 12, 'Asterisk starts', () => this.#startAsterisk(site)],
-      [bridge !== undefined, 2, 'a program sets something', () => this.#runProgram(site)],
-      [bridge !== undefined, 2, 'the node is killed', () => (this.#disturb(site), site.killNode())],
+      [bridge !== undefined, 2, 'a program sets something', () => this.#writeFromApplication(site)],
+      [
+        bridge !== undefined,
+        2,
+        'the node is killed',
+        () => (this.#markRecentChangesAtRisk(site), site.killNode()),
+      ],
       [
         bridge !== undefined,
         2,
         'the node stops',
-        () => (this.#disturb(site), site.stopNode({ returns: this.#chance(0.5) })),
+        () => (this.#markRecentChangesAtRisk(site), site.stopNode({ returns: this.#chance(0.5) })),
       ],
       [
         bridge !== undefined,
@@ -169,8 +175,9 @@ class History {
       [true, 0.5, 'the network is mended', () => this.#cluster.hub.heal()],
     ]
     const possible = steps.filter(([isPossible]) => isPossible)
-    let rest = this.#cluster.random() * possible.reduce((sum, [, weight]) => sum + weight, 0)
-    const [, , name, run] = possible.find(([, weight]) => (rest -= weight) < 0)!
+    let remainingWeight =
+      this.#cluster.random() * possible.reduce((sum, [, weight]) => sum + weight, 0)
+    const [, , name, run] = possible.find(([, weight]) => (remainingWeight -= weight) < 0)!
     this.#log(site, `${name} (${bridge?.status().link ?? 'no node'})`)
     await run()
   }
@@ -179,8 +186,8 @@ class History {
 
   #setSwitch(site: VirtualSite): void {
     const [device, state] = [this.#pick(switches), this.#pick<DeviceState>(['INUSE', 'NOT_INUSE'])]
-    if (site.asterisk.own.get(device) === state) return site.asterisk.set(device, state)
-    this.#act(site, device, state)
+    if (site.asterisk.ownStates.get(device) === state) return site.asterisk.set(device, state)
+    this.#recordChange(site, device, state)
     // As the feature code of FreePBX does.
     if (device === switches[0]) {
       site.asterisk.database.set('DAYNIGHT/C10', state === 'INUSE' ? 'NIGHT' : 'DAY')
@@ -199,21 +206,22 @@ class History {
     const lamp = `Custom:${key.replace('/', '')}`
     const delayMs = this.#cluster.random() * this.#pick([0, 0, 20, 20, 100, 2000, 20_000])
     const isAnnounced =
-      (asterisk.own.get(lamp) === 'BUSY') !== (value !== '') &&
+      (asterisk.ownStates.get(lamp) === 'BUSY') !== (value !== '') &&
       delayMs <= 100 &&
-      this.#halves.size === 0
+      this.#pendingHalfChanges.size === 0
     const setKey = (): void => {
       const before = asterisk.database.get(key) ?? ''
       // A key is found later if its lamp stays as it is, or changes at another time.
       if (before !== value) {
-        this.#act(site, key, value).isHeard &&= isAnnounced && (before === '' || value === '')
+        this.#recordChange(site, key, value).isReceived &&=
+          isAnnounced && (before === '' || value === '')
       }
       asterisk.setKey(kind, '104', value)
     }
     const setLamp = (): void => asterisk.setLamp(kind, '104', value !== '')
     // Nothing tells of a key that has never had a lamp.
     const [first, second] =
-      this.#chance(0.5) && (delayMs === 0 || asterisk.own.has(lamp))
+      this.#chance(0.5) && (delayMs === 0 || asterisk.ownStates.has(lamp))
         ? [setKey, setLamp]
         : [setLamp, setKey]
     first()
@@ -222,41 +230,50 @@ class History {
       site,
       `  ${first === setKey ? 'the lamp' : 'the key'} of ${key} follows in ${Math.round(delayMs)} ms`,
     )
-    const half = { site }
-    this.#halves.add(half)
-    this.#cluster.clock.after(delayMs, () => this.#halves.delete(half) && second())
+    const halfChange = { site }
+    this.#pendingHalfChanges.add(halfChange)
+    this.#cluster.clock.after(
+      delayMs,
+      () => this.#pendingHalfChanges.delete(halfChange) && second(),
+    )
   }
 
   #useMailbox(site: VirtualSite): void {
-    const [mailbox, fresh] = [this.#pick(mailboxes), this.#pick([0, 0, 1, 2, 3])]
-    if (site.asterisk.spool.get(mailbox)!.new !== fresh) this.#act(site, mailbox, `${fresh}/0`)
-    site.asterisk.setMailbox(mailbox, fresh)
+    const [mailbox, newMessages] = [this.#pick(mailboxes), this.#pick([0, 0, 1, 2, 3])]
+    if (site.asterisk.spool.get(mailbox)!.new !== newMessages) {
+      this.#recordChange(site, mailbox, `${newMessages}/0`)
+    }
+    site.asterisk.setMailbox(mailbox, newMessages)
   }
 
-  #runProgram(site: VirtualSite): void {
+  #writeFromApplication(site: VirtualSite): void {
     const { node } = site
     const [key, state] = [
-      this.#pick([...switches, ...mailboxes, door, door]),
+      this.#pick([...switches, ...mailboxes, doorDevice, doorDevice]),
       this.#pick<DeviceState>(['INUSE', 'NOT_INUSE']),
     ]
-    if (key === door) {
+    if (key === doorDevice) {
       return void (this.#chance(0.3)
-        ? node.unset('device_state', door)
-        : node.set('device_state', door, state))
+        ? node.unset('device_state', doorDevice)
+        : node.set('device_state', doorDevice, state))
     }
     // On shared storage the next poll corrects a program.
     if (mailboxes.includes(key) && this.#isStorageShared) return
-    this.#act(site, key, switches.includes(key) ? state : '0/0').isHeard = true
+    this.#recordChange(site, key, switches.includes(key) ? state : '0/0').isReceived = true
     void (switches.includes(key)
       ? node.set('device_state', key, state)
       : node.set('mwi', key, { newMessages: 0, oldMessages: 0 }))
   }
 
-  #call(site: VirtualSite): void {
+  #simulateCalls(site: VirtualSite): void {
     const phone = this.#phoneOf(site, 1)
-    const call = ['RINGING', 'INUSE', 'NOT_INUSE'] as const
+    const callStates = ['RINGING', 'INUSE', 'NOT_INUSE'] as const
     for (let change = this.#pick([1, 2, 3, 30]); change > 0; change--) {
-      const state = call[(call.indexOf(site.asterisk.own.get(phone) as 'INUSE') + 1) % call.length]!
+      const state =
+        callStates[
+          (callStates.indexOf(site.asterisk.ownStates.get(phone) as 'INUSE') + 1) %
+            callStates.length
+        ]!
       this.#phoneStates.get(site)?.add(`${phone} ${state}`)
       site.asterisk.set(phone, state)
     }
@@ -266,26 +283,35 @@ class History {
     return `PJSIP/${100 * (this.#sites.indexOf(site) + 1) + number}`
   }
 
-  #act(site: VirtualSite, key: string, value: string): Act {
+  #recordChange(site: VirtualSite, key: string, value: string): UserChange {
     const { asterisk, bridge } = site
-    const isHeard =
+    const isReceived =
       bridge?.status().link === 'in step' && asterisk.backlog === 0 && !asterisk.isOverloaded
-    const act = { site, key, value, atMs: this.#cluster.clock.now(), isHeard, isUsed: false }
+    const change = {
+      site,
+      key,
+      value,
+      atMs: this.#cluster.clock.now(),
+      isReceived,
+      hasEntry: false,
+    }
     this.#log(site, `  ${key} = ${value}`)
-    this.#acts.push(act)
-    return act
+    this.#changes.push(change)
+    return change
   }
 
   // Faults
 
-  #disturb(site: VirtualSite): void {
-    for (const act of this.#acts) {
-      if (act.site === site && this.#cluster.clock.now() - act.atMs < arrivalMs) act.isHeard = false
+  #markRecentChangesAtRisk(site: VirtualSite): void {
+    for (const change of this.#changes) {
+      if (change.site === site && this.#cluster.clock.now() - change.atMs < maxArrivalMs) {
+        change.isReceived = false
+      }
     }
   }
 
   #overload(site: VirtualSite): void {
-    this.#disturb(site)
+    this.#markRecentChangesAtRisk(site)
     site.asterisk.isOverloaded = true
     this.#cluster.clock.after(
       this.#pick([1000, 8000, 35_000]),
@@ -294,9 +320,11 @@ class History {
   }
 
   #killAsterisk(site: VirtualSite): void {
-    this.#disturb(site)
-    this.#restarted.add(site)
-    for (const half of this.#halves) if (half.site === site) this.#halves.delete(half)
+    this.#markRecentChangesAtRisk(site)
+    this.#restartedSites.add(site)
+    for (const halfChange of this.#pendingHalfChanges) {
+      if (halfChange.site === site) this.#pendingHalfChanges.delete(halfChange)
+    }
     site.asterisk.kill()
   }
 
@@ -307,18 +335,18 @@ class History {
   async #startNode(site: VirtualSite): Promise<void> {
     this.#phoneStates.set(
       site,
-      new Set(Array.from(site.asterisk.own, ([device, state]) => `${device} ${state}`)),
+      new Set(Array.from(site.asterisk.ownStates, ([device, state]) => `${device} ${state}`)),
     )
-    await site.startNode((node) => this.#watch(site, node))
+    await site.startNode((node) => this.#watchEntries(site, node))
   }
 
   // Checks
 
   /** Checks each entry that a node writes. */
-  #watch(site: VirtualSite, node: Node): void {
+  #watchEntries(site: VirtualSite, node: Node): void {
     node.addEventListener('entry', ({ detail: { entity, key, value, time } }) => {
       if (entity !== node.entity || value === undefined || site.node !== node) return
-      const text = textOf(value)
+      const text = formatValue(value)
       if (key.startsWith('PJSIP/')) {
         // While it stands by, the entries of its entity can be those of the run that has just lost
         // power.
@@ -326,35 +354,42 @@ class History {
           node.own('device_state', key) !== undefined &&
           !this.#phoneStates.get(site)!.has(`${key} ${text}`)
         ) {
-          this.#violate(site, `publishes ${key} ${text} of a call that ended before it started`)
+          this.#recordViolation(
+            site,
+            `publishes ${key} ${text} of a call that ended before it started`,
+          )
         }
         return
       }
       const name = `${entity} ${key} ${text} ${time}`
-      if (key === door || /^Custom:(DND|CF)/.test(key) || this.#entries.has(name)) return
-      this.#entries.add(name)
+      if (key === doorDevice || /^Custom:(DND|CF)/.test(key) || this.#checkedEntries.has(name)) {
+        return
+      }
+      this.#checkedEntries.add(name)
       this.#log(site, `  publishes ${key} = ${text} at ${time}`)
       // What a server has at its installation replaces nothing.
       if (time === 0) return
-      const acts = this.#acts.filter((act) => act.key === key)
+      const changes = this.#changes.filter((change) => change.key === key)
       if (this.#isStorageShared && mailboxes.includes(key)) {
         if (
-          text !== countsText(site.asterisk.spool.get(key)) &&
-          !acts.some((act) => act.value === text)
+          text !== formatCounts(site.asterisk.spool.get(key)) &&
+          !changes.some((change) => change.value === text)
         ) {
-          this.#violate(site, `brings back ${key} ${text}`)
+          this.#recordViolation(site, `brings back ${key} ${text}`)
         }
         return
       }
-      const act = acts.find((each) => each.site === site && each.value === text && !each.isUsed)
-      if (act === undefined) {
-        this.#violate(site, `sets ${key} to ${text}, and no person or program did`)
-      } else act.isUsed = true
+      const change = changes.find(
+        (candidate) => candidate.site === site && candidate.value === text && !candidate.hasEntry,
+      )
+      if (change === undefined) {
+        this.#recordViolation(site, `sets ${key} to ${text}, and no person or program did`)
+      } else change.hasEntry = true
     })
   }
 
   /** Mends everything, and checks what all servers show then. */
-  async #calm(): Promise<void> {
+  async #healAndCheck(): Promise<void> {
     this.#log(undefined, 'everything is mended')
     this.#cluster.hub.heal()
     for (const site of this.#sites) {
@@ -362,43 +397,43 @@ class History {
       if (!site.asterisk.isRunning) await this.#startAsterisk(site)
       if (site.bridge === undefined) await this.#startNode(site)
     }
-    await allAlive(this.#cluster, 60_000)
-    await within(this.#cluster, () => this.#halves.size === 0, 20_000, 100)
+    await waitUntilAllAlive(this.#cluster, 60_000)
+    await waitUntil(this.#cluster, () => this.#pendingHalfChanges.size === 0, 20_000, 100)
     await this.#pass(12_000)
     // A poll makes a lamp blink on its own server. A lamp that differs from its key is corrected
     // after some seconds.
-    const tookMs = await this.#cluster.until(() => this.#differences().length === 0, 8000, 50)
-    assert(tookMs !== undefined, this.#differences().join('; '))
+    const tookMs = await this.#cluster.until(() => this.#findDifferences().length === 0, 8000, 50)
+    assert(tookMs !== undefined, this.#findDifferences().join('; '))
     for (const key of [...switches, ...mailboxes, ...userKeys]) {
       const value = this.#valueOf(this.#sites[0]!.node, key)
-      const allowed = this.#allowed(key)
+      const allowed = this.#allowedValues(key)
       assert(
         allowed === undefined || allowed.includes(value),
         `${key} is ${value}, and must be ${allowed?.join(' or ')}`,
       )
-      this.#agreed.set(key, value)
+      this.#agreedValues.set(key, value)
     }
-    this.#acts = []
-    this.#restarted.clear()
+    this.#changes = []
+    this.#restartedSites.clear()
   }
 
   #valueOf(node: Node, key: string): string {
     if (userKeys.includes(key)) return node.get('shared_db', key) ?? ''
-    return textOf(node.get(mailboxes.includes(key) ? 'mwi' : 'device_state', key))
+    return formatValue(node.get(mailboxes.includes(key) ? 'mwi' : 'device_state', key))
   }
 
   /**
    * Where an Asterisk shows something else than the cluster has, or the cluster something else than
    * the phones.
    */
-  #differences(): string[] {
+  #findDifferences(): string[] {
     const [{ node: first }] = this.#sites as [VirtualSite]
     const phones = this.#sites.flatMap(({ asterisk }) =>
-      [...asterisk.own].filter(([device]) => device.startsWith('PJSIP/')),
+      [...asterisk.ownStates].filter(([device]) => device.startsWith('PJSIP/')),
     )
     const lamps = [
       ...phones,
-      ...[...switches, door].map(
+      ...[...switches, doorDevice].map(
         (device) => [device, first.get('device_state', device) ?? 'UNKNOWN'] as const,
       ),
     ]
@@ -413,7 +448,7 @@ class History {
         ]),
         ...mailboxes.map((mailbox) => [
           mailbox,
-          countsText(asterisk.mailboxes.get(mailbox)),
+          formatCounts(asterisk.mailboxes.get(mailbox)),
           this.#valueOf(first, mailbox),
         ]),
         ...userKeys.flatMap((key) => [
@@ -431,27 +466,29 @@ class History {
         ],
       ]
       return shown
-        .filter(([, is, must]) => is !== must)
-        .map(([what, is, must]) => `${server.name} has ${what} ${is}, and not ${must}`)
+        .filter(([, actual, expected]) => actual !== expected)
+        .map(
+          ([what, actual, expected]) => `${server.name} has ${what} ${actual}, and not ${expected}`,
+        )
     })
   }
 
   /** The values that a key can have after the acts. Undefined at the installation. */
-  #allowed(key: string): string[] | undefined {
-    const agreed = this.#agreed.get(key)
+  #allowedValues(key: string): string[] | undefined {
+    const agreed = this.#agreedValues.get(key)
     if (agreed === undefined) return undefined
-    const acts = this.#acts.filter((act) => act.key === key)
-    const last = acts.at(-1)
+    const changes = this.#changes.filter((change) => change.key === key)
+    const last = changes.at(-1)
     if (last === undefined) return [agreed]
-    const areInOrder = acts.every(
-      ({ isHeard, atMs }, index) =>
-        isHeard && atMs - (acts[index - 1]?.atMs ?? -arrivalMs) >= arrivalMs,
+    const areInOrder = changes.every(
+      ({ isReceived, atMs }, index) =>
+        isReceived && atMs - (changes[index - 1]?.atMs ?? -maxArrivalMs) >= maxArrivalMs,
     )
     // A node that was away finds a single change. Only that of a switch can be lost with the
     // process of Asterisk.
     const isFound =
-      acts.length === 1 && (mailboxes.includes(key) || !this.#restarted.has(last.site))
-    return areInOrder || isFound ? [last.value] : [agreed, ...acts.map(({ value }) => value)]
+      changes.length === 1 && (mailboxes.includes(key) || !this.#restartedSites.has(last.site))
+    return areInOrder || isFound ? [last.value] : [agreed, ...changes.map(({ value }) => value)]
   }
 
   /** The bridge logs only unexpected failures as errors. */
@@ -461,8 +498,8 @@ class History {
     }
   }
 
-  #violate(site: VirtualSite, what: string): void {
-    this.#violations.push(`${site.server.name} ${what}`)
+  #recordViolation(site: VirtualSite, problem: string): void {
+    this.#violations.push(`${site.server.name} ${problem}`)
   }
 
   // Chance and time
@@ -492,30 +529,30 @@ class History {
 
 /** Rejects if the history of this seed breaks an invariant. */
 export const simulate = (seed: number, options: HistoryOptions = {}): Promise<void> =>
-  new History(seed, options).run()
+  new BridgeHistory(seed, options).run()
 
 if (process.argv[1] === import.meta.filename) {
-  const flag = { type: 'boolean', default: false } as const
+  const booleanFlag = { type: 'boolean', default: false } as const
   const { positionals, values } = parseArgs({
     allowPositionals: true,
-    options: { verbose: flag, first: flag, hash: flag, trace: flag },
+    options: { verbose: booleanFlag, first: booleanFlag, hash: booleanFlag, trace: booleanFlag },
   })
   const [histories = 100, first = 1] = positionals.map(Number)
-  let failed = 0
-  for (let seed = first; seed < first + histories && !(failed > 0 && values.first); seed++) {
+  let failedCount = 0
+  for (let seed = first; seed < first + histories && !(failedCount > 0 && values.first); seed++) {
     const fingerprint = values.hash || values.trace ? new BridgeFingerprint() : undefined
     const onEffect = (effect: string): void => {
       const line = fingerprint?.add(effect)
       if (values.trace) process.stdout.write(`${line}\n`)
     }
     await simulate(seed, { isVerbose: values.verbose, onEffect }).catch((error: Error) => {
-      failed++
+      failedCount++
       process.stdout.write(
         `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,
       )
     })
     if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.digest()}\n`)
   }
-  process.stdout.write(`${failed} of ${histories} histories failed\n`)
-  process.exitCode = failed === 0 ? 0 : 1
+  process.stdout.write(`${failedCount} of ${histories} histories failed\n`)
+  process.exitCode = failedCount === 0 ? 0 : 1
 }

@@ -4,7 +4,7 @@
  */
 import type { VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
-import { cutOffSync } from '../../support/sync-faults.ts'
+import { interruptSync } from '../../support/sync-faults.ts'
 import { RandomHistory } from './random-history.ts'
 import { describeSettings, type Choices, type HistoryOptions } from './settings.ts'
 
@@ -32,7 +32,7 @@ class JoinHistory extends RandomHistory {
   async run(): Promise<void> {
     const office = await this.add(this.pick([2, 3]), this.#options)
     await this.pass(2000)
-    for (const server of office) await this.#write(server)
+    for (const server of office) await this.#writeValues(server)
     await office.pop()!.stop()
 
     if (this.chance(0.3)) {
@@ -42,14 +42,14 @@ class JoinHistory extends RandomHistory {
     }
     await this.pass(this.pick([0, 5000]))
 
-    const { branch, line } = await this.#addBranch()
+    const { branch, wanLink } = await this.#addBranch()
     await this.#expectCompleteJoin(branch)
 
-    line.isOut = this.chance(0.5)
+    wanLink.isOut = this.chance(0.5)
     await this.#expectHandoffOrWarning()
   }
 
-  async #write({ name, node }: VirtualServer): Promise<void> {
+  async #writeValues({ name, node }: VirtualServer): Promise<void> {
     for (let number = this.pick([3, 50, 1000]); number > 0; number -= 1) {
       const key = `desk/${number}`
       if (this.chance(0.2)) {
@@ -64,18 +64,18 @@ class JoinHistory extends RandomHistory {
   }
 
   /** The first server has the head office as its seed. The others may know only their LAN. */
-  async #addBranch(): Promise<{ branch: VirtualServer[]; line: VirtualLine }> {
+  async #addBranch(): Promise<{ branch: VirtualServer[]; wanLink: VirtualLine }> {
     const names = Array.from(
       { length: this.pick([1, 2, 3]) },
       (_, index) => `server${this.servers.length + index + 1}`,
     )
-    const link = {
+    const linkOptions = {
       roundTripMs: this.pick([20, 250, 600]),
       kbitPerSecond: this.pick([128, 512, 10_000]),
       nat: this.chance(0.5),
     }
-    const line = this.hub.line([...names, 'script'], link)
-    this.log('== a branch joins', names, JSON.stringify(link))
+    const wanLink = this.hub.line([...names, 'script'], linkOptions)
+    this.log('== a branch joins', names, JSON.stringify(linkOptions))
 
     const branch: VirtualServer[] = []
     for (const name of names) {
@@ -83,15 +83,15 @@ class JoinHistory extends RandomHistory {
       const peers = this.chance(0.3) ? ['gone', ...seeds] : seeds
       const options = { ...this.#options, ...this.drawSettings(choices), peers }
       this.log(name, describeSettings(options))
-      const [server] = await this.add(1, { ...options, log: this.logOf(name) })
-      this.#watch(server!)
-      if (this.chance(0.5)) this.#disturb(server!, line)
+      const [server] = await this.add(1, { ...options, log: this.createNodeLog(name) })
+      this.#watchForStaleValues(server!)
+      if (this.chance(0.5)) this.#injectSyncFault(server!, wanLink)
       branch.push(server!)
     }
-    return { branch, line }
+    return { branch, wanLink }
   }
 
-  #watch({ name, node }: VirtualServer): void {
+  #watchForStaleValues({ name, node }: VirtualServer): void {
     node.addEventListener('change', ({ detail: { key, after } }) => {
       if (after !== this.#values.get(key)) {
         this.#staleValues.push(`${name} shows ${String(after)} for ${key}`)
@@ -100,16 +100,16 @@ class JoinHistory extends RandomHistory {
   }
 
   /** A sync is cut off. If the server has met the head office by then, an outage can follow. */
-  #disturb(server: VirtualServer, line: VirtualLine): void {
-    cutOffSync(server, Math.ceil(30 * this.random() ** 2), () => {
+  #injectSyncFault(server: VirtualServer, wanLink: VirtualLine): void {
+    interruptSync(server, Math.ceil(30 * this.random() ** 2), () => {
       const isConnected = server.node
         .members()
         .some(({ name, connected }) => name === 'server1' && connected)
-      if (!isConnected || line.isOut || this.chance(0.5)) return
+      if (!isConnected || wanLink.isOut || this.chance(0.5)) return
 
       this.log('== outage')
-      line.isOut = true
-      this.clock.after(4000, () => void (line.isOut = false))
+      wanLink.isOut = true
+      this.clock.after(4000, () => void (wanLink.isOut = false))
     })
   }
 
@@ -142,7 +142,7 @@ class JoinHistory extends RandomHistory {
       this.log('script', message)
       if ('lostWrites' in fields) hasWarned = true
     }
-    const log = { ...this.logOf('script'), warn }
+    const log = { ...this.createNodeLog('script'), warn }
     const script = new VirtualServer(this, 'script', { ...this.#options, storage: undefined, log })
     await script.start()
     await this.pass(this.pick([100, 5000]))

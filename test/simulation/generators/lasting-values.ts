@@ -5,10 +5,10 @@
  */
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { cutOffSync } from '../../support/sync-faults.ts'
+import { interruptSync } from '../../support/sync-faults.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
-import { ids, LastingOracle, settleMs, type Host, type Write } from '../oracle/lasting.ts'
-import { partsOf } from '../oracle/server.ts'
+import { keyIds, LastingOracle, settleMs, type LastingHost, type Write } from '../oracle/lasting.ts'
+import { splitKeyId } from '../oracle/server.ts'
 import { libraryOf, type Release } from '../../support/releases.ts'
 import {
   describeSettings,
@@ -21,7 +21,7 @@ import {
 } from './settings.ts'
 
 /** It is not on disk, so a restart loses what a node knows of it. */
-const notes = defineChannel({
+const notesChannel = defineChannel({
   name: 'notes',
   value: (value): value is string => typeof value === 'string',
   lasting: true,
@@ -33,8 +33,8 @@ const choices: Choices = {
   entriesMax: [100, 250_000],
   heartbeatMs: [500, 1000],
   channels: [
-    ['shared_db', notes],
-    [notes, 'mwi', 'shared_db', 'device_state'],
+    ['shared_db', notesChannel],
+    [notesChannel, 'mwi', 'shared_db', 'device_state'],
   ],
   disklessShare: 0.3,
 }
@@ -44,39 +44,39 @@ export async function simulateLasting(
   seed: number,
   { steps = 40, ...options }: HistoryOptions & { readonly steps?: number } = {},
 ): Promise<void> {
-  await new History(seed, options).run(steps)
+  await new LastingHistory(seed, options).run(steps)
 }
 
-type Action = readonly [weight: number, (host: Host) => unknown]
+type WeightedAction = readonly [weight: number, (host: LastingHost) => unknown]
 
-class History {
+class LastingHistory {
   readonly #cluster: VirtualCluster
   readonly #drawSettings: DrawSettings
   readonly #isVerbose: boolean
-  readonly #hosts: Host[] = []
+  readonly #hosts: LastingHost[] = []
   readonly #oracle: LastingOracle
   /** With a small limit, deletions are forgotten all the time. */
-  readonly #deletionsMax: number
+  readonly #maxTombstones: number
   /** The last server begins with it. */
   readonly #earlierRelease: Release | undefined
   #relay: VirtualServer | undefined
 
-  readonly #actions: readonly Action[] = [
+  readonly #actions: readonly WeightedAction[] = [
     [16, (host) => this.#set(host)],
     [8, (host) => this.#delete(host)],
-    [10, (host) => (host.isRunning ? this.#end(host) : this.#start(host))],
+    [10, (host) => (host.isRunning ? this.#stopOrKill(host) : this.#start(host))],
     [2, () => this.#abortSignal()],
     [
       4,
       ({ server }) =>
         this.#cluster.hub.partition([server.name, this.#pick(this.#hosts).server.name]),
     ],
-    [3, () => this.#settle(settleMs)],
-    [2, (host) => this.#missetClock(host)],
+    [3, () => this.#healAndCheck(settleMs)],
+    [2, (host) => this.#skewClock(host)],
     [1, () => this.#correctClocks()],
     [1, (host) => this.#pause(host)],
     [1, (host) => this.#compact(host)],
-    [1, () => this.#spendWeekend()],
+    [1, () => this.#skipThreeDays()],
     [1, () => this.#restartAll()],
     [1, (host) => this.#replaceAllBut(host)],
   ]
@@ -90,41 +90,44 @@ class History {
     const releases = withLaterReleases(['0.4', '0.5', '0.6', '0.7'], options)
     this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(releases) : undefined
     // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
-    this.#deletionsMax = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
-    const forgetsDeletions = this.#deletionsMax <= 2
-    this.#oracle = new LastingOracle(cluster.clock, this.#hosts, { forgetsDeletions }, (...what) =>
-      this.#log(...what),
+    this.#maxTombstones = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
+    const forgetsDeletions = this.#maxTombstones <= 2
+    this.#oracle = new LastingOracle(
+      cluster.clock,
+      this.#hosts,
+      { forgetsDeletions },
+      (...details) => this.#log(...details),
     )
   }
 
   async run(steps: number): Promise<void> {
     const cluster = this.#cluster
     const { random } = cluster
-    const lots = this.#actions.flatMap(([weight, action]) =>
+    const weightedActions = this.#actions.flatMap(([weight, action]) =>
       Array.from({ length: weight }, () => action),
     )
 
     await this.#addServers()
     for (let step = 0; step < steps; step += 1) {
-      await this.#pick(lots)(this.#pick(this.#hosts))
+      await this.#pick(weightedActions)(this.#pick(this.#hosts))
       await cluster.pass(this.#pick([1, 50, 1500 * random(), 3000 * random()]))
       this.#oracle.checkStep()
       checkInternalState(cluster)
     }
 
     for (const host of this.#hosts) {
-      if (host.release !== undefined && host.isRunning) await this.#end(host)
+      if (host.release !== undefined && host.isRunning) await this.#stopOrKill(host)
       host.release = undefined
       if (!host.isRunning) await this.#start(host)
     }
     for (const { binding } of this.#oracle.boundWrites()) binding?.abort()
-    await this.#settle(32_000)
+    await this.#healAndCheck(32_000)
     this.#oracle.checkEnd(await cluster.letRun(this.#hosts[0]!.server.node.check()))
   }
 
   async #addServers(): Promise<void> {
     const cluster = this.#cluster
-    const deletionsMax = this.#deletionsMax
+    const deletionsMax = this.#maxTombstones
     const hasRelay = cluster.random() < 0.3
     const names = Array.from(
       { length: this.#pick([2, 3, 3, 4]) },
@@ -135,7 +138,7 @@ class History {
     const servers: VirtualServer[] = []
     for (const name of names) {
       const options = {
-        channels: ['shared_db', notes],
+        channels: ['shared_db', notesChannel],
         deletionsMax,
         ...this.#drawSettings(choices),
       }
@@ -146,7 +149,12 @@ class History {
     this.#log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
 
     for (const server of servers) {
-      const host: Host = { server, isRunning: true, knows: new Set(), release: undefined }
+      const host: LastingHost = {
+        server,
+        isRunning: true,
+        knownWrites: new Set(),
+        release: undefined,
+      }
       this.#hosts.push(host)
       this.#oracle.watch(host, server.node)
     }
@@ -162,40 +170,43 @@ class History {
 
   // Writes
 
-  #set(host: Host): void {
+  #set(host: LastingHost): void {
     if (!host.isRunning) return
     const { node, name } = host.server
-    const id = this.#pick(ids)
+    const id = this.#pick(keyIds)
     const value = `v${this.#oracle.writes.length}`
-    const victim = this.#oracle.shownBy(host, id)
+    const replacedWrite = this.#oracle.shownBy(host, id)
 
     // Release 0.4 passes a value on without its lifetime.
-    const canEnd = this.#earlierRelease !== '0.4'
-    const ttlMs = canEnd ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
-    const binding = canEnd && this.#cluster.random() < 0.15 ? new AbortController() : undefined
-    void node.set(...partsOf(id), value, { ttlMs, signal: binding?.signal })
+    const canExpire = this.#earlierRelease !== '0.4'
+    const ttlMs = canExpire ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
+    const binding = canExpire && this.#cluster.random() < 0.15 ? new AbortController() : undefined
+    void node.set(...splitKeyId(id), value, { ttlMs, signal: binding?.signal })
 
-    const { entries } = node.explain(...partsOf(id))
+    const { entries } = node.explain(...splitKeyId(id))
     const { time } = entries.find((entry) => entry.name === name && entry.value === value)!
-    this.#record(host, { id, value, time, victim, ttlMs, binding })
+    this.#recordWrite(host, { id, value, time, replacedWrite, ttlMs, binding })
   }
 
-  #delete(host: Host): void {
-    const id = this.#pick(ids)
+  #delete(host: LastingHost): void {
+    const id = this.#pick(keyIds)
     if (!host.isRunning) return
-    const victim = this.#oracle.shownBy(host, id)
+    const replacedWrite = this.#oracle.shownBy(host, id)
     // Earlier releases delete only what they show.
-    if (victim === undefined && host.release !== undefined) return
-    void host.server.node.unset(...partsOf(id))
+    if (replacedWrite === undefined && host.release !== undefined) return
+    void host.server.node.unset(...splitKeyId(id))
 
     // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be
     // later than all.
-    const saved = host.server.disk.get(`entry/${partsOf(id).join('/')}`) ?? []
-    const [, time = Infinity] = saved as [null?, number?]
-    this.#record(host, { id, value: undefined, time, victim })
+    const persistedEntry = host.server.disk.get(`entry/${splitKeyId(id).join('/')}`) ?? []
+    const [, time = Infinity] = persistedEntry as [null?, number?]
+    this.#recordWrite(host, { id, value: undefined, time, replacedWrite })
   }
 
-  #record(host: Host, write: Omit<Write, 'at' | 'node' | 'expiresAt' | 'isMisdated'>): void {
+  #recordWrite(
+    host: LastingHost,
+    write: Omit<Write, 'at' | 'node' | 'expiresAt' | 'expiresTooEarly'>,
+  ): void {
     const { name, node } = host.server
     this.#log(
       name,
@@ -215,7 +226,7 @@ class History {
   }
 
   /** This many overwritten values make the feed compact itself. */
-  async #compact({ server, isRunning }: Host): Promise<void> {
+  async #compact({ server, isRunning }: LastingHost): Promise<void> {
     if (!isRunning) return
     this.#log(server.name, 'compacts its feed')
     for (let number = 0; number < 120; number += 1) {
@@ -226,30 +237,30 @@ class History {
 
   // Servers
 
-  async #start(host: Host, { upgrade = 0.3 } = {}): Promise<void> {
+  async #start(host: LastingHost, { upgrade = 0.3 } = {}): Promise<void> {
     const { server } = host
     if (this.#cluster.random() < upgrade) host.release = undefined
     server.release = host.release === undefined ? createNode : await libraryOf(host.release)
     this.#log(server.name, 'starts', host.release)
 
-    this.#oracle.onReturn()
+    this.#oracle.onResume()
     await server.start({}, (node) => this.#oracle.watch(host, node))
-    if (this.#cluster.random() < 0.3) cutOffSync(server, this.#pick([1, 2, 3, 4, 5, 6]))
+    if (this.#cluster.random() < 0.3) interruptSync(server, this.#pick([1, 2, 3, 4, 5, 6]))
     host.isRunning = true
   }
 
-  async #end(host: Host): Promise<void> {
+  async #stopOrKill(host: LastingHost): Promise<void> {
     const { server } = host
     const { random } = this.#cluster
     host.isRunning = false
     if (random() < 0.5) await server.stop()
     else server.kill({ power: random() < 0.5 })
     await this.#cluster.pass(0)
-    host.knows = new Set([...host.knows].filter(({ id }) => id.startsWith('shared_db')))
+    host.knownWrites = new Set([...host.knownWrites].filter(({ id }) => id.startsWith('shared_db')))
 
     if (!hasDisk(server.options)) return this.#replaceDisk(host, undefined)
 
-    const fate = this.#pick([
+    const diskOutcome = this.#pick([
       'kept',
       'kept',
       'copied',
@@ -258,62 +269,66 @@ class History {
       'damaged',
       'lost',
     ] as const)
-    this.#log(server.name, 'ends, and its disk is', fate)
-    if (fate === 'copied') host.backup = { disk: new Map(server.disk), knows: [...host.knows] }
-    if (fate === 'restored') this.#replaceDisk(host, host.backup)
-    if (fate === 'lost') this.#replaceDisk(host, undefined)
-    if (fate === 'damaged') this.#damageDisk(host)
+    this.#log(server.name, 'ends, and its disk is', diskOutcome)
+    if (diskOutcome === 'copied') {
+      host.backup = { disk: new Map(server.disk), knownWrites: [...host.knownWrites] }
+    }
+    if (diskOutcome === 'restored') this.#replaceDisk(host, host.backup)
+    if (diskOutcome === 'lost') this.#replaceDisk(host, undefined)
+    if (diskOutcome === 'damaged') this.#damageDisk(host)
   }
 
   async #restartAll(): Promise<void> {
-    for (const host of this.#hosts) if (host.isRunning) await this.#end(host)
+    for (const host of this.#hosts) if (host.isRunning) await this.#stopOrKill(host)
     for (const host of this.#hosts) await this.#start(host)
   }
 
   /** Empty servers take the place of the others, and join at once. */
-  async #replaceAllBut(survivor: Host): Promise<void> {
+  async #replaceAllBut(survivor: LastingHost): Promise<void> {
     const others = this.#hosts.filter((host) => host !== survivor)
     for (const host of others) {
-      if (host.isRunning) await this.#end(host)
+      if (host.isRunning) await this.#stopOrKill(host)
       this.#replaceDisk(host, undefined)
     }
     this.#log('all disks are lost, except that of', survivor.server.name)
     for (const host of others) await this.#start(host)
   }
 
-  #replaceDisk(host: Host, backup: Host['backup']): void {
+  #replaceDisk(host: LastingHost, backup: LastingHost['backup']): void {
     host.server.disk.clear()
     for (const [name, value] of backup?.disk ?? []) host.server.disk.set(name, value)
-    host.knows = new Set(backup?.knows)
+    host.knownWrites = new Set(backup?.knownWrites)
   }
 
   /** The store leaves a damaged record out. */
-  #damageDisk(host: Host): void {
+  #damageDisk(host: LastingHost): void {
     const { disk, name } = host.server
-    const record = this.#pick([...disk.keys()].filter((each) => each.includes('shared_db')))
+    const record = this.#pick(
+      [...disk.keys()].filter((recordName) => recordName.includes('shared_db')),
+    )
     const [value] = (disk.get(record) ?? []) as unknown[]
     this.#oracle.onDamage(value)
     disk.delete(record)
-    host.knows = new Set()
+    host.knownWrites = new Set()
     this.#log(name, 'loses the record', record)
   }
 
   /** Another server writes meanwhile, and its message waits. */
-  async #pause({ server, isRunning }: Host): Promise<void> {
+  async #pause({ server, isRunning }: LastingHost): Promise<void> {
     if (!isRunning) return
     const { hub } = this.#cluster
     this.#log(server.name, 'is paused')
     hub.pause(server.name)
-    this.#set(this.#pick(this.#hosts.filter((each) => each.server !== server)))
+    this.#set(this.#pick(this.#hosts.filter((host) => host.server !== server)))
     await this.#cluster.pass(this.#pick([2000, 8000, 40_000]))
 
     this.#log(server.name, 'continues')
-    this.#oracle.onReturn()
+    this.#oracle.onResume()
     hub.resume(server.name)
   }
 
   /** The servers that run spend it suspended, which takes no time to simulate. */
-  async #spendWeekend(): Promise<void> {
+  async #skipThreeDays(): Promise<void> {
     const { hub } = this.#cluster
     // Across a cut, TCP would send its packets again for three days. So those connections close
     // first.
@@ -330,7 +345,7 @@ class History {
     for (const name of names) hub.resume(name)
   }
 
-  #missetClock({ server }: Host): void {
+  #skewClock({ server }: LastingHost): void {
     server.clockOffsetMs += this.#pick([-2 * dayMs, -300_000, 300_000, 2 * dayMs])
     this.#oracle.onClockSet()
     this.#log(server.name, 'has a clock that is wrong by', server.clockOffsetMs)
@@ -344,18 +359,18 @@ class History {
   }
 
   /** All servers that run hear of each other's writes. */
-  async #settle(ms: number): Promise<void> {
+  async #healAndCheck(ms: number): Promise<void> {
     this.#cluster.hub.heal()
     await this.#cluster.pass(ms)
     this.#oracle.checkAtRest()
   }
 
-  #pick<T>(from: readonly T[]): T {
-    return from[Math.floor(this.#cluster.random() * from.length)]!
+  #pick<T>(items: readonly T[]): T {
+    return items[Math.floor(this.#cluster.random() * items.length)]!
   }
 
-  #log(...what: readonly unknown[]): void {
+  #log(...details: readonly unknown[]): void {
     if (!this.#isVerbose) return
-    process.stdout.write(`${this.#cluster.clock.now().toFixed(1)} ${what.join(' ')}\n`)
+    process.stdout.write(`${this.#cluster.clock.now().toFixed(1)} ${details.join(' ')}\n`)
   }
 }

@@ -40,14 +40,14 @@ export class RandomHistory extends VirtualCluster {
     return this.random() < probability
   }
 
-  log(...what: readonly unknown[]): void {
+  log(...details: readonly unknown[]): void {
     if (this.options.isVerbose === true) {
-      process.stdout.write(`${this.now.toFixed(1)} ${what.join(' ')}\n`)
+      process.stdout.write(`${this.now.toFixed(1)} ${details.join(' ')}\n`)
     }
   }
 
   /** The log of a node, for `--verbose`. */
-  logOf(name: string): Log {
+  createNodeLog(name: string): Log {
     const write = (line: string): void => this.log(name, line)
     return { error: write, warn: write, info: write, debug: write }
   }

@@ -5,23 +5,23 @@
 import assert from 'node:assert/strict'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 
-const scenes = [
-  twins,
+const scenarios = [
+  copiedDisk,
   silentAfterCheck,
-  stall,
+  longStall,
   stallDuringSuspicion,
-  outages,
+  repeatedOutages,
   closedSlowLink,
-  replacedSlowRun,
+  replacedSlowIncarnation,
 ]
 
 /** Throws if invariant 1, 5, 9 or 10 does not hold. */
-export async function simulateScenes(seed: number): Promise<void> {
-  for (const scene of scenes) await scene(new VirtualCluster({ seed }))
+export async function simulateRareScenarios(seed: number): Promise<void> {
+  for (const scenario of scenarios) await scenario(new VirtualCluster({ seed }))
 }
 
 /** A disk is copied, and both servers start with one incarnation. */
-async function twins(cluster: VirtualCluster): Promise<void> {
+async function copiedDisk(cluster: VirtualCluster): Promise<void> {
   const servers = await cluster.add(2, { entityId: entityIdOf(1) })
   for (const server of servers) await server.stop()
   for (const [index, server] of servers.entries()) {
@@ -37,7 +37,7 @@ async function twins(cluster: VirtualCluster): Promise<void> {
 
 /** A check gives each node another heartbeat of a server, which then loses power. */
 async function silentAfterCheck(cluster: VirtualCluster): Promise<void> {
-  const [silent, ...viewers] = await withLamps(cluster.add(8))
+  const [silent, ...viewers] = await publishLamps(cluster.add(8))
   await cluster.pass(3000 + 1000 * cluster.random())
   void silent!.node.check()
   await cluster.pass(50)
@@ -45,15 +45,15 @@ async function silentAfterCheck(cluster: VirtualCluster): Promise<void> {
 }
 
 /** A node stands still for long enough that the others close their connections. */
-async function stall(cluster: VirtualCluster): Promise<void> {
-  const [stalling] = await withLamps(cluster.add(2))
+async function longStall(cluster: VirtualCluster): Promise<void> {
+  const [stalling] = await publishLamps(cluster.add(2))
   await cluster.pass(3000 + 1000 * cluster.random())
   await expectNoLoss(9, [stalling!], () => suspend(stalling!, 10_000 * cluster.random()))
 }
 
 /** A node is suspended just before its verdict, and the network returns meanwhile. */
 async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
-  const [stalling, other] = await withLamps(cluster.add(2))
+  const [stalling, other] = await publishLamps(cluster.add(2))
   await cluster.pass(3000)
   // On a network that loses packets, a new connection takes its time.
   cluster.hub.loss = 0.02
@@ -68,23 +68,23 @@ async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
 }
 
 /** The link of a branch is out, and one of its servers is relayed by the other one. */
-async function outages(cluster: VirtualCluster): Promise<void> {
-  await withLamps(cluster.add(1))
-  const line = cluster.hub.line(['server2', 'server3'], {
+async function repeatedOutages(cluster: VirtualCluster): Promise<void> {
+  await publishLamps(cluster.add(1))
+  const wanLink = cluster.hub.line(['server2', 'server3'], {
     roundTripMs: 100,
     kbitPerSecond: 1000,
     nat: true,
   })
   cluster.hub.cut('server1', 'server3')
-  await withLamps(cluster.add(2, { peers: ['server1'] }))
+  await publishLamps(cluster.add(2, { peers: ['server1'] }))
   await addBranch(cluster)
   await cluster.pass(12_000)
 
   await expectNoLoss(10, cluster.servers, async () => {
     for (let round = 0; round < 4; round += 1) {
-      line.isOut = true
+      wanLink.isOut = true
       await cluster.pass(10_000)
-      line.isOut = false
+      wanLink.isOut = false
       await cluster.pass(12_000 + 1000 * cluster.random())
     }
   })
@@ -92,7 +92,7 @@ async function outages(cluster: VirtualCluster): Promise<void> {
 
 /** A link was slow when it closed, and its server is relayed since. */
 async function closedSlowLink(cluster: VirtualCluster): Promise<void> {
-  const [, office] = await withLamps(cluster.add(2))
+  const [, office] = await publishLamps(cluster.add(2))
   const { slow, victim, viewer } = await addSlowAndQuickBranches(cluster)
 
   cluster.hub.cut(office!.name, slow.server.name)
@@ -104,8 +104,8 @@ async function closedSlowLink(cluster: VirtualCluster): Promise<void> {
 /**
  * A link is quick again, and its server loses power before it has told so. Then it starts again.
  */
-async function replacedSlowRun(cluster: VirtualCluster): Promise<void> {
-  const [office] = await withLamps(cluster.add(1))
+async function replacedSlowIncarnation(cluster: VirtualCluster): Promise<void> {
+  const [office] = await publishLamps(cluster.add(1))
   const { slow, victim, viewer } = await addSlowAndQuickBranches(cluster)
 
   slow.line.delayMs = 0
@@ -116,7 +116,7 @@ async function replacedSlowRun(cluster: VirtualCluster): Promise<void> {
   await expectDropped(victim, [viewer], 45_000)
 }
 
-async function withLamps(starting: Promise<VirtualServer[]>): Promise<VirtualServer[]> {
+async function publishLamps(starting: Promise<VirtualServer[]>): Promise<VirtualServer[]> {
   const servers = await starting
   for (const { node, name } of servers) await node.set('device_state', name, 'INUSE')
   return servers
@@ -125,7 +125,7 @@ async function withLamps(starting: Promise<VirtualServer[]>): Promise<VirtualSer
 /** Behind NAT, so that branches reach each other only through the head office. */
 async function addBranch(cluster: VirtualCluster) {
   const line = cluster.hub.line([`server${cluster.servers.length + 1}`], { nat: true })
-  const [server] = await withLamps(cluster.add(1, { peers: ['server1'] }))
+  const [server] = await publishLamps(cluster.add(1, { peers: ['server1'] }))
   return { line, server: server! }
 }
 
@@ -163,14 +163,14 @@ async function expectNoLoss(
 }
 
 async function expectDropped(victim: VirtualServer, viewers: readonly VirtualServer[], ms: number) {
-  const showing = (): string[] =>
+  const viewersShowingLamp = (): string[] =>
     viewers.filter(({ node }) => node.get('device_state', victim.name)).map(({ name }) => name)
-  assert.equal(showing().length, viewers.length)
+  assert.equal(viewersShowingLamp().length, viewers.length)
 
   victim.kill({ power: true })
-  const tookMs = await victim.cluster.until(() => showing().length === 0, ms, 100)
+  const tookMs = await victim.cluster.until(() => viewersShowingLamp().length === 0, ms, 100)
   assert.ok(
     tookMs !== undefined,
-    `invariant 5: ${showing().join()} did not drop ${victim.name} in ${ms} ms`,
+    `invariant 5: ${viewersShowingLamp().join()} did not drop ${victim.name} in ${ms} ms`,
   )
 }

@@ -6,20 +6,26 @@ import type { VirtualLine, VirtualServer } from 'lampfield/testing'
 import { RandomHistory, type Violation } from './random-history.ts'
 
 /** The times that the manual states. */
-const stated = { nearMs: 3000, farMs: 15_000, slowMs: 60_000, outageMs: 10_000, pauseMs: 2000 }
+const documentedTimes = {
+  nearMs: 3000,
+  farMs: 15_000,
+  slowMs: 60_000,
+  outageMs: 10_000,
+  pauseMs: 2000,
+}
 
 /**
  * The cluster heals within this time: the longest pause between two dials, a handshake on the
  * slowest link, and one that fails.
  */
-const healMs = 180_000
+const healTimeoutMs = 180_000
 
 /** A link that was full stays slow for some more pings, and its connections can be replaced. */
-const calmMs = 60_000
+const saturationRecoveryMs = 60_000
 
 /** A condition on a server, and on a viewer of its lamp. */
-type PairTest = (viewer: VirtualServer, server: VirtualServer) => boolean
-type Disturbance = (line: VirtualLine, server: VirtualServer) => Promise<void> | void
+type PairPredicate = (viewer: VirtualServer, server: VirtualServer) => boolean
+type Disturbance = (wanLink: VirtualLine, server: VirtualServer) => Promise<void> | void
 
 /** Throws at the first moment at which invariant 1, 5, 9 or 10 does not hold. */
 export async function simulateSites(
@@ -32,24 +38,24 @@ export async function simulateSites(
 class SitesHistory extends RandomHistory {
   /** Each server has a lamp with its name. */
   readonly #lamps = new Map<VirtualServer, 'INUSE' | 'RINGING'>()
-  readonly #lines: VirtualLine[] = []
+  readonly #wanLinks: VirtualLine[] = []
   /** The servers of the head office have no link. */
-  readonly #lineOf = new Map<VirtualServer, VirtualLine>()
+  readonly #wanLinkByServer = new Map<VirtualServer, VirtualLine>()
   /** Whether the present disturbance can take the lamp of a server from a viewer. */
-  #mayLose: PairTest = () => true
+  #mayLoseLamp: PairPredicate = () => true
   /** The server that is stopped or suspended. */
-  #away: VirtualServer | undefined
+  #absentServer: VirtualServer | undefined
   /** A listener cannot throw, so the first lost lamp waits here. */
   #lostLamp: Violation | undefined
   /** When a link was last full. */
-  #fullAt = -Infinity
+  #lastSaturatedAt = -Infinity
   /** On a narrow link, each sync makes the round trip long. */
-  #hasSlowLine = false
+  #hasSlowLink = false
 
   readonly #disturbances: Readonly<Record<string, Disturbance>> = {
-    'short outages': (line) => this.#shortOutages(line),
-    'a backup begins or ends': (line) => this.#toggleBackup(line),
-    'a long outage': (line) => this.#longOutage(line),
+    'short outages': (wanLink) => this.#shortOutages(wanLink),
+    'a backup begins or ends': (wanLink) => this.#toggleBackup(wanLink),
+    'a long outage': (wanLink) => this.#longOutage(wanLink),
     'a planned restart': (_, server) => this.#restart(server),
     'a power failure or a crash': (_, server) => this.#crash(server),
     'a process is suspended': (_, server) => this.#suspend(server),
@@ -61,15 +67,23 @@ class SitesHistory extends RandomHistory {
 
     for (let step = 0; step < steps; step += 1) {
       const [name, disturb] = this.pick(Object.entries(this.#disturbances))
-      const line = this.pick(this.#lines)
+      const wanLink = this.pick(this.#wanLinks)
       const server = this.pick(this.servers)
-      const full = this.#lines.findIndex(({ isFull }) => isFull)
-      this.log('==', name, 'line', this.#lines.indexOf(line), server.name, 'full:', full)
+      const saturatedIndex = this.#wanLinks.findIndex(({ isFull }) => isFull)
+      this.log(
+        '==',
+        name,
+        'line',
+        this.#wanLinks.indexOf(wanLink),
+        server.name,
+        'full:',
+        saturatedIndex,
+      )
 
-      await disturb(line, server)
+      await disturb(wanLink, server)
       await this.#converge()
-      this.#away = undefined
-      await this.#work(this.random() * 3000)
+      this.#absentServer = undefined
+      await this.#passWithLoad(this.random() * 3000)
     }
   }
 
@@ -78,12 +92,14 @@ class SitesHistory extends RandomHistory {
   async #addSites(): Promise<void> {
     const offices = await this.add(this.pick([1, 1, 2, 3]))
     const peers = (this.chance(0.5) ? offices : offices.slice(0, 1)).map(({ name }) => name)
-    for (let left = this.pick([1, 2, 3]); left > 0; left -= 1) await this.#addBranch(peers)
+    for (let remaining = this.pick([1, 2, 3]); remaining > 0; remaining -= 1) {
+      await this.#addBranch(peers)
+    }
 
     for (const server of this.servers) {
       this.#lamps.set(server, 'INUSE')
       void this.#publishLamp(server)
-      this.#watch(server)
+      this.#watchForLostLamps(server)
     }
   }
 
@@ -97,17 +113,19 @@ class SitesHistory extends RandomHistory {
       roundTripMs: this.pick([20, 40, 60, 100, 150, 600]),
       nat: this.chance(0.6),
     }
-    this.log('line', this.#lines.length, names, JSON.stringify(options), 'peers', peers)
+    this.log('line', this.#wanLinks.length, names, JSON.stringify(options), 'peers', peers)
 
-    const line = this.hub.line(names, options)
-    this.#lines.push(line)
-    this.#hasSlowLine ||= options.roundTripMs > 60 || options.kbitPerSecond < 1000
-    for (const server of await this.add(length, { peers })) this.#lineOf.set(server, line)
+    const wanLink = this.hub.line(names, options)
+    this.#wanLinks.push(wanLink)
+    this.#hasSlowLink ||= options.roundTripMs > 60 || options.kbitPerSecond < 1000
+    for (const server of await this.add(length, { peers })) {
+      this.#wanLinkByServer.set(server, wanLink)
+    }
   }
 
   async #start(server: VirtualServer): Promise<void> {
     await server.start({ prepare: () => this.#publishLamp(server) })
-    this.#watch(server)
+    this.#watchForLostLamps(server)
   }
 
   #publishLamp(server: VirtualServer): Promise<void> {
@@ -115,28 +133,28 @@ class SitesHistory extends RandomHistory {
   }
 
   /** Lets time pass, in which lamps change. */
-  async #work(ms: number): Promise<void> {
-    for (let left = ms; left > 0; left -= 1000) {
+  async #passWithLoad(ms: number): Promise<void> {
+    for (let remaining = ms; remaining > 0; remaining -= 1000) {
       const server = this.pick(this.servers)
-      if (server !== this.#away && this.chance(0.3)) {
+      if (server !== this.#absentServer && this.chance(0.3)) {
         this.#lamps.set(server, this.#lamps.get(server) === 'INUSE' ? 'RINGING' : 'INUSE')
         void this.#publishLamp(server)
       }
 
-      await this.clock.advance(Math.min(left, 1000), () => this.#expectNoLostLamp())
-      if (this.#hasFullLine) this.#fullAt = this.now
+      await this.clock.advance(Math.min(remaining, 1000), () => this.#expectNoLostLamp())
+      if (this.#hasSaturatedLink) this.#lastSaturatedAt = this.now
     }
   }
 
-  get #hasFullLine(): boolean {
-    return this.#lines.some(({ isFull }) => isFull)
+  get #hasSaturatedLink(): boolean {
+    return this.#wanLinks.some(({ isFull }) => isFull)
   }
 
   #areAtOneSite(a: VirtualServer, b: VirtualServer): boolean {
-    return this.#lineOf.get(a) === this.#lineOf.get(b)
+    return this.#wanLinkByServer.get(a) === this.#wanLinkByServer.get(b)
   }
 
-  #pairs(test: PairTest): { viewer: VirtualServer; server: VirtualServer }[] {
+  #pairsWhere(test: PairPredicate): { viewer: VirtualServer; server: VirtualServer }[] {
     const all = this.servers.flatMap((viewer) => this.servers.map((server) => ({ viewer, server })))
     return all.filter(({ viewer, server }) => test(viewer, server))
   }
@@ -144,51 +162,52 @@ class SitesHistory extends RandomHistory {
   // Disturbances
 
   /** A promise is weakest at its limit, which a uniform draw never reaches. */
-  #upTo(limitMs: number): number {
+  #randomDurationUpTo(limitMs: number): number {
     return limitMs * Math.min(1, 2 * this.random())
   }
 
-  async #shortOutages(line: VirtualLine): Promise<void> {
-    for (let left = this.pick([1, 8]); left > 0; left -= 1) {
-      line.isOut = true
-      await this.#work(this.#upTo(stated.outageMs))
-      line.isOut = false
-      if (left === 1) return
+  async #shortOutages(wanLink: VirtualLine): Promise<void> {
+    for (let remaining = this.pick([1, 8]); remaining > 0; remaining -= 1) {
+      wanLink.isOut = true
+      await this.#passWithLoad(this.#randomDurationUpTo(documentedTimes.outageMs))
+      wanLink.isOut = false
+      if (remaining === 1) return
 
       // Each outage begins at another moment between two heartbeats.
       await this.#converge()
-      await this.#work(this.random() * 3000)
+      await this.#passWithLoad(this.random() * 3000)
     }
   }
 
   /** The round trip over two full links is longer than the stated limit. */
-  #toggleBackup(line: VirtualLine): void {
-    line.isFull = !this.#hasFullLine
+  #toggleBackup(wanLink: VirtualLine): void {
+    wanLink.isFull = !this.#hasSaturatedLink
   }
 
-  async #longOutage(line: VirtualLine): Promise<void> {
-    const isBehind = (server: VirtualServer): boolean => this.#lineOf.get(server) === line
-    const isAcross: PairTest = (viewer, server) => isBehind(viewer) !== isBehind(server)
-    this.#mayLose = isAcross
+  async #longOutage(wanLink: VirtualLine): Promise<void> {
+    const isBehind = (server: VirtualServer): boolean =>
+      this.#wanLinkByServer.get(server) === wanLink
+    const isAcross: PairPredicate = (viewer, server) => isBehind(viewer) !== isBehind(server)
+    this.#mayLoseLamp = isAcross
 
-    line.isOut = true
+    wanLink.isOut = true
     await this.#expectDropped(isAcross)
-    line.isOut = false
+    wanLink.isOut = false
   }
 
   async #restart(server: VirtualServer): Promise<void> {
-    this.#away = server
+    this.#absentServer = server
     await server.stop({ returnMs: 5000 })
-    await this.#work(this.random() * 2500)
+    await this.#passWithLoad(this.random() * 2500)
     await this.#start(server)
   }
 
   async #crash(victim: VirtualServer): Promise<void> {
     // A server of the head office can be the only relay between two others.
-    const isOfOffice = !this.#lineOf.has(victim)
-    const relayed = isOfOffice ? this.#pairs((a, b) => !isConnected(a, b)) : []
-    this.#away = victim
-    this.#mayLose = (viewer, server) =>
+    const isInHeadOffice = !this.#wanLinkByServer.has(victim)
+    const relayed = isInHeadOffice ? this.#pairsWhere((a, b) => !isConnected(a, b)) : []
+    this.#absentServer = victim
+    this.#mayLoseLamp = (viewer, server) =>
       server === victim || relayed.some((pair) => pair.viewer === viewer && pair.server === server)
 
     victim.kill({ power: this.chance(0.7) })
@@ -197,28 +216,28 @@ class SitesHistory extends RandomHistory {
   }
 
   async #suspend(victim: VirtualServer): Promise<void> {
-    const ms = this.#upTo(this.pick([stated.pauseMs, 8000]))
-    this.#away = victim
-    this.#mayLose = (viewer, server) =>
-      ms > stated.pauseMs && server === victim && this.#areAtOneSite(viewer, victim)
+    const ms = this.#randomDurationUpTo(this.pick([documentedTimes.pauseMs, 8000]))
+    this.#absentServer = victim
+    this.#mayLoseLamp = (viewer, server) =>
+      ms > documentedTimes.pauseMs && server === victim && this.#areAtOneSite(viewer, victim)
 
     this.hub.pause(victim.name)
-    await this.#work(ms)
+    await this.#passWithLoad(ms)
     this.hub.resume(victim.name)
-    await this.#work(5000)
+    await this.#passWithLoad(5000)
   }
 
   // Invariants
 
-  #watch(viewer: VirtualServer): void {
+  #watchForLostLamps(viewer: VirtualServer): void {
     viewer.node.addEventListener('member', ({ detail }) => {
       this.log(viewer.name, 'sees', detail.name, detail.to)
     })
     viewer.node.addEventListener('change', ({ detail: { key, after } }) => {
       const server = this.servers.find(({ name }) => name === key)!
-      if (after !== undefined || this.#mayLose(viewer, server)) return
+      if (after !== undefined || this.#mayLoseLamp(viewer, server)) return
 
-      const invariant = viewer === this.#away ? 9 : 10
+      const invariant = viewer === this.#absentServer ? 9 : 10
       this.#lostLamp ??= { invariant, problem: `${viewer.name} lost the lamp of ${key}` }
     })
   }
@@ -230,16 +249,16 @@ class SitesHistory extends RandomHistory {
   /** Waits until all servers have been alive to each other for a while, and show the same. */
   async #converge(): Promise<void> {
     let last = { at: this.now, difference: '' }
-    const isCalm = (): boolean => {
+    const isStable = (): boolean => {
       this.#expectNoLostLamp()
       const difference = this.#firstDifference()
       if (difference !== undefined) last = { at: this.now, difference }
-      return this.now > last.at + (this.#hasFullLine ? 30_000 : 8000)
+      return this.now > last.at + (this.#hasSaturatedLink ? 30_000 : 8000)
     }
 
-    const tookMs = await this.until(isCalm, healMs, 250)
+    const tookMs = await this.until(isStable, healTimeoutMs, 250)
     if (tookMs === undefined) this.fail(1, `the servers have not converged: ${last.difference}`)
-    this.#mayLose = () => false
+    this.#mayLoseLamp = () => false
   }
 
   #firstDifference(): string | undefined {
@@ -249,35 +268,39 @@ class SitesHistory extends RandomHistory {
         return `${viewer.name} has ${aliveCount} alive members`
       }
 
-      const wrong = this.servers.find((each) => lampOn(viewer, each) !== this.#lamps.get(each))
+      const wrong = this.servers.find(
+        (server) => lampOn(viewer, server) !== this.#lamps.get(server),
+      )
       if (wrong !== undefined) return `${viewer.name} lacks the state of ${wrong.name}`
     }
     return undefined
   }
 
   /** Call it when the silence begins. */
-  async #expectDropped(isSilent: PairTest): Promise<void> {
-    const due = this.#pairs(isSilent)
-      .map((pair) => ({ ...pair, at: this.now + this.#staleMs(pair.viewer, pair.server) }))
+  async #expectDropped(isSilent: PairPredicate): Promise<void> {
+    const deadlines = this.#pairsWhere(isSilent)
+      .map((pair) => ({ ...pair, at: this.now + this.#maxStaleMs(pair.viewer, pair.server) }))
       .sort((a, b) => a.at - b.at)
 
-    for (const { viewer, server, at } of due) {
+    for (const { viewer, server, at } of deadlines) {
       while (lampOn(viewer, server) !== undefined) {
         if (this.now >= at) this.fail(5, `${viewer.name} still shows the lamp of ${server.name}`)
-        await this.#work(Math.min(500, at - this.now + 0.001))
+        await this.#passWithLoad(Math.min(500, at - this.now + 0.001))
       }
     }
   }
 
   /** How long a viewer can show the lamp of a silent server, whose last message can be late. */
-  #staleMs(viewer: VirtualServer, server: VirtualServer): number {
-    if (this.#areAtOneSite(viewer, server)) return stated.nearMs
-    if (this.#fullAt > this.now - calmMs || this.#hasSlowLine) return stated.slowMs + 7000
-    return stated.farMs + 500
+  #maxStaleMs(viewer: VirtualServer, server: VirtualServer): number {
+    if (this.#areAtOneSite(viewer, server)) return documentedTimes.nearMs
+    if (this.#lastSaturatedAt > this.now - saturationRecoveryMs || this.#hasSlowLink) {
+      return documentedTimes.slowMs + 7000
+    }
+    return documentedTimes.farMs + 500
   }
 }
 
 const lampOn = (viewer: VirtualServer, { name }: VirtualServer): unknown =>
   viewer.node.get('device_state', name)
 
-const isConnected: PairTest = (a, b) => a.network.connections.has(b.network.peer)
+const isConnected: PairPredicate = (a, b) => a.network.connections.has(b.network.peer)

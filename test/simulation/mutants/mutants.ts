@@ -1,6 +1,6 @@
 /** The faults that `run.ts` plants, by the kind of histories that finds them. */
 
-export interface Fault {
+export interface Mutant {
   /** What is wrong then. */
   readonly name: string
   /** The invariant that does not hold then. */
@@ -16,7 +16,7 @@ export interface Fault {
   readonly test?: { readonly file: string; readonly title: string }
 }
 
-export type Kind =
+export type SimulationKind =
   | 'network'
   | 'bridge'
   | 'sites'
@@ -26,13 +26,13 @@ export type Kind =
   | 'scenes'
   | 'tests'
 
-export const faults: Record<Kind, readonly Fault[]> = {
+export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   network: [
     {
       name: 'of two nodes of one server the older one counts',
       invariant: 3,
-      find: ': laterBy > 0',
-      replace: ': laterBy < 0',
+      find: ': incarnationDifference > 0',
+      replace: ': incarnationDifference < 0',
       seed: 2,
     },
     {
@@ -53,20 +53,20 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a newer heartbeat does not refute a suspicion',
       invariant: 9,
-      find: 'health.heardAt >= health.probe.openedAt',
+      find: 'health.lastSeenAt >= health.probe.openedAt',
       replace: 'health.probe.accusers.size === 0',
     },
     {
       name: 'a silent member is never suspected',
       invariant: 5,
-      find: 'Math.min(quietAt, probe?.suspectAt ?? quietAt)',
+      find: 'Math.min(silenceDeadline, probe?.suspectAt ?? silenceDeadline)',
       replace: 'Infinity',
     },
     {
       name: 'the states of a server that restarts are not held',
       invariant: 10,
-      find: 'isRestart ? health.evidenceAt',
-      replace: 'false ? health.evidenceAt',
+      find: 'isRestart ? health.lastEvidenceAt',
+      replace: 'false ? health.lastEvidenceAt',
       seed: 12,
     },
     {
@@ -85,7 +85,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'only the last value of a message is published',
       invariant: 8,
-      find: 'before.transaction === this.#transaction',
+      find: 'previous.transaction === this.#currentTransaction',
       replace: 'false',
     },
     {
@@ -121,16 +121,17 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'feeds that change places are computed one after the other',
       invariant: 10,
-      find: 'this.#changing.length === 0 ? feed.alone',
-      replace: 'true ? feed.alone',
+      find: 'this.#switchingFeeds.length === 0 ? feed.asSingletonList',
+      replace: 'true ? feed.asSingletonList',
       servers: 3,
       seed: 8,
     },
     {
       name: 'an acknowledged value is not on disk',
       invariant: 8,
-      find: "this.#keep('entry',",
-      replace: "this.#keptKeysOf(channel.name).entry.size % 4 !== 3 && this.#keep('entry',",
+      find: "this.#persistRecord('entry',",
+      replace:
+        "this.#persistedKeysOf(channel.name).entry.size % 4 !== 3 && this.#persistRecord('entry',",
     },
     {
       name: 'names that do not exist any more count as entries',
@@ -150,7 +151,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a machine that was set back to a snapshot does not notice it',
       invariant: 3,
-      find: 'this.#noticeRollback(header)',
+      find: 'this.#recoverFromRollback(header)',
       replace: '',
       servers: 3,
       seed: 19,
@@ -174,39 +175,39 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a wrong clock is not named',
       invariant: 3,
-      find: 'Math.abs(clockOffsetMs) <= clockMaxMs',
+      find: 'Math.abs(clockOffsetMs) <= maxClockOffsetMs',
       replace: 'true',
       seed: 2,
     },
     {
       name: 'the own feed keeps the iterator of a compacted segment',
       invariant: 22,
-      find: 'this.#uncopied = undefined',
+      find: 'this.#uncopiedKeys = undefined',
       replace: '',
     },
     {
       name: 'a copy keeps the old segment after a compaction',
       invariant: 22,
-      find: 'if (!isCompacting(head)) this.old = undefined',
+      find: 'if (!isCompacting(head)) this.oldSegment = undefined',
       replace: '',
     },
     {
       name: 'a key that is gone keeps its cell',
       invariant: 22,
-      find: 'this.#cells.delete(key)',
-      replace: 'this.#cells.set(key, cell)',
+      find: 'this.#keyStates.delete(key)',
+      replace: 'this.#keyStates.set(key, keyState)',
     },
     {
       name: 'the summary of the members outlives a change of a description',
       invariant: 22,
-      find: 'member.description = description this.#summary = undefined',
+      find: 'member.description = description this.#cachedSummary = undefined',
       replace: 'member.description = description',
     },
     {
       name: 'only the first acknowledgement raises the number of confirmed writes',
       invariant: 22,
-      find: 'Math.max(this.#confirmedMax, count)',
-      replace: 'this.#confirmedMax || count',
+      find: 'Math.max(this.#maxAcknowledged, count)',
+      replace: 'this.#maxAcknowledged || count',
     },
     {
       name: 'the index of dots keeps a writer that has no value left',
@@ -231,9 +232,9 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'the calls that a node has missed ring again',
       invariant: 11,
-      find: 'if (this.isInStep) this.#deliver(key, { value, isLive: true }) else',
+      find: 'if (this.isInStep) this.#dispatchReport(key, { value, isLive: true }) else',
       replace:
-        "if (this.isInStep || key.startsWith('PJSIP/')) this.#deliver(key, { value, isLive: true }); if (!this.isInStep)",
+        "if (this.isInStep || key.startsWith('PJSIP/')) this.#dispatchReport(key, { value, isLive: true }); if (!this.isInStep)",
       seed: 8,
     },
     {
@@ -260,15 +261,15 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a slow line gets no more time than a fast one',
       invariant: 10,
-      find: 'outageMs + 3000 + (handshakeTrips + 4) * roundTripMs',
+      find: 'toleratedOutageMs + 3000 + (handshakeRoundTrips + 4) * roundTripMs',
       replace: '0',
       seed: 6,
     },
     {
       name: 'a silent far server is never dropped',
       invariant: 5,
-      find: 'leastMs: silenceMs',
-      replace: 'leastMs: Infinity',
+      find: 'minDeadAfterMs: deadAfterMs',
+      replace: 'minDeadAfterMs: Infinity',
     },
   ],
   topologies: [
@@ -282,8 +283,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a standby is not passed on',
       invariant: 14,
-      find: 'isLive(member) && member.feed.canBePassedOn',
-      replace: 'member.feed.isActive && member.feed.canBePassedOn',
+      find: 'isLive(member) && member.feed.canBeRelayed',
+      replace: 'member.feed.isActive && member.feed.canBeRelayed',
       seed: 3,
     },
     {
@@ -296,23 +297,23 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'each stall of a node starts its timeouts again',
       invariant: 5,
-      find: 'this.#stalledMs += stallMs',
-      replace: 'this.#stalledMs += stallMs + (stallMs > 200 ? 1700 : 0)',
+      find: 'this.#totalStalledMs += stallMs',
+      replace: 'this.#totalStalledMs += stallMs + (stallMs > 200 ? 1700 : 0)',
     },
     {
       name: 'the restart of any neighbour holds the states of a dead server',
       invariant: 5,
       find: "if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
       replace:
-        "const any = around.others().find((each) => isLive(each) && each.returnsAt !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, around).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
+        "const any = context.others().find((each) => isLive(each) && each.restartDeadline !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, context).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
       seed: 3,
     },
     {
       name: 'a change that needs no forwarding is not signed, so its copy cannot be passed on',
       invariant: 14,
-      find: 'view: memberlist.view, ...message',
+      find: 'view: memberlist.viewDigest, ...message',
       replace:
-        'view: memberlist.view, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
+        'view: memberlist.viewDigest, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
       seed: 2,
     },
     {
@@ -327,7 +328,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a forgotten deletion lets its value return',
       invariant: 12,
-      find: "loser.kind === 'deletion' || isCopy(loser, winner)",
+      find: "loser.kind === 'deletion' || isSameWrite(loser, winner)",
       replace: 'true',
       seed: 2,
     },
@@ -341,21 +342,21 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'the expiry is no part of the entry',
       invariant: 12,
-      find: 'this.#stamp(channel, options)',
-      replace: 'this.#stamp(channel, { signal })',
+      find: 'this.#createWriteMetadata(channel, options)',
+      replace: 'this.#createWriteMetadata(channel, { signal })',
     },
     {
       name: 'a value expires by the wall clock of its reader',
       invariant: 13,
       find: 'expiresAt - this.#bases.earliest',
-      replace: 'expiresAt - this.#bases.own',
+      replace: 'expiresAt - this.#bases.local',
       seed: 103,
     },
     {
       name: 'a node relays only its own channels',
       invariant: 1,
-      find: 'this.#registers.size < channelsMax',
-      replace: 'this.parts.states.has(channel)',
+      find: 'this.#registers.size < maxChannels',
+      replace: 'this.deps.states.has(channel)',
       seed: 36,
     },
     {
@@ -368,8 +369,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a restart moves the expiry time',
       invariant: 16,
-      find: 'expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))',
-      replace: 'this.parts.clock.wallMs() + ttl.ms',
+      find: 'expiresAtOf(ttl, entry.time, estimatePersistedExpiry(ttl, persisted))',
+      replace: 'this.deps.clock.wallMs() + ttl.ms',
       seed: 30,
     },
     {
@@ -384,13 +385,13 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a value that has lost is shown during a join',
       invariant: 12,
-      find: 'exchange.partsFor(buckets), ...winners',
-      replace: 'exchange.partsFor(buckets)',
+      find: 'lastingExchange.partsFor(buckets), ...winners',
+      replace: 'lastingExchange.partsFor(buckets)',
     },
     {
       name: 'a tombstone that is forgotten during a join lets its victim through',
       invariant: 12,
-      find: 'registers.hasRetired(stamp)',
+      find: 'registers.isDotSuperseded(metadata)',
       replace: 'false',
       seed: 86,
     },
@@ -419,14 +420,14 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a node that stood still blames the others',
       invariant: 9,
-      find: 'Math.max(0, this.#machineMs - this.#stalledMs - this.#dueAt - slackMs)',
+      find: 'Math.max(0, this.#machineMs - this.#totalStalledMs - this.#dueAt - timerSlackMs)',
       replace: '0',
     },
     {
       name: 'twins with one incarnation are not ordered by their peer IDs',
       invariant: 1,
-      find: 'laterBy === 0 ? a.peer > b.peer',
-      replace: 'laterBy === 0 ? false',
+      find: 'incarnationDifference === 0 ? a.peer > b.peer',
+      replace: 'incarnationDifference === 0 ? false',
     },
     {
       name: 'a node that was suspended at the end of a suspicion gives its verdict at once',
@@ -444,8 +445,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'the answer of a relay ends the states beyond an outage',
       invariant: 10,
-      find: 'graceMs: heartbeatMs + 1000',
-      replace: 'graceMs: 0',
+      find: 'outageGraceMs: heartbeatMs + 1000',
+      replace: 'outageGraceMs: 0',
     },
     {
       name: 'a replaced run with a slow link lengthens the timeouts',
@@ -464,28 +465,28 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'an own value of release 0.4 that has lost is not retired',
       invariant: 12,
-      find: 'this.#retireLostOwnEntry(key, ownEntry)',
+      find: 'this.#supersedeLosingOwnEntry(key, ownEntry)',
       replace: '',
       test: { file: 'agreement.slow', title: 'when only 0 later' },
     },
     {
       name: 'the checksum of a record is not verified',
       invariant: 17,
-      find: '&& sum === sumOf(name, json)',
+      find: '&& checksum === computeChecksum(name, json)',
       replace: '',
       test: { file: 'damage.slow', title: 'a changed bit does not reach' },
     },
     {
       name: 'all values go to a node of release 0.4 in each sync',
       invariant: 7,
-      find: 'exchanged.sentIn === state ||',
+      find: 'record.stateAtLastSend === state ||',
       replace: '',
       test: { file: 'agreement.slow', title: 'comes to rest' },
     },
     {
       name: 'a check compares only the feeds',
       invariant: 15,
-      find: 'states.take(inquiry, result.header.shown ?? [])',
+      find: 'stateComparison.addSample(stateQuery, result.header.shown ?? [])',
       replace: '[]',
       test: { file: 'agreement.slow', title: 'names a key and both values' },
     },
@@ -493,36 +494,36 @@ export const faults: Record<Kind, readonly Fault[]> = {
       name: 'a node that has just started does not forward',
       invariant: 8,
       find: 'return message.signature.length > 0 &&',
-      replace: 'return this.parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
+      replace: 'return this.deps.clock.now() > memberlist.self.health.firstSeenAt + 60_000 &&',
       test: { file: 'convergence.long', title: 'does not delay changes among 8' },
     },
     {
       name: 'a link that was quick once is never dialled with patience',
       invariant: 1,
-      find: 'isLong ? limits.slowestMs',
-      replace: 'isLong && link === undefined ? limits.slowestMs',
+      find: 'isLong ? limits.maxRoundTripMs',
+      replace: 'isLong && link === undefined ? limits.maxRoundTripMs',
       test: { file: 'convergence.long', title: 'reconnects after its round trip grows' },
     },
     {
       name: 'a check agrees whatever it has found',
       invariant: 15,
-      find: 'agreed: isQuiet &&',
+      find: 'agreed: isHealthy &&',
       replace: 'agreed: true ||',
       test: { file: 'convergence.long', title: 'does not agree while' },
     },
     {
       name: 'retired versions are not on disk',
       invariant: 12,
-      find: 'store.keepGrowth(channel, growth)',
+      find: 'store.persistRangeMerge(channel, merge)',
       replace: 'void 0',
-      test: { file: 'value-ends', title: 'its tombstone is forgotten' },
+      test: { file: 'value-removal', title: 'its tombstone is forgotten' },
     },
     {
       name: 'the end of a value deletes a later write',
       invariant: 13,
       find: 'key, winner.time + 1)',
       replace: 'key, this.#nextTime(channel, key))',
-      test: { file: 'value-ends', title: 'aborted behind a partition' },
+      test: { file: 'value-removal', title: 'aborted behind a partition' },
     },
     {
       name: 'a signal is lost in a restart',
@@ -534,15 +535,21 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a server is ignored when another one has filled the limit of entries',
       invariant: 10,
-      find: 'const overdraft = 2',
-      replace: 'const overdraft = 1',
+      find: 'const overdraftFactor = 2',
+      replace: 'const overdraftFactor = 1',
       test: { file: 'limits-and-restarts', title: 'fills its share' },
     },
   ],
 }
 
 /** Adds the seeds that catch the mutants of a kind, so that the regular run finds such faults too. */
-export function withMutantSeeds(seeds: readonly number[], kind: Kind, size = 8): number[] {
-  const mutants = faults[kind].filter(({ servers = 8 }) => kind !== 'network' || servers === size)
+export function withMutantSeeds(
+  seeds: readonly number[],
+  kind: SimulationKind,
+  size = 8,
+): number[] {
+  const mutants = mutantsByKind[kind].filter(
+    ({ servers = 8 }) => kind !== 'network' || servers === size,
+  )
   return [...new Set([...seeds, ...mutants.map(({ seed = 1 }) => seed)])]
 }

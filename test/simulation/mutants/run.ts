@@ -9,15 +9,15 @@ import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import type { OnLoadArgs, OnLoadResult, Plugin } from 'esbuild'
 import { bundleVariant } from '../../support/bundle.ts'
-import { faults, type Fault, type Kind } from './mutants.ts'
+import { mutantsByKind, type Mutant, type SimulationKind } from './mutants.ts'
 
-const historiesMax = 200
+const maxHistories = 200
 
 /**
  * The simulator builds earlier releases with this module, which finds the repository from its own
  * place.
  */
-const staysInPlace: Plugin = {
+const preserveBundleDirname: Plugin = {
   name: 'in place',
   setup(bundler) {
     bundler.onResolve({ filter: /^esbuild$/ }, () => ({ external: true }))
@@ -41,7 +41,7 @@ const withoutLibp2p: Plugin = {
 }
 
 /** Between two words or signs there can be any space, and a comma before the end of a list. */
-function patternOf(find: string): RegExp {
+function compilePattern(find: string): RegExp {
   const parts = (find.match(/\w+|[^\s\w]/g) ?? []).map((part) =>
     part === ')' ? ',?\\s*\\)' : part.replace(/\W/, '\\$&'),
   )
@@ -50,12 +50,12 @@ function patternOf(find: string): RegExp {
 
 type Variant = 'mutant' | 'control'
 
-interface Run {
+interface RunResult {
   readonly hasPassed: boolean
   readonly output: string
 }
 
-async function runProgram(program: string, args: string[], env = {}): Promise<Run> {
+async function runProgram(program: string, args: string[], env = {}): Promise<RunResult> {
   try {
     const options = { env: { ...process.env, NO_COLOR: '1', ...env } }
     const { stdout } = await promisify(execFile)(program, args, options)
@@ -66,9 +66,10 @@ async function runProgram(program: string, args: string[], env = {}): Promise<Ru
   }
 }
 
-function runTest({ find, replace, test }: Fault, variant: Variant): Promise<Run> {
+function runTest({ find, replace, test }: Mutant, variant: Variant): Promise<RunResult> {
   const config = 'test/simulation/mutants/vitest.config.ts'
-  const env = variant === 'mutant' ? { PATTERN: patternOf(find).source, REPLACEMENT: replace } : {}
+  const env =
+    variant === 'mutant' ? { PATTERN: compilePattern(find).source, REPLACEMENT: replace } : {}
   return runProgram(
     'npx',
     ['vitest', 'run', '--config', config, test!.file, '-t', test!.title],
@@ -77,12 +78,16 @@ function runTest({ find, replace, test }: Fault, variant: Variant): Promise<Run>
 }
 
 /** A mutant runs histories until one fails. Its control runs only the first of them. */
-async function runHistories(kind: Kind, fault: Fault, variant: Variant): Promise<Run> {
-  const { servers, seed = 1 } = fault
+async function runHistories(
+  kind: SimulationKind,
+  mutant: Mutant,
+  variant: Variant,
+): Promise<RunResult> {
+  const { servers, seed = 1 } = mutant
   // The simulator runs if it is called by its real path.
   return runProgram(process.execPath, [
-    await realpath(await (variant === 'mutant' ? buildMutant(kind, fault) : buildControl(kind))),
-    `${variant === 'mutant' ? historiesMax : 1}`,
+    await realpath(await (variant === 'mutant' ? buildMutant(kind, mutant) : buildControl(kind))),
+    `${variant === 'mutant' ? maxHistories : 1}`,
     `${seed}`,
     '--first',
     ...(kind === 'network' || kind === 'bridge' ? [] : [`--${kind}`]),
@@ -90,69 +95,81 @@ async function runHistories(kind: Kind, fault: Fault, variant: Variant): Promise
   ])
 }
 
-const simulatorOf = (kind: Kind): string =>
+const simulatorPathOf = (kind: SimulationKind): string =>
   kind === 'bridge' ? 'test/simulation/generators/bridge.ts' : 'test/simulation/simulate.ts'
 
 const controlBuilds: Record<string, Promise<string>> = {}
 
-function buildControl(kind: Kind): Promise<string> {
-  const simulator = simulatorOf(kind)
-  controlBuilds[simulator] ??= bundleVariant(simulator, 'control', [withoutLibp2p, staysInPlace])
+function buildControl(kind: SimulationKind): Promise<string> {
+  const simulator = simulatorPathOf(kind)
+  controlBuilds[simulator] ??= bundleVariant(simulator, 'control', [
+    withoutLibp2p,
+    preserveBundleDirname,
+  ])
   return controlBuilds[simulator]
 }
 
-async function buildMutant(kind: Kind, { find, replace }: Fault): Promise<string> {
+async function buildMutant(kind: SimulationKind, { find, replace }: Mutant): Promise<string> {
   const filter = kind === 'bridge' ? /src\/asterisk\/.*\.ts$/ : /src\/(cluster|model)\/.*\.ts$/
-  const pattern = patternOf(find)
-  let count = 0
-  const edit = async ({ path }: OnLoadArgs): Promise<OnLoadResult> => {
+  const pattern = compilePattern(find)
+  let matchCount = 0
+  const applyMutation = async ({ path }: OnLoadArgs): Promise<OnLoadResult> => {
     const source = await readFile(path, 'utf8')
     const contents = source.replace(pattern, () => {
-      count += 1
+      matchCount += 1
       return replace
     })
     return { contents, loader: 'ts' }
   }
-  const mutation: Plugin = { name: 'fault', setup: (bundler) => bundler.onLoad({ filter }, edit) }
+  const mutation: Plugin = {
+    name: 'fault',
+    setup: (bundler) => bundler.onLoad({ filter }, applyMutation),
+  }
 
-  const program = await bundleVariant(simulatorOf(kind), 'mutant', [
+  const program = await bundleVariant(simulatorPathOf(kind), 'mutant', [
     withoutLibp2p,
     mutation,
-    staysInPlace,
+    preserveBundleDirname,
   ])
-  if (count !== 1) throw new Error(`the source contains this ${count} times, not once: ${find}`)
+  if (matchCount !== 1) {
+    throw new Error(`the source contains this ${matchCount} times, not once: ${find}`)
+  }
   return program
 }
 
-const run = (kind: Kind, fault: Fault, variant: Variant): Promise<Run> =>
-  kind === 'tests' ? runTest(fault, variant) : runHistories(kind, fault, variant)
+const runVariant = (kind: SimulationKind, mutant: Mutant, variant: Variant): Promise<RunResult> =>
+  kind === 'tests' ? runTest(mutant, variant) : runHistories(kind, mutant, variant)
 
 /** Mutants that the same history or test catches share its control run. */
-const controls = new Map<string, Run>()
+const controlResults = new Map<string, RunResult>()
 
-async function judge(kind: Kind, fault: Fault): Promise<{ isCaught: boolean; reason: string }> {
-  const { output } = await run(kind, fault, 'mutant')
+async function testMutant(
+  kind: SimulationKind,
+  mutant: Mutant,
+): Promise<{ isCaught: boolean; reason: string }> {
+  const { output } = await runVariant(kind, mutant, 'mutant')
   const failure = kind === 'tests' ? /^AssertionError: .*/m : /^seed (\d+): invariant.*/m
   const [reason, seed = 1] = failure.exec(output) ?? []
   if (reason === undefined) return { isCaught: false, reason: 'NOT FOUND' }
 
-  const id = JSON.stringify([kind, seed, fault.servers, fault.test])
-  const control = controls.get(id) ?? (await run(kind, { ...fault, seed: Number(seed) }, 'control'))
-  controls.set(id, control)
+  const id = JSON.stringify([kind, seed, mutant.servers, mutant.test])
+  const control =
+    controlResults.get(id) ?? (await runVariant(kind, { ...mutant, seed: Number(seed) }, 'control'))
+  controlResults.set(id, control)
   if (!control.hasPassed) return { isCaught: false, reason: `FAILS WITHOUT THE FAULT: ${reason}` }
 
-  const hasMoved = Number(seed) !== (fault.seed ?? 1)
-  return { isCaught: true, reason: hasMoved ? `${reason} (update its seed)` : reason }
+  const hasSeedChanged = Number(seed) !== (mutant.seed ?? 1)
+  return { isCaught: true, reason: hasSeedChanged ? `${reason} (update its seed)` : reason }
 }
 
-const chosen = process.argv.slice(2).map(Number)
-const all = Object.entries(faults).flatMap(([kind, list]) =>
-  list.map((fault) => ({ kind: kind as Kind, fault })),
+const selectedNumbers = process.argv.slice(2).map(Number)
+const allMutants = Object.entries(mutantsByKind).flatMap(([kind, list]) =>
+  list.map((mutant) => ({ kind: kind as SimulationKind, fault: mutant })),
 )
-for (const [index, { kind, fault }] of all.entries()) {
-  if (chosen.length > 0 && !chosen.includes(index + 1)) continue
+for (const [index, { kind, fault: mutant }] of allMutants.entries()) {
+  if (selectedNumbers.length > 0 && !selectedNumbers.includes(index + 1)) continue
 
-  const { isCaught, reason } = await judge(kind, fault)
+  const { isCaught, reason } = await testMutant(kind, mutant)
   if (!isCaught) process.exitCode = 1
-  process.stdout.write(`${index + 1}. ${fault.name} (invariant ${fault.invariant}): ${reason}\n`)
+  process.stdout.write(`${index + 1}. ${mutant.name} (invariant ${mutant.invariant}): ${reason}\n`)
 }

@@ -6,9 +6,9 @@ import { AssertionError } from 'node:assert'
 import type { ChangeEvent, CheckReport, Node } from 'lampfield'
 import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import type { Release } from '../../support/releases.ts'
-import { partsOf } from './server.ts'
+import { splitKeyId } from './server.ts'
 
-export const ids = ['shared_db a/1', 'shared_db a/2', 'shared_db a/3', 'notes n/1', 'notes n/2']
+export const keyIds = ['shared_db a/1', 'shared_db a/2', 'shared_db a/3', 'notes n/1', 'notes n/2']
 
 /**
  * Within this time connected servers know the same: a dial, a regular sync, and its way through a
@@ -24,33 +24,33 @@ export interface Write {
   readonly at: number
   readonly node: Node
   /** What its server showed before. */
-  readonly victim: Write | undefined
+  readonly replacedWrite: Write | undefined
   readonly ttlMs?: number | undefined
   readonly binding?: AbortController | undefined
   /** Its true end, if all clocks were right when it was written. */
   readonly expiresAt?: number | undefined
   /** Its server was alone, with a clock that was behind. So its expiry time is too early. */
-  readonly isMisdated: boolean
+  readonly expiresTooEarly: boolean
 }
 
-export interface Host {
+export interface LastingHost {
   readonly server: VirtualServer
   isRunning: boolean
   /** Undefined for today's. */
   release: Release | undefined
   /** The writes that it has heard of for certain. */
-  knows: Set<Write>
-  backup?: { readonly disk: Map<string, unknown>; readonly knows: readonly Write[] }
+  knownWrites: Set<Write>
+  backup?: { readonly disk: Map<string, unknown>; readonly knownWrites: readonly Write[] }
 }
 
-type Observation = { readonly viewer: Host; readonly id: string } & (
+type Observation = { readonly viewer: LastingHost; readonly id: string } & (
   | { readonly kind: 'written'; readonly write: Write }
   /** `hadLeft` says that the node has shown the new value before, and then another one. */
   | {
       readonly kind: 'changed'
       readonly was: Write | undefined
       readonly is: Write | undefined
-      readonly hadLeft: boolean
+      readonly wasShownBefore: boolean
       readonly hasComeFromOthers: boolean
     }
   | { readonly kind: 'step'; readonly shown: Write | undefined }
@@ -66,95 +66,114 @@ type Observation = { readonly viewer: Host; readonly id: string } & (
 
 type Problems = Generator<string>
 
-const ends = ({ value, ttlMs, binding }: Write): boolean =>
+const removesValue = ({ value, ttlMs, binding }: Write): boolean =>
   value === undefined || ttlMs !== undefined || binding !== undefined
 
 export class LastingOracle {
   readonly writes: Write[] = []
-  readonly #faults: AssertionError[] = []
+  readonly #violations: AssertionError[] = []
   /** The writes that all running nodes have had at some time, also a relay. */
-  readonly #spread = new Set<Write>()
-  readonly #damaged = new Set<Write>()
+  readonly #replicatedWrites = new Set<Write>()
+  readonly #damagedWrites = new Set<Write>()
   #clockSetAt = -Infinity
   /** When a node last started or continued. */
-  #returnedAt = -Infinity
+  #resumedAt = -Infinity
 
   constructor(
     readonly clock: VirtualCluster['clock'],
-    readonly hosts: readonly Host[],
+    readonly hosts: readonly LastingHost[],
     readonly limits: { readonly forgetsDeletions: boolean },
-    readonly log: (...what: readonly unknown[]) => void,
+    readonly log: (...details: readonly unknown[]) => void,
   ) {}
 
-  shownBy({ server }: Host, id: string): Write | undefined {
-    return this.#writeOf(server.node.get(...partsOf(id)))
+  shownBy({ server }: LastingHost, id: string): Write | undefined {
+    return this.#writeOf(server.node.get(...splitKeyId(id)))
   }
 
   /** The writes with a signal whose nodes still run. */
   boundWrites(): Write[] {
-    return this.writes.filter((write) => write.binding !== undefined && this.#hasAuthor(write))
+    return this.writes.filter(
+      (write) => write.binding !== undefined && this.#isAuthorRunning(write),
+    )
   }
 
   // Inputs
 
-  watch(viewer: Host, node: Node): void {
-    const left = new Set<unknown>()
+  watch(viewer: LastingHost, node: Node): void {
+    const replacedValues = new Set<unknown>()
     const onChange = ({ channel, key, before, after }: ChangeEvent): void => {
       const id = `${channel} ${key}`
-      if (!ids.includes(id)) return
+      if (!keyIds.includes(id)) return
       this.log(viewer.server.name, 'shows', id, after)
-      const hadLeft = after !== undefined && left.has(after)
-      left.add(before)
+      const wasShownBefore = after !== undefined && replacedValues.has(after)
+      replacedValues.add(before)
       const hasComeFromOthers = node.status === 'running'
 
       // A write of this very step is not in the list yet.
       queueMicrotask(() => {
         const [was, is] = [this.#writeOf(before), this.#writeOf(after)]
-        this.#judge({ kind: 'changed', viewer, id, was, is, hadLeft, hasComeFromOthers })
+        this.#checkInvariants({
+          kind: 'changed',
+          viewer,
+          id,
+          was,
+          is,
+          wasShownBefore,
+          hasComeFromOthers,
+        })
       })
     }
     node.addEventListener('change', ({ detail }) => onChange(detail))
   }
 
-  onWrite(author: Host, made: Omit<Write, 'at' | 'expiresAt' | 'isMisdated'>): void {
+  onWrite(
+    author: LastingHost,
+    newWrite: Omit<Write, 'at' | 'expiresAt' | 'expiresTooEarly'>,
+  ): void {
     const at = this.clock.now()
-    const hasTrueEnd =
-      made.ttlMs !== undefined && this.#areClocksRight && author.release === undefined
-    const isMisdated = author.server.clockOffsetMs < 0 && made.node.stats()['connections'] === 0
-    const write = { ...made, at, expiresAt: hasTrueEnd ? at + made.ttlMs : undefined, isMisdated }
+    const hasExactExpiry =
+      newWrite.ttlMs !== undefined && this.#areClocksRight && author.release === undefined
+    const expiresTooEarly =
+      author.server.clockOffsetMs < 0 && newWrite.node.stats()['connections'] === 0
+    const write = {
+      ...newWrite,
+      at,
+      expiresAt: hasExactExpiry ? at + newWrite.ttlMs : undefined,
+      expiresTooEarly,
+    }
     this.writes.push(write)
-    this.#judge({ kind: 'written', viewer: author, id: write.id, write })
-    author.knows.add(write)
+    this.#checkInvariants({ kind: 'written', viewer: author, id: write.id, write })
+    author.knownWrites.add(write)
   }
 
   /** A disk has lost the record of this value. */
   onDamage(value: unknown): void {
     const write = this.#writeOf(value)
-    if (write !== undefined) this.#damaged.add(write)
+    if (write !== undefined) this.#damagedWrites.add(write)
   }
 
   onClockSet(): void {
     this.#clockSetAt = this.clock.now()
   }
 
-  onReturn(): void {
-    this.#returnedAt = this.clock.now()
+  onResume(): void {
+    this.#resumedAt = this.clock.now()
   }
 
   // Checks. Each throws the first fault so far.
 
   checkStep(): void {
-    this.#judgeAll((seen) => ({ ...seen, kind: 'step' }))
+    this.#checkAllKeys((observation) => ({ ...observation, kind: 'step' }))
   }
 
   checkAtRest(): void {
-    const all = this.#running.flatMap(({ knows }) => [...knows])
-    for (const host of this.#running) host.knows = new Set(all)
-    for (const write of all) this.#spread.add(write)
-    this.#judgeAll((seen) => ({
-      ...seen,
+    const all = this.#running.flatMap(({ knownWrites }) => [...knownWrites])
+    for (const host of this.#running) host.knownWrites = new Set(all)
+    for (const write of all) this.#replicatedWrites.add(write)
+    this.#checkAllKeys((observation) => ({
+      ...observation,
       kind: 'at-rest',
-      known: all.filter(({ id }) => id === seen.id),
+      known: all.filter(({ id }) => id === observation.id),
     }))
   }
 
@@ -162,97 +181,121 @@ export class LastingOracle {
     for (const { name, verdict, findings } of members) {
       if (verdict === 'differs') this.#fail(1, `${name} differs: ${findings.join()}`)
     }
-    this.#judgeAll((seen) => ({ ...seen, kind: 'end' }))
+    this.#checkAllKeys((observation) => ({ ...observation, kind: 'end' }))
   }
 
   // Invariants
 
-  *#nodesAgree(seen: Observation): Problems {
-    if (seen.kind !== 'at-rest') return
+  *#nodesAgree(observation: Observation): Problems {
+    if (observation.kind !== 'at-rest') return
     const other = this.#running.find(({ release }) => release === undefined)!
-    const theirs = this.shownBy(other, seen.id)
-    if (theirs === seen.shown) return
+    const theirs = this.shownBy(other, observation.id)
+    if (theirs === observation.shown) return
 
     // Nodes hide a value at the same time only if their clocks are right.
-    const isDue = (write: Write | undefined): boolean =>
-      write?.ttlMs !== undefined && (!this.#areClocksRight || this.#isEnding(write))
-    if (!isDue(theirs) && !isDue(seen.shown)) {
-      yield `shows ${seen.shown?.value}, and ${other.server.name} shows ${theirs?.value}`
+    const mayHaveExpired = (write: Write | undefined): boolean =>
+      write?.ttlMs !== undefined && (!this.#areClocksRight || this.#isAboutToExpire(write))
+    if (!mayHaveExpired(theirs) && !mayHaveExpired(observation.shown)) {
+      yield `shows ${observation.shown?.value}, and ${other.server.name} shows ${theirs?.value}`
     }
   }
 
-  *#endedValuesNeverReturn(seen: Observation): Problems {
+  *#endedValuesNeverReturn(observation: Observation): Problems {
     // A value that a wrong clock has hidden is shown again for the rest of its time.
-    if (seen.kind === 'changed' && seen.hadLeft && seen.is?.ttlMs === undefined) {
-      yield `shows ${seen.is?.value} again`
+    if (
+      observation.kind === 'changed' &&
+      observation.wasShownBefore &&
+      observation.is?.ttlMs === undefined
+    ) {
+      yield `shows ${observation.is?.value} again`
     }
-    if (seen.kind === 'changed' && seen.hasComeFromOthers && this.#hasLostEverywhere(seen)) {
-      yield `shows ${seen.is?.value}, which the others know to have lost`
+    if (
+      observation.kind === 'changed' &&
+      observation.hasComeFromOthers &&
+      this.#isSupersededEverywhere(observation)
+    ) {
+      yield `shows ${observation.is?.value}, which the others know to have lost`
     }
-    if (!('shown' in seen) || seen.shown === undefined) return
-    const { shown } = seen
+    if (!('shown' in observation) || observation.shown === undefined) return
+    const { shown } = observation
 
-    if (seen.kind === 'end' && ends(shown)) yield `shows ${shown.value}, which has ended`
+    if (observation.kind === 'end' && removesValue(shown)) {
+      yield `shows ${shown.value}, which has ended`
+    }
 
     // Whatever the clocks say, a node shows a value no longer than its time to live.
-    const latestEndAt = Math.max(shown.at, this.#returnedAt) + (shown.ttlMs ?? Infinity)
+    const latestEndAt = Math.max(shown.at, this.#resumedAt) + (shown.ttlMs ?? Infinity)
     if (this.clock.now() > latestEndAt + 1000) yield `shows ${shown.value} for too long`
 
-    if (seen.kind !== 'at-rest') return
-    if (seen.known.some(({ victim }) => victim === shown)) {
+    if (observation.kind !== 'at-rest') return
+    if (observation.known.some(({ replacedWrite }) => replacedWrite === shown)) {
       yield `shows ${shown.value}, which was replaced or deleted`
     }
     // Only a deletion that is forgotten lets an older write through, which its server never saw.
-    const isOlder = shown.time < (newestOf(seen.known)?.time ?? -Infinity)
+    const isOlder = shown.time < (newestOf(observation.known)?.time ?? -Infinity)
     if (isOlder && !this.limits.forgetsDeletions) {
       yield `shows ${shown.value}, and a later write is known`
     }
   }
 
-  *#onlyLaterWritesReplace(seen: Observation): Problems {
-    const { viewer, id } = seen
-    const ofKey = this.writes.filter((write) => write.id === id)
+  *#onlyLaterWritesReplace(observation: Observation): Problems {
+    const { viewer, id } = observation
+    const writesOfKey = this.writes.filter((write) => write.id === id)
     // A write whose only record is damaged has still replaced the earlier ones.
-    const empties = (later: Write, earlier: Write): boolean =>
-      ends(later) || (later !== earlier && this.#damaged.has(later))
+    const removes = (later: Write, earlier: Write): boolean =>
+      removesValue(later) || (later !== earlier && this.#damagedWrites.has(later))
 
-    if (seen.kind === 'written') {
+    if (observation.kind === 'written') {
       const isLater = (known: Write): boolean =>
-        known.id === id && known.time >= seen.write.time && known.time < Infinity
-      if ([...viewer.knows].some(isLater)) {
+        known.id === id && known.time >= observation.write.time && known.time < Infinity
+      if ([...viewer.knownWrites].some(isLater)) {
         yield 'writes with an earlier time than a write that it knows'
       }
     }
 
-    if (seen.kind === 'changed' && seen.was !== undefined && seen.is === undefined) {
-      const { was } = seen
-      const hasEnded = ofKey.some((write) => write.time >= was.time && empties(write, was))
+    if (
+      observation.kind === 'changed' &&
+      observation.was !== undefined &&
+      observation.is === undefined
+    ) {
+      const { was } = observation
+      const hasEnded = writesOfKey.some((write) => write.time >= was.time && removes(write, was))
       if (!hasEnded) yield `lost ${was.value}, which no server has deleted`
     }
 
-    const newest = seen.kind === 'at-rest' ? newestOf(seen.known) : undefined
-    if (seen.kind !== 'at-rest' || newest === undefined || seen.shown === newest) return
-    const rivals = ofKey.filter((write) => write !== newest && write.time >= newest.time)
-    const isExplained = rivals.some((rival) => rival === seen.shown || empties(rival, newest))
-    if (!isExplained && this.#isInForce(newest, viewer)) {
-      yield `shows ${seen.shown?.value} in place of ${newest.value}`
+    const newest = observation.kind === 'at-rest' ? newestOf(observation.known) : undefined
+    if (observation.kind !== 'at-rest' || newest === undefined || observation.shown === newest) {
+      return
+    }
+    const laterWrites = writesOfKey.filter((write) => write !== newest && write.time >= newest.time)
+    const isExplained = laterWrites.some(
+      (laterWrite) => laterWrite === observation.shown || removes(laterWrite, newest),
+    )
+    if (!isExplained && this.#mustBeShown(newest, viewer)) {
+      yield `shows ${observation.shown?.value} in place of ${newest.value}`
     }
   }
 
-  *#expiryTimeStays(seen: Observation): Problems {
-    if (!('shown' in seen) || seen.shown?.expiresAt === undefined || !this.#areClocksRight) return
-    const { value, expiresAt } = seen.shown
+  *#expiryTimeStays(observation: Observation): Problems {
+    if (
+      !('shown' in observation) ||
+      observation.shown?.expiresAt === undefined ||
+      !this.#areClocksRight
+    ) {
+      return
+    }
+    const { value, expiresAt } = observation.shown
     const now = this.clock.now()
     if (now > expiresAt + 1000) yield `shows ${value} ${now - expiresAt} ms after its expiry`
 
-    const [listed] = seen.viewer.server.node.list(...partsOf(seen.id))
+    const [listed] = observation.viewer.server.node.list(...splitKeyId(observation.id))
     const movedMs = (listed?.expiresAt ?? Infinity) - this.clock.wallMs() - (expiresAt - now)
     if (Math.abs(movedMs) > 1000) yield `has moved the expiry of ${value} by ${movedMs} ms`
   }
 
   // What the invariants ask
 
-  get #running(): Host[] {
+  get #running(): LastingHost[] {
     return this.hosts.filter(({ isRunning }) => isRunning)
   }
 
@@ -263,72 +306,82 @@ export class LastingOracle {
   }
 
   #writeOf(value: unknown): Write | undefined {
-    return value === undefined ? undefined : this.writes.find((each) => each.value === value)
+    return value === undefined ? undefined : this.writes.find((write) => write.value === value)
   }
 
-  #hasAuthor({ node }: Write): boolean {
+  #isAuthorRunning({ node }: Write): boolean {
     return this.#running.some(({ server }) => server.node === node)
   }
 
-  #hasLostEverywhere({ viewer, is }: { viewer: Host; is: Write | undefined }): boolean {
+  #isSupersededEverywhere({ viewer, is }: { viewer: LastingHost; is: Write | undefined }): boolean {
     const others = this.#running.filter((host) => host !== viewer)
     if (is === undefined || others.length === 0) return false
 
     const isKnown = (write: Write): boolean =>
-      others.every(({ knows, release }) => knows.has(write) && release === undefined)
-    return [...this.#spread].some((write) => write.victim === is && isKnown(write))
+      others.every(({ knownWrites, release }) => knownWrites.has(write) && release === undefined)
+    return [...this.#replicatedWrites].some((write) => write.replacedWrite === is && isKnown(write))
   }
 
   /** Its end reaches the servers at about this moment. */
-  #isEnding({ at, ttlMs = Infinity }: Write): boolean {
+  #isAboutToExpire({ at, ttlMs = Infinity }: Write): boolean {
     return Math.abs(this.clock.now() - at - ttlMs) < 500
   }
 
   /** Whether a value must be shown, unless a later write has replaced it. */
-  #isInForce(write: Write, viewer: Host): boolean {
-    if (!ends(write)) return true
-    if (write.ttlMs === undefined || write.binding !== undefined || write.isMisdated) return false
+  #mustBeShown(write: Write, viewer: LastingHost): boolean {
+    if (!removesValue(write)) return true
+    if (write.ttlMs === undefined || write.binding !== undefined || write.expiresTooEarly) {
+      return false
+    }
     if (this.clock.now() >= write.at + write.ttlMs || this.#knowsOnlyFastClocks(viewer)) {
       return false
     }
-    return this.#hasAuthor(write) || (write.expiresAt !== undefined && this.#areClocksRight)
+    return this.#isAuthorRunning(write) || (write.expiresAt !== undefined && this.#areClocksRight)
   }
 
   /** Such a node cannot tell that its clock is wrong. A relay always has the right time. */
-  #knowsOnlyFastClocks({ server: { node } }: Host): boolean {
-    const heard = node.members().filter(({ status, connected }) => status === 'self' || connected)
+  #knowsOnlyFastClocks({ server: { node } }: LastingHost): boolean {
+    const connectedMembers = node
+      .members()
+      .filter(({ status, connected }) => status === 'self' || connected)
     const isFast = (name: string): boolean =>
       this.hosts.some(({ server }) => server.name === name && server.clockOffsetMs > 0)
-    return heard.every(({ name }) => isFast(name))
+    return connectedMembers.every(({ name }) => isFast(name))
   }
 
-  #judgeAll(
-    observe: (seen: { viewer: Host; id: string; shown: Write | undefined }) => Observation,
+  #checkAllKeys(
+    observe: (observation: {
+      viewer: LastingHost
+      id: string
+      shown: Write | undefined
+    }) => Observation,
   ): void {
     for (const viewer of this.#running) {
-      for (const id of ids) this.#judge(observe({ viewer, id, shown: this.shownBy(viewer, id) }))
+      for (const id of keyIds) {
+        this.#checkInvariants(observe({ viewer, id, shown: this.shownBy(viewer, id) }))
+      }
     }
-    if (this.#faults.length > 0) throw this.#faults[0]
+    if (this.#violations.length > 0) throw this.#violations[0]
   }
 
-  #judge(seen: Observation): void {
-    if (seen.viewer.release !== undefined) return
+  #checkInvariants(observation: Observation): void {
+    if (observation.viewer.release !== undefined) return
     const problems = [
-      [1, this.#nodesAgree(seen)],
-      [12, this.#endedValuesNeverReturn(seen)],
-      [13, this.#onlyLaterWritesReplace(seen)],
-      [16, this.#expiryTimeStays(seen)],
+      [1, this.#nodesAgree(observation)],
+      [12, this.#endedValuesNeverReturn(observation)],
+      [13, this.#onlyLaterWritesReplace(observation)],
+      [16, this.#expiryTimeStays(observation)],
     ] as const
-    for (const [invariant, found] of problems) {
-      for (const problem of found) {
-        this.#fail(invariant, `for ${seen.id}, ${seen.viewer.server.name} ${problem}`)
+    for (const [invariant, messages] of problems) {
+      for (const problem of messages) {
+        this.#fail(invariant, `for ${observation.id}, ${observation.viewer.server.name} ${problem}`)
       }
     }
   }
 
   #fail(invariant: number, problem: string): void {
     const message = `invariant ${invariant}: at ${this.clock.now().toFixed(1)} ms ${problem}`
-    this.#faults.push(new AssertionError({ message }))
+    this.#violations.push(new AssertionError({ message }))
   }
 }
 

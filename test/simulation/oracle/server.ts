@@ -7,13 +7,13 @@ import { VirtualServer, type VirtualCluster } from '../../../src/testing/virtual
 
 /** A value that a server published for a key. It is undefined when the server withdrew the key. */
 export interface Publication {
-  readonly server: Server
+  readonly server: TrackedServer
   readonly number: number
   readonly value: unknown
   readonly time: number
   /** Another server with its entity ID counts in its place, perhaps not everywhere. */
-  readonly isDoubtful: boolean
-  life: number
+  readonly mayBeOverridden: boolean
+  startCount: number
   from: number
   to: number
 }
@@ -22,22 +22,22 @@ export interface Publication {
  * How many entries the cluster can have. Only a server that never withdraws its names reaches this
  * number.
  */
-export const entriesMax = 600
+export const maxEntries = 600
 /** Devices with such names exist for one call. Only what is left of them at the end matters. */
-export const callPrefix = 'AudioSocket/'
+export const callDevicePrefix = 'AudioSocket/'
 /** Keys whose newest value outlives its server. */
 export const isLasting = (id: string): boolean =>
   id.startsWith('mwi ') || id.includes('Custom:night')
 
 /** A virtual server, what it published, and what it shows. Keys have the form `channel key`. */
-export class Server {
+export class TrackedServer {
   readonly virtual: VirtualServer
   status: 'running' | 'suspended' | 'down' = 'down'
   /** Counts its starts. */
-  life = 0
+  startCount = 0
   startedAt = 0
   endedAt = -Infinity
-  continuedAt = 0
+  resumedAt = 0
   suspendedAt = 0
   /** Of two servers with one entity ID the one with the higher incarnation counts. */
   incarnation = 0
@@ -49,14 +49,14 @@ export class Server {
   isOutranked = false
   /** After a planned stop its entries count until then, and these nodes must show no change. */
   heldUntil = 0
-  heldFor: readonly Server[] = []
+  heldFor: readonly TrackedServer[] = []
   /** When it set or withdrew many devices of calls at once. */
-  readonly burstsAt: number[] = []
+  readonly burstTimes: number[] = []
   readonly published = new Map<string, Publication[]>()
   /** By key and entity. */
   shown = new Map<string, Map<string, Publication>>()
   /** The last value that it showed of each server, whether or not it shows it now. */
-  seen = new Map<string, Publication>()
+  lastShown = new Map<string, Publication>()
   /**
    * Of each lasting key: the value that it shows, its time, or a little less, and since when. It
    * stays on disk.
@@ -74,7 +74,7 @@ export class Server {
     this.virtual = new VirtualServer(cluster, name, {
       entityId: entity,
       latestDevices: ['Custom:night*'],
-      entriesMax,
+      entriesMax: maxEntries,
     })
     cluster.servers.push(this.virtual)
   }
@@ -89,26 +89,26 @@ export class Server {
 
   /** What its node shows for a key. */
   get(id: string): unknown {
-    return this.node.get(...partsOf(id))
+    return this.node.get(...splitKeyId(id))
   }
 
   /** Its own entry of a key on its disk. */
-  saved(id: string): Saved | undefined {
-    return this.virtual.disk.get(`entry/${partsOf(id).join('/')}`) as Saved | undefined
+  persistedEntry(id: string): PersistedEntry | undefined {
+    return this.virtual.disk.get(`entry/${splitKeyId(id).join('/')}`) as PersistedEntry | undefined
   }
 
   /** Its present value of a key. */
-  current(id: string): Publication | undefined {
+  currentPublication(id: string): Publication | undefined {
     const last = this.published.get(id)?.at(-1)
     return last?.to === Infinity && last.value !== undefined ? last : undefined
   }
 }
 
-export type Saved = readonly [value: unknown, time: number]
+export type PersistedEntry = readonly [value: unknown, time: number]
 
-export const partsOf = (id: string) => id.split(' ') as [channel: string, key: string]
+export const splitKeyId = (id: string) => id.split(' ') as [channel: string, key: string]
 
-export const textOf = (value: unknown): string => JSON.stringify(value) ?? 'nothing'
+export const formatValue = (value: unknown): string => JSON.stringify(value) ?? 'nothing'
 
 export const entryOf = ({ server, value, time }: Publication): Entry => ({
   entity: server.entity,
@@ -116,13 +116,16 @@ export const entryOf = ({ server, value, time }: Publication): Entry => ({
   time,
 })
 
-export const isSame = (saved: Saved | undefined, { value, time }: Publication): boolean =>
-  saved === undefined || value === undefined
-    ? saved === undefined && value === undefined
-    : saved[1] === time && (saved[0] === value || textOf(saved[0]) === textOf(value))
+export const matchesPublication = (
+  entry: PersistedEntry | undefined,
+  { value, time }: Publication,
+): boolean =>
+  entry === undefined || value === undefined
+    ? entry === undefined && value === undefined
+    : entry[1] === time && (entry[0] === value || formatValue(entry[0]) === formatValue(value))
 
 /** The cluster state of a key, computed in another way than in the core. */
-export function reduce(id: string, entries: readonly Entry[]): unknown {
+export function referenceReduce(id: string, entries: readonly Entry[]): unknown {
   if (entries.length === 0) return undefined
   if (id.startsWith('device_state ') && !id.includes('night')) {
     return combineDeviceStates(entries.map(({ value }) => value as DeviceState))

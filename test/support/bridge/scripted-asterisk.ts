@@ -7,13 +7,13 @@ import { systemClock, type Cancel, type Clock } from '../../../src/cluster/envir
 import { combineDeviceStates, type DeviceState } from '../../../src/model/device-state.ts'
 import { freePort } from '../machine.ts'
 
-const packages = ['asterisk-devicestate', 'asterisk-mwi'] as const
-type Package = (typeof packages)[number]
+const eventPackages = ['asterisk-devicestate', 'asterisk-mwi'] as const
+type EventPackage = (typeof eventPackages)[number]
 type Body = Readonly<Record<string, unknown>>
-type Header = (name: string) => string | undefined
+type HeaderReader = (name: string) => string | undefined
 
 /** One outbound-publish: a request at a time, and all others wait, without a limit. */
-interface Outbound {
+interface OutboundPublication {
   readonly queue: Body[]
   sending?: { readonly branch: string; cancel: Cancel } | undefined
   tag?: string | undefined
@@ -24,7 +24,7 @@ export interface Counts {
   readonly new: number
 }
 
-export interface ScriptedOptions {
+export interface ScriptedAsteriskOptions {
   /**
    * 16 reports a state that is set again, and 22 does not. A hint of 22 (from 22.11 on) does not
    * ask a device that is UNKNOWN.
@@ -47,7 +47,7 @@ const timers = { firstMs: 500, longestMs: 4000, giveUpMs: 32_000 }
 const families = { dnd: ['DND', 'UNAVAILABLE'], forwarding: ['CF', 'NOT_INUSE'] } as const
 
 /** Asterisk saves its database within this time. */
-const saveMs = 1000
+const saveDelayMs = 1000
 
 const isCustom = (device: string): boolean => device.startsWith('Custom:')
 
@@ -59,19 +59,19 @@ const isCustom = (device: string): boolean => device.startsWith('Custom:')
 export class ScriptedAsterisk {
   readonly eid: string
   /** Own device states. While it does not run: those that it will start with. */
-  readonly own = new Map<string, DeviceState>()
+  readonly ownStates = new Map<string, DeviceState>()
   /** Own mailboxes, as in the voicemail spool. */
   readonly spool: Map<string, Counts>
   /** Asterisk's database, by `family/key`. */
   readonly database = new Map<string, string>()
   /** States of other servers, by `eid device`. */
-  readonly told = new Map<string, DeviceState>()
+  readonly remoteStates = new Map<string, DeviceState>()
   readonly mailboxes = new Map<string, Counts & { readonly eid: string }>()
   /**
    * All states and mailboxes that it was told, in order, as text. The marks of the node are left
    * out, since no phone shows them.
    */
-  readonly heard: string[] = []
+  readonly receivedStates: string[] = []
   /** The method of each request. With a password, all but CANCEL are a line in the security log. */
   readonly requests: string[] = []
   /** How often it was asked for all states of each package. */
@@ -84,9 +84,9 @@ export class ScriptedAsterisk {
   /** As `@device_state_filter` and `@mailbox_state_filter`. */
   filter = /./
   /** Whether the setup has run with the setting `follow`. */
-  follows = true
+  hasFollowDialplan = true
   /** The switches of this setting. */
-  followed: readonly (keyof typeof families)[] = []
+  followedFeatures: readonly (keyof typeof families)[] = []
   /**
    * The dialplan of release 0.4.1 knows the night switches up to 9, and sets lamps only when it
    * writes their key.
@@ -100,13 +100,13 @@ export class ScriptedAsterisk {
    * The `Custom:` states in its database: those that it has set itself, and not those that it was
    * told.
    */
-  readonly #stored = new Map<string, DeviceState>()
+  readonly #storedCustomStates = new Map<string, DeviceState>()
   /** Takes back the changes of the database that are not saved yet, the last one first. */
-  #unsaved: (() => void)[] = []
+  #unsavedUndos: (() => void)[] = []
   /** By the `Via` header of the request. */
-  readonly #answers = new Map<string, string>()
-  readonly #tags = new Map<string, Package>()
-  readonly #outbound = new Map<Package, Outbound>()
+  readonly #cachedResponses = new Map<string, string>()
+  readonly #tags = new Map<string, EventPackage>()
+  readonly #outbound = new Map<EventPackage, OutboundPublication>()
   readonly #nodePort: number
   readonly #version: number
   readonly #udp: Udp
@@ -114,11 +114,11 @@ export class ScriptedAsterisk {
   #socket: UdpSocket | undefined
   #cancelBoot: Cancel = () => {}
   #nextTag = 0
-  #branches = 0
+  #branchCount = 0
   #isBooted = false
   #port: number
 
-  constructor(eid: string, nodePort: number, options: ScriptedOptions = {}) {
+  constructor(eid: string, nodePort: number, options: ScriptedAsteriskOptions = {}) {
     this.eid = eid
     this.#nodePort = nodePort
     this.spool = options.spool ?? new Map()
@@ -157,16 +157,18 @@ export class ScriptedAsterisk {
       (data) => this.#receive(data.toString()),
       () => {},
     )
-    for (const name of packages) this.#outbound.set(name, { queue: [] })
-    for (const [device, state] of this.own) if (isCustom(device)) this.#stored.set(device, state)
+    for (const name of eventPackages) this.#outbound.set(name, { queue: [] })
+    for (const [device, state] of this.ownStates) {
+      if (isCustom(device)) this.#storedCustomStates.set(device, state)
+    }
     this.#cancelBoot = this.#clock.after(bootMs, () => (this.#isBooted = true))
     if (this.status !== undefined) return
     // In the order of its modules.
-    for (const [device, state] of this.own) {
+    for (const [device, state] of this.ownStates) {
       if (!isCustom(device)) this.#publishDevice(device, state)
     }
     this.reload()
-    for (const [device, state] of this.#stored) this.#publishDevice(device, state)
+    for (const [device, state] of this.#storedCustomStates) this.#publishDevice(device, state)
     this.reloadVoicemail()
   }
 
@@ -177,13 +179,19 @@ export class ScriptedAsterisk {
     this.#cancelBoot()
     this.#isBooted = this.isOverloaded = false
     for (const { sending } of this.#outbound.values()) sending?.cancel()
-    for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes]) {
-      each.clear()
+    for (const table of [
+      this.#outbound,
+      this.#tags,
+      this.#cachedResponses,
+      this.remoteStates,
+      this.mailboxes,
+    ]) {
+      table.clear()
     }
     this.#nextTag = 0
-    for (const undo of this.#unsaved.splice(0)) undo()
-    for (const device of this.own.keys()) if (isCustom(device)) this.own.delete(device)
-    for (const [device, state] of this.#stored) this.own.set(device, state)
+    for (const undo of this.#unsavedUndos.splice(0)) undo()
+    for (const device of this.ownStates.keys()) if (isCustom(device)) this.ownStates.delete(device)
+    for (const [device, state] of this.#storedCustomStates) this.ownStates.set(device, state)
   }
 
   /** A day passes in which the node does not use its publications. */
@@ -193,7 +201,7 @@ export class ScriptedAsterisk {
 
   /** `core reload` */
   reload(): void {
-    for (const name of packages) this.#publish(name, { type: 'refresh' })
+    for (const name of eventPackages) this.#publish(name, { type: 'refresh' })
   }
 
   /** `voicemail reload` */
@@ -216,7 +224,7 @@ export class ScriptedAsterisk {
 
   /** `devstate change`, or a phone. */
   set(device: string, state: DeviceState): void {
-    if (isCustom(device)) this.#stored.set(device, state)
+    if (isCustom(device)) this.#storedCustomStates.set(device, state)
     this.#setOwn(device, state)
   }
 
@@ -239,27 +247,27 @@ export class ScriptedAsterisk {
   setLamp(kind: keyof typeof families, number: string, isOn: boolean): void {
     const [family, off] = families[kind]
     const [lamp, state] = [`Custom:${family}${number}`, isOn ? 'BUSY' : off] as const
-    this.#write<DeviceState>(this.#stored, lamp, state)
+    this.#write<DeviceState>(this.#storedCustomStates, lamp, state)
     this.#setOwn(lamp, state)
   }
 
   /** An event that Asterisk does not keep. */
-  pass(device: string, state: DeviceState): void {
+  publishUncached(device: string, state: DeviceState): void {
     this.#publish('asterisk-devicestate', { type: 'devicestate', device, state, cachable: 0 })
   }
 
   /** A message arrives, or is read or deleted. */
-  setMailbox(mailbox: string, fresh: number, old = 0): void {
-    this.spool.set(mailbox, { old, new: fresh })
-    this.#publishMailbox(mailbox, { old, new: fresh })
+  setMailbox(mailbox: string, newMessages: number, old = 0): void {
+    this.spool.set(mailbox, { old, new: newMessages })
+    this.#publishMailbox(mailbox, { old, new: newMessages })
   }
 
   /** The combined state of a device. */
   device(device: string): DeviceState {
-    const others = [...this.told]
+    const others = [...this.remoteStates]
       .filter(([name]) => name.endsWith(` ${device}`))
       .map(([, state]) => state)
-    return combineDeviceStates([...others, this.own.get(device) ?? 'INVALID'])
+    return combineDeviceStates([...others, this.ownStates.get(device) ?? 'INVALID'])
   }
 
   /**
@@ -272,7 +280,7 @@ export class ScriptedAsterisk {
   }
 
   /** Whether the lamp of a mailbox is on. */
-  isWaiting(mailbox: string): boolean {
+  hasMessageWaiting(mailbox: string): boolean {
     return (this.mailboxes.get(mailbox)?.new ?? 0) > 0
   }
 
@@ -283,13 +291,16 @@ export class ScriptedAsterisk {
     const before = table.get(key)
     const undo = (): void => put(before)
     put(value)
-    this.#unsaved.unshift(undo)
-    this.#clock.after(saveMs, () => (this.#unsaved = this.#unsaved.filter((each) => each !== undo)))
+    this.#unsavedUndos.unshift(undo)
+    this.#clock.after(
+      saveDelayMs,
+      () => (this.#unsavedUndos = this.#unsavedUndos.filter((candidate) => candidate !== undo)),
+    )
   }
 
   #setOwn(device: string, state: DeviceState): void {
-    if (this.#version > 16 && (this.own.get(device) ?? 'UNKNOWN') === state) return
-    this.own.set(device, state)
+    if (this.#version > 16 && (this.ownStates.get(device) ?? 'UNKNOWN') === state) return
+    this.ownStates.set(device, state)
     this.#publishDevice(device, state)
   }
 
@@ -297,12 +308,17 @@ export class ScriptedAsterisk {
     this.#publish('asterisk-devicestate', { type: 'devicestate', device, state, cachable: 1 })
   }
 
-  #publishMailbox(mailbox: string, { old, new: fresh }: Counts): void {
-    this.mailboxes.set(mailbox, { old, new: fresh, eid: this.eid })
-    this.#publish('asterisk-mwi', { type: 'mailboxstate', uniqueid: mailbox, old, new: fresh })
+  #publishMailbox(mailbox: string, { old, new: newMessages }: Counts): void {
+    this.mailboxes.set(mailbox, { old, new: newMessages, eid: this.eid })
+    this.#publish('asterisk-mwi', {
+      type: 'mailboxstate',
+      uniqueid: mailbox,
+      old,
+      new: newMessages,
+    })
   }
 
-  #publish(name: Package, body: Body): void {
+  #publish(name: EventPackage, body: Body): void {
     const outbound = this.#outbound.get(name)
     if (
       outbound === undefined ||
@@ -314,23 +330,26 @@ export class ScriptedAsterisk {
     this.#sendNext(name, outbound)
   }
 
-  #sendNext(name: Package, outbound: Outbound): void {
+  #sendNext(name: EventPackage, outbound: OutboundPublication): void {
     const next = outbound.sending === undefined ? outbound.queue.shift() : undefined
     if (next === undefined) return
     const tag = outbound.tag === undefined ? '' : `SIP-If-Match: ${outbound.tag}\r\n`
-    const text = this.#request(
+    const text = this.#buildRequest(
       'PUBLISH',
       name,
       `Event: ${name}\r\n${tag}Expires: 60\r\nContent-Type: application/json\r\n`,
       JSON.stringify(next),
     )
-    const sending = (outbound.sending = { branch: `z9hG4bKPj${this.#branches}`, cancel: () => {} })
+    const sending = (outbound.sending = {
+      branch: `z9hG4bKPj${this.#branchCount}`,
+      cancel: () => {},
+    })
     const endMs = this.#clock.now() + timers.giveUpMs
-    const send = (pauseMs: number): void => {
+    const send = (retryDelayMs: number): void => {
       if (this.#clock.now() < endMs) {
         this.#send(text)
-        sending.cancel = this.#clock.after(pauseMs, () =>
-          send(Math.min(2 * pauseMs, timers.longestMs)),
+        sending.cancel = this.#clock.after(retryDelayMs, () =>
+          send(Math.min(2 * retryDelayMs, timers.longestMs)),
         )
         return
       }
@@ -341,11 +360,11 @@ export class ScriptedAsterisk {
     send(timers.firstMs)
   }
 
-  #request(method: string, callId: string, headers: string, body: string): string {
-    const branch = `z9hG4bKPj${++this.#branches}`
+  #buildRequest(method: string, callId: string, headers: string, body: string): string {
+    const branch = `z9hG4bKPj${++this.#branchCount}`
     return (
       `${method} sip:lampfield@127.0.0.1:${this.#nodePort} SIP/2.0\r\nVia: SIP/2.0/UDP 127.0.0.1:${this.#port};rport;branch=${branch}\r\n` +
-      `From: <sip:lampfield@127.0.0.1>;tag=a\r\nTo: <sip:lampfield@127.0.0.1>\r\nCall-ID: ${callId}\r\nCSeq: ${this.#branches} ${method}\r\n` +
+      `From: <sip:lampfield@127.0.0.1>;tag=a\r\nTo: <sip:lampfield@127.0.0.1>\r\nCall-ID: ${callId}\r\nCSeq: ${this.#branchCount} ${method}\r\n` +
       `${headers}Max-Forwards: 70\r\nContent-Length:  ${Buffer.byteLength(body)}\r\n\r\n${body}`
     )
   }
@@ -356,13 +375,13 @@ export class ScriptedAsterisk {
 
   #receive(text: string): void {
     if (!this.#isBooted || this.isOverloaded) return
-    if (text.startsWith('SIP/2.0')) return this.#answered(text)
-    const header: Header = (name) => new RegExp(`^${name}: *(.*)\r$`, 'im').exec(text)?.[1]
+    if (text.startsWith('SIP/2.0')) return this.#onResponse(text)
+    const header: HeaderReader = (name) => new RegExp(`^${name}: *(.*)\r$`, 'im').exec(text)?.[1]
     // A repeated request gets the same answer and has no other effect.
     const request = header('Via')
     if (request === undefined) return
-    const known = this.#answers.get(request)
-    if (known !== undefined) return this.#send(known)
+    const cachedResponse = this.#cachedResponses.get(request)
+    if (cachedResponse !== undefined) return this.#send(cachedResponse)
     const body = text.slice(text.indexOf('\r\n\r\n') + 4)
     const [, method, extension = ''] = /^(\w+) sip:([^@]*)/.exec(text) ?? []
     this.requests.push(method!)
@@ -372,18 +391,18 @@ export class ScriptedAsterisk {
         : this.status !== undefined
           ? [this.status]
           : method === 'PUBLISH'
-            ? this.#accept(body, header)
-            : [this.#dial(extension, body)]
+            ? this.#acceptPublish(body, header)
+            : [this.#runDialplan(extension, body)]
     const copied = ['Via', 'From', 'To', 'Call-ID', 'CSeq']
       .map((name) => `${name}: ${header(name)}\r\n`)
       .join('')
     const tag = etag === undefined ? '' : `SIP-ETag: ${etag}\r\n`
-    const answer = `SIP/2.0 ${status} Scripted\r\n${copied}${tag}Content-Length:  0\r\n\r\n`
-    this.#answers.set(request, answer)
-    this.#send(answer)
+    const response = `SIP/2.0 ${status} Scripted\r\n${copied}${tag}Content-Length:  0\r\n\r\n`
+    this.#cachedResponses.set(request, response)
+    this.#send(response)
   }
 
-  #answered(text: string): void {
+  #onResponse(text: string): void {
     for (const [name, outbound] of this.#outbound) {
       if (outbound.sending === undefined || !text.includes(`branch=${outbound.sending.branch}\r`)) {
         continue
@@ -396,10 +415,10 @@ export class ScriptedAsterisk {
   }
 
   /** The dialplan for messages of the node. */
-  #dial(extension: string, body: string): number {
+  #runDialplan(extension: string, body: string): number {
     if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension)) {
       this.database.set(`DAYNIGHT/C${extension}`, body)
-    } else if (this.follows && (extension === 'dnd' || extension === 'forwarding')) {
+    } else if (this.hasFollowDialplan && (extension === 'dnd' || extension === 'forwarding')) {
       const [id, number = '', old, value = '', light] = body.split('/')
       const read = (): string => this.database.get(`${families[extension][0]}/${number}`) ?? ''
       if (old !== value && old === read()) this.setSwitch(extension, number, value)
@@ -407,15 +426,22 @@ export class ScriptedAsterisk {
         this.setLamp(extension, number, read() !== '')
       }
       this.#send(
-        this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`),
+        this.#buildRequest(
+          'MESSAGE',
+          `answer-${id}`,
+          'Content-Type: text/plain\r\n',
+          `${id}/${read()}`,
+        ),
       )
-    } else if (this.follows && extension === 'read' && !this.hasOldDialplan) {
+    } else if (this.hasFollowDialplan && extension === 'read' && !this.hasOldDialplan) {
       const [id, ...numbers] = body.split('/')
       const values = numbers.flatMap((number) =>
-        this.followed.map((kind) => this.database.get(`${families[kind][0]}/${number}`) ?? ''),
+        this.followedFeatures.map(
+          (kind) => this.database.get(`${families[kind][0]}/${number}`) ?? '',
+        ),
       )
       this.#send(
-        this.#request(
+        this.#buildRequest(
           'MESSAGE',
           `answer-${id}`,
           'Content-Type: text/plain\r\n',
@@ -426,8 +452,8 @@ export class ScriptedAsterisk {
     return 202
   }
 
-  #accept(body: string, header: Header): readonly [status: number, etag?: string] {
-    const name = packages.find((known) => known === header('Event'))
+  #acceptPublish(body: string, header: HeaderReader): readonly [status: number, etag?: string] {
+    const name = eventPackages.find((known) => known === header('Event'))
     if (name === undefined) return [489]
     const tag = header('SIP-If-Match')
     if (tag === undefined && body === '') return [400]
@@ -435,17 +461,17 @@ export class ScriptedAsterisk {
     if (tag !== undefined) this.#tags.delete(tag)
     const next = String(this.#nextTag++)
     this.#tags.set(next, name)
-    if (body !== '') this.#take(name, JSON.parse(body))
+    if (body !== '') this.#applyPublishedBody(name, JSON.parse(body))
     return [200, next]
   }
 
   /** Asterisk takes a state with its own entity ID for its own, and publishes it again. */
-  #take(name: Package, body: any): void {
+  #applyPublishedBody(name: EventPackage, body: any): void {
     const isOwn = body.eid === this.eid
     if (body.type === 'refresh') {
       this.refreshes[name]++
       if (name === 'asterisk-devicestate') {
-        for (const [device, state] of this.own) this.#publishDevice(device, state)
+        for (const [device, state] of this.ownStates) this.#publishDevice(device, state)
       } else {
         for (const [mailbox, counts] of this.mailboxes) {
           if (counts.eid === this.eid) this.#publishMailbox(mailbox, counts)
@@ -453,14 +479,14 @@ export class ScriptedAsterisk {
       }
     } else if (body.type === 'mailboxstate') {
       if (!body.uniqueid.startsWith('lampfield-mark')) {
-        this.heard.push(`${body.uniqueid} ${body.new}/${body.old}`)
+        this.receivedStates.push(`${body.uniqueid} ${body.new}/${body.old}`)
       }
       if (isOwn) this.#publishMailbox(body.uniqueid, body)
       else this.mailboxes.set(body.uniqueid, { old: body.old, new: body.new, eid: body.eid })
     } else if (body.cachable === 1) {
-      this.heard.push(`${body.device} ${body.state}`)
+      this.receivedStates.push(`${body.device} ${body.state}`)
       if (isOwn) this.#setOwn(body.device, body.state)
-      else this.told.set(`${body.eid} ${body.device}`, body.state)
-    } else if (isOwn) this.pass(body.device, body.state)
+      else this.remoteStates.set(`${body.eid} ${body.device}`, body.state)
+    } else if (isOwn) this.publishUncached(body.device, body.state)
   }
 }

@@ -8,7 +8,7 @@ import type { Log } from '../../../src/cluster/environment.ts'
 import { createNode, type Node } from '../../../src/cluster/node.ts'
 import type { NodeOptions } from '../../../src/cluster/options.ts'
 import { freePort } from '../machine.ts'
-import { pass, until } from '../wait.ts'
+import { sleep, until } from '../wait.ts'
 import { ScriptedAsterisk } from './scripted-asterisk.ts'
 
 const latestDevices = ['Custom:night*']
@@ -17,7 +17,7 @@ const latestDevices = ['Custom:night*']
  * A server: an Asterisk and a node with its bridge. The node can be stopped, killed and started
  * again.
  */
-export class Server {
+export class BridgedServer {
   readonly asterisk: ScriptedAsterisk
   readonly settings: AsteriskSettings
   readonly directory: string
@@ -47,7 +47,7 @@ export class Server {
   async startNode(
     options: Partial<BridgeOptions> & Pick<NodeOptions, 'entityId' | 'channels'> = {},
   ): Promise<void> {
-    const { entityId, channels, ...more } = options
+    const { entityId, channels, ...bridgeOptions } = options
     const log: Log = { error() {}, warn: (text) => this.warnings.push(text), info() {}, debug() {} }
     this.node = createNode({
       mdns: false,
@@ -70,7 +70,7 @@ export class Server {
       journalFile,
       latestDevices,
       log,
-      ...more,
+      ...bridgeOptions,
     })
     const { bridge, node } = this
     await node.start({ prepare: () => bridge.prepare() })
@@ -89,12 +89,12 @@ export async function startServers(
   test: TestContext,
   count: number,
   settings: Partial<AsteriskSettings> = {},
-): Promise<[Server, Server, Server]> {
-  const servers: Server[] = []
+): Promise<[BridgedServer, BridgedServer, BridgedServer]> {
+  const servers: BridgedServer[] = []
   const peers = (): string[] =>
     servers.flatMap(({ node }) => (node?.status === 'running' ? node.addresses() : []))
   for (let number = 1; number <= count; number++) {
-    const server = new Server(number, await freePort(), settings, peers)
+    const server = new BridgedServer(number, await freePort(), settings, peers)
     await server.asterisk.start()
     await server.startNode()
     servers.push(server)
@@ -109,7 +109,7 @@ export async function startServers(
   for (const { node } of servers) {
     await until(() => node.members().filter(({ connected }) => connected).length === count)
   }
-  await pass(1000)
+  await sleep(1000)
   for (const { bridge } of servers) await until(() => bridge.status().link === 'in step')
-  return servers as [Server, Server, Server]
+  return servers as [BridgedServer, BridgedServer, BridgedServer]
 }

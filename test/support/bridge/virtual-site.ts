@@ -6,13 +6,13 @@ import { Bridge } from '../../../src/asterisk/bridge.ts'
 import type { Udp } from '../../../src/asterisk/sip/udp.ts'
 import type { Files } from '../../../src/asterisk/storage/files.ts'
 import type { Address, AsteriskSettings } from '../../../src/asterisk/settings.ts'
-import { dialplanFeatures } from '../../../src/asterisk/astdb/keys.ts'
+import { dialplanFeaturesOf } from '../../../src/asterisk/astdb/keys.ts'
 import type { Clock } from '../../../src/cluster/environment.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
-import { ScriptedAsterisk, type ScriptedOptions } from './scripted-asterisk.ts'
-import { within } from '../virtual-wait.ts'
+import { ScriptedAsterisk, type ScriptedAsteriskOptions } from './scripted-asterisk.ts'
+import { waitUntil } from '../virtual-wait.ts'
 
 const ports = { asterisk: 5060, node: 5070 }
 
@@ -33,7 +33,7 @@ export class VirtualSite {
   /** The files of the bridge, by name. */
   readonly disk = new Map<string, string>()
   readonly #settings: AsteriskSettings
-  readonly #bound = new Map<number, (data: Buffer, from: Address) => void>()
+  readonly #receiversByPort = new Map<number, (data: Buffer, from: Address) => void>()
   /** The process of the node. */
   #process = { isAlive: true }
   #deliveredMs = 0
@@ -42,15 +42,15 @@ export class VirtualSite {
   constructor(
     server: VirtualServer,
     settings: Partial<AsteriskSettings> = {},
-    options: ScriptedOptions = {},
+    options: ScriptedAsteriskOptions = {},
   ) {
     this.server = server
     // The node logs the problems of its bridge.
-    const into = (lines: string[]) => (text: string) => {
+    const collectInto = (lines: string[]) => (text: string) => {
       if (text.startsWith('asterisk: ')) lines.push(text)
     }
     Object.assign(server.options, {
-      log: { ...silentLog, warn: into(this.warnings), info: into(this.infos) },
+      log: { ...silentLog, warn: collectInto(this.warnings), info: collectInto(this.infos) },
     })
     const host = '127.0.0.1'
     this.#settings = {
@@ -62,14 +62,14 @@ export class VirtualSite {
     }
     const machine = {
       port: ports.asterisk,
-      udp: this.#udp({ isAlive: true }),
+      udp: this.#createUdp({ isAlive: true }),
       clock: server.cluster.clock,
     }
     this.asterisk = new ScriptedAsterisk(server.options.entityId!, ports.node, {
       ...machine,
       ...options,
     })
-    this.asterisk.followed = dialplanFeatures(this.#settings).map(({ name }) => name)
+    this.asterisk.followedFeatures = dialplanFeaturesOf(this.#settings).map(({ name }) => name)
   }
 
   get node(): Node {
@@ -87,9 +87,9 @@ export class VirtualSite {
         settings: this.#settings,
         latestDevices: this.server.options.latestDevices,
         journalFile: 'asterisk.journal',
-        clock: this.#clock(process),
-        udp: this.#udp(process),
-        files: this.#files(process),
+        clock: this.#createClock(process),
+        udp: this.#createUdp(process),
+        files: this.#createFiles(process),
         log: {
           error: (text, fields = {}) => this.errors.push(`${text} ${JSON.stringify(fields)}`),
           warn: (text) => this.warnings.push(text),
@@ -108,20 +108,20 @@ export class VirtualSite {
     let hasStopped = false
     void this.bridge!.stop({ returns }).then(() => (hasStopped = true))
     this.bridge = undefined
-    await within(cluster, () => hasStopped, 60_000, 10)
+    await waitUntil(cluster, () => hasStopped, 60_000, 10)
     await this.server.stop({ returnMs: returns ? 5000 : 0 })
   }
 
   killNode(options?: { readonly power?: boolean }): void {
     this.#process.isAlive = false
-    this.#bound.delete(ports.node)
+    this.#receiversByPort.delete(ports.node)
     this.bridge = undefined
     this.server.kill(options)
   }
 
   /** Delivers a datagram to the SIP port of the node. */
   receive(text: string, from: Address): void {
-    this.#bound.get(ports.node)?.(Buffer.from(text), from)
+    this.#receiversByPort.get(ports.node)?.(Buffer.from(text), from)
   }
 
   #watchWrites(node: Node): void {
@@ -134,7 +134,7 @@ export class VirtualSite {
     }
   }
 
-  #clock(process: { isAlive: boolean }): Clock {
+  #createClock(process: { isAlive: boolean }): Clock {
     const { clock } = this.server.cluster
     return {
       now: () => clock.now(),
@@ -144,23 +144,25 @@ export class VirtualSite {
   }
 
   /** Datagrams take a moment, and keep their order. */
-  #udp(process: { isAlive: boolean }): Udp {
+  #createUdp(process: { isAlive: boolean }): Udp {
     const { clock, random } = this.server.cluster
     return {
-      isClosed: async (_host, { port }) => !this.#bound.has(port),
+      isPortClosed: async (_host, { port }) => !this.#receiversByPort.has(port),
       bind: async (address, receive) => {
-        this.#bound.set(address.port, receive)
+        this.#receiversByPort.set(address.port, receive)
         return {
-          close: () => this.#bound.delete(address.port),
+          close: () => this.#receiversByPort.delete(address.port),
           send: (text, to) => {
             if (address.port === ports.node) this.onEffect?.(`send ${text}`)
-            const receiver = this.#bound.get(to.port)
+            const receiver = this.#receiversByPort.get(to.port)
             if (!process.isAlive || receiver === undefined) return
             this.#deliveredMs =
               Math.max(this.#deliveredMs, clock.now() + 0.2 + 2 * random()) + 0.001
             clock.after(
               this.#deliveredMs - clock.now(),
-              () => this.#bound.get(to.port) === receiver && receiver(Buffer.from(text), address),
+              () =>
+                this.#receiversByPort.get(to.port) === receiver &&
+                receiver(Buffer.from(text), address),
             )
           },
         }
@@ -168,11 +170,11 @@ export class VirtualSite {
     }
   }
 
-  #files(process: { isAlive: boolean }): Files {
+  #createFiles(process: { isAlive: boolean }): Files {
     const texts = this.disk
     const blocksOf = (length: number): number => Math.ceil(length / 4096)
-    const write = (path: string, text: string, keptLength: number): void => {
-      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength)) {
+    const write = (path: string, text: string, existingLength: number): void => {
+      if (this.isDiskFull && blocksOf(text.length) > blocksOf(existingLength)) {
         const error = new Error(`ENOSPC: no space left on device, ${path}`)
         throw Object.assign(error, { code: 'ENOSPC', syscall: 'write' })
       }

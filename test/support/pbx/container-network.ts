@@ -10,13 +10,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ip, Lan, type Lifetime } from '../lan.ts'
 import { read, root } from '../manual-pages.ts'
-import { startPbxServers, type Kind, type PbxServer } from './server.ts'
+import { startPbxServers, type PbxTemplate, type PbxServer } from './server.ts'
 
 /**
  * Answers from a file with the addresses of each name. Kubernetes knows a name only with the search
  * domain, and Docker also without.
  */
-const nameServer = `const packet = require('dns-packet')
+const nameServerScript = `const packet = require('dns-packet')
 const socket = dgram.createSocket('udp4').on('message', (data, { address, port }) => {
   const { id, questions } = packet.decode(data)
   const [{ name, type }] = questions
@@ -29,7 +29,7 @@ const socket = dgram.createSocket('udp4').on('message', (data, { address, port }
 socket.bind(53)`
 
 /** How the program runs in a container of the image. */
-export interface Process {
+export interface ProcessOptions {
   readonly args: readonly string[]
   readonly env: Readonly<Record<string, string>>
   /** Default: the user of the image. */
@@ -45,47 +45,47 @@ export interface Container {
 }
 
 export class ContainerNetwork {
-  readonly #free: string[]
-  readonly #names: Record<string, string[]> = {}
-  readonly #file = join(mkdtempSync(join(tmpdir(), 'lampfield-names-')), 'names.json')
+  readonly #freeHosts: string[]
+  readonly #addressesByName: Record<string, string[]> = {}
+  readonly #namesFile = join(mkdtempSync(join(tmpdir(), 'lampfield-names-')), 'names.json')
   #count = 0
 
   /** With room for this many containers at a time. */
   constructor(
-    readonly life: Lifetime,
-    room: number,
+    readonly lifetime: Lifetime,
+    capacity: number,
     engine: 'Docker' | 'Kubernetes' = 'Kubernetes',
   ) {
-    const [host, ...others] = new Lan(life, 1 + room).hosts
-    this.#free = others
-    this.#publish()
+    const [host, ...others] = new Lan(lifetime, 1 + capacity).hosts
+    this.#freeHosts = others
+    this.#writeNamesFile()
     const server = spawn(
       'ip',
-      ['netns', 'exec', host!, process.execPath, '-e', nameServer, this.#file, engine],
+      ['netns', 'exec', host!, process.execPath, '-e', nameServerScript, this.#namesFile, engine],
       {
         cwd: root,
         stdio: 'inherit',
       },
     )
-    life.onTestFinished(() => {
+    lifetime.onTestFinished(() => {
       server.kill('SIGKILL')
-      rmSync(join(this.#file, '..'), { recursive: true })
+      rmSync(join(this.#namesFile, '..'), { recursive: true })
     })
   }
 
   /** A system with a new address and MAC address behind this name. */
-  async create(name: string, kind: Kind, hasAsterisk: boolean): Promise<Container> {
-    const [host, number] = [this.#free.shift()!, (this.#count += 1)]
+  async create(name: string, template: PbxTemplate, hasAsterisk: boolean): Promise<Container> {
+    const [host, number] = [this.#freeHosts.shift()!, (this.#count += 1)]
     const address = `10.77.0.${10 + (number % 240)}`
     ip(`-n ${host} address flush dev eth0`)
     ip(
       `-n ${host} link set eth0 address 06:${randomBytes(5).toString('hex').match(/../g)!.join(':')}`,
     )
     ip(`-n ${host} address add ${address}/24 dev eth0`)
-    const ends: (() => void | Promise<void>)[] = []
+    const cleanups: (() => void | Promise<void>)[] = []
     const [system] = await startPbxServers(
-      { onTestFinished: (end) => void ends.push(end) },
-      [kind],
+      { onTestFinished: (end) => void cleanups.push(end) },
+      [template],
       [host],
       false,
     )
@@ -93,24 +93,24 @@ export class ContainerNetwork {
       `hostname ${name}-${number}; rm -f /etc/resolv.conf; printf 'nameserver 10.77.0.1\\nsearch svc.test\\n' >/etc/resolv.conf`,
     )
     const end = async (): Promise<void> => {
-      for (const each of ends.splice(0)) await each()
+      for (const each of cleanups.splice(0)) await each()
     }
-    this.life.onTestFinished(end)
-    this.#names[name] = [...(this.#names[name] ?? []), address]
-    this.#publish()
+    this.lifetime.onTestFinished(end)
+    this.#addressesByName[name] = [...(this.#addressesByName[name] ?? []), address]
+    this.#writeNamesFile()
     if (hasAsterisk) await system!.startAsterisk()
     const remove = async (): Promise<void> => {
-      this.#names[name] = this.#names[name]!.filter((each) => each !== address)
-      this.#publish()
+      this.#addressesByName[name] = this.#addressesByName[name]!.filter((each) => each !== address)
+      this.#writeNamesFile()
       await end()
-      this.#free.push(host)
+      this.#freeHosts.push(host)
     }
     return { system: system!, address, remove }
   }
 
-  #publish(): void {
-    writeFileSync(`${this.#file}.new`, JSON.stringify(this.#names))
-    renameSync(`${this.#file}.new`, this.#file)
+  #writeNamesFile(): void {
+    writeFileSync(`${this.#namesFile}.new`, JSON.stringify(this.#addressesByName))
+    renameSync(`${this.#namesFile}.new`, this.#namesFile)
   }
 }
 
@@ -129,7 +129,7 @@ export const imageUser = { uid: 100, gid: 101 }
  */
 export function startProcess(
   { system }: Container,
-  { args, env, user = imageUser, group = user.gid }: Process,
+  { args, env, user = imageUser, group = user.gid }: ProcessOptions,
 ) {
   const variables = Object.entries({ ...imageEnv, ...env }).map(
     ([name, value]) => `'${name}=${value}'`,
@@ -141,7 +141,7 @@ export function startProcess(
     `echo $$ >/run/pid; exec ${lampfield} ${args.join(' ')} 2>&1`,
   ])
   let log = ''
-  child.stdout!.on('data', (part) => (log += part))
+  child.stdout!.on('data', (chunk) => (log += chunk))
   const exit = once(child, 'exit')
   return {
     log: () => log,

@@ -17,13 +17,13 @@ import { promisify } from 'node:util'
 import type { TestContext } from 'vitest'
 import { until } from '../wait.ts'
 
-const execute = promisify(execFile)
+const execFileAsync = promisify(execFile)
 
 /**
  * Enters a control group of this name. Two systems in one group would end the processes of each
  * other.
  */
-const enterGroup = `set -e
+const enterCgroupScript = `set -e
 mount -t cgroup2 cgroup2 /mnt
 mkdir "/mnt/$1"
 echo 0 >"/mnt/$1/cgroup.procs"
@@ -32,11 +32,11 @@ shift
 exec "$@"`
 
 /** Removes the group, with those that systemd made in it. */
-const removeGroup = `mount -t cgroup2 cgroup2 /mnt
+const removeCgroupScript = `mount -t cgroup2 cgroup2 /mnt
 while [ -d "/mnt/$1" ]; do find "/mnt/$1" -depth -type d -exec rmdir {} + || sleep 0.1; done`
 
 /** Makes a directory the root of new namespaces, and starts its systemd. */
-const boot = `set -e
+const bootScript = `set -e
 mount --bind "$1" "$1" && cd "$1"
 mount -t proc proc proc
 mount -t sysfs sysfs sys
@@ -49,10 +49,10 @@ const env = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', DEBIAN_FRONTEND: 'nonintera
 
 /** Such a system. It ends with the test. */
 export class DebianSystem {
-  readonly #enter: readonly string[]
+  readonly #nsenterArgs: readonly string[]
 
   private constructor(pid: string) {
-    this.#enter = ['--all', '--target', pid, 'sh', '-c']
+    this.#nsenterArgs = ['--all', '--target', pid, 'sh', '-c']
   }
 
   static async start(t: TestContext, root: string, host: string): Promise<DebianSystem> {
@@ -65,36 +65,43 @@ export class DebianSystem {
       '--kill-child',
       'sh',
       '-c',
-      enterGroup,
+      enterCgroupScript,
       'sh',
       host,
     ]
-    const system = ['unshare', '--cgroup', 'sh', '-c', boot, 'sh', root]
-    const outside = spawn('ip', ['netns', 'exec', host, 'unshare', ...namespaces, ...system], {
-      stdio: 'inherit',
-    })
+    const system = ['unshare', '--cgroup', 'sh', '-c', bootScript, 'sh', root]
+    const namespaceProcess = spawn(
+      'ip',
+      ['netns', 'exec', host, 'unshare', ...namespaces, ...system],
+      {
+        stdio: 'inherit',
+      },
+    )
     t.onTestFinished(async () => {
-      outside.kill('SIGKILL')
-      await once(outside, 'exit')
-      await execute('unshare', ['--mount', 'sh', '-c', removeGroup, 'sh', host])
+      namespaceProcess.kill('SIGKILL')
+      await once(namespaceProcess, 'exit')
+      await execFileAsync('unshare', ['--mount', 'sh', '-c', removeCgroupScript, 'sh', host])
     })
     let pid = ''
     await until(
       async () =>
-        (pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')) !== '',
+        (pid = await readFile(
+          `/proc/${namespaceProcess.pid}/task/${namespaceProcess.pid}/children`,
+          'utf8',
+        )) !== '',
     )
     const debian = new DebianSystem(pid.trim())
-    await until(() => debian.shows('systemctl is-system-running', 'running'))
+    await until(() => debian.outputIncludes('systemctl is-system-running', 'running'))
     return debian
   }
 
   /** Resolves with the output of a shell command, and rejects if it fails. */
   async run(command: string): Promise<string> {
-    return (await execute('nsenter', [...this.#enter, command], { env })).stdout.trim()
+    return (await execFileAsync('nsenter', [...this.#nsenterArgs, command], { env })).stdout.trim()
   }
 
   /** Whether a shell command succeeds, with this text in its output. */
-  shows(command: string, text: string): Promise<boolean> {
+  outputIncludes(command: string, text: string): Promise<boolean> {
     return this.run(command).then(
       (output) => output.includes(text),
       () => false,
@@ -106,18 +113,18 @@ export class DebianSystem {
    * far.
    */
   spawn(command: string): () => string {
-    const child = spawn('nsenter', [...this.#enter, command], {
+    const child = spawn('nsenter', [...this.#nsenterArgs, command], {
       stdio: ['ignore', 'pipe', 'inherit'],
       env,
     })
     let output = ''
-    child.stdout.setEncoding('utf8').on('data', (part: string) => (output += part))
+    child.stdout.setEncoding('utf8').on('data', (chunk: string) => (output += chunk))
     return () => output
   }
 }
 
 /** Unpacked systems are kept here between runs, because this takes minutes. */
-const cache =
+const cacheDirectory =
   process.env['LAMPFIELD_TEST_CACHE'] ??
   join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
 
@@ -132,38 +139,40 @@ function isWritable(directory: string): boolean {
 
 const withSystemd = (packages: readonly string[]): string[] => ['adduser', 'systemd', ...packages]
 const rootOf = (suite: string, packages: readonly string[]): string =>
-  join(cache, [suite, ...withSystemd(packages)].join('+'))
+  join(cacheDirectory, [suite, ...withSystemd(packages)].join('+'))
 
 /**
  * The directory of a new Debian with systemd and these packages. It is never changed, so all tests
  * share it.
  */
-export async function newDebian(suite: string, packages: readonly string[] = []): Promise<string> {
-  const [all, root] = [withSystemd(packages), rootOf(suite, packages)]
+export async function debianRoot(suite: string, packages: readonly string[] = []): Promise<string> {
+  const [allPackages, root] = [withSystemd(packages), rootOf(suite, packages)]
   if (existsSync(root)) return root
-  mkdirSync(cache, { recursive: true })
-  const part = mkdtempSync(join(cache, 'part-'))
+  mkdirSync(cacheDirectory, { recursive: true })
+  const temporaryDirectory = mkdtempSync(join(cacheDirectory, 'part-'))
   process.stderr.write(`unpacking Debian ${suite} into ${root}, once\n`)
-  const small = ['locale', 'man'].map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`)
+  const excludeOptions = ['locale', 'man'].map(
+    (name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`,
+  )
   try {
-    await execute('mmdebstrap', [
+    await execFileAsync('mmdebstrap', [
       '--variant=minbase',
-      `--include=${all.join()}`,
+      `--include=${allPackages.join()}`,
       '--dpkgopt=force-unsafe-io',
-      ...small,
+      ...excludeOptions,
       suite,
-      part,
+      temporaryDirectory,
     ])
-    renameSync(part, root)
+    renameSync(temporaryDirectory, root)
   } finally {
-    rmSync(part, { recursive: true, force: true })
+    rmSync(temporaryDirectory, { recursive: true, force: true })
   }
   return root
 }
 
-const ofPbx = ['asterisk', 'iproute2']
-export const debianWithAsterisk = (suite: string): Promise<string> => newDebian(suite, ofPbx)
+const pbxPackages = ['asterisk', 'iproute2']
+export const debianWithAsterisk = (suite: string): Promise<string> => debianRoot(suite, pbxPackages)
 
 /** Whether servers with Asterisk can start without a download. */
 export const hasAsterisk = (suite: string): boolean =>
-  existsSync(process.env['ASTERISK_ROOT'] ?? rootOf(suite, ofPbx))
+  existsSync(process.env['ASTERISK_ROOT'] ?? rootOf(suite, pbxPackages))

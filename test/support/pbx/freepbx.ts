@@ -1,5 +1,5 @@
 import { contactOf } from './phone.ts'
-import type { Kind, PbxServer } from './server.ts'
+import type { PbxTemplate, PbxServer } from './server.ts'
 
 export interface FreepbxOptions {
   readonly extensions: readonly number[]
@@ -24,13 +24,13 @@ export interface FreepbxOptions {
   /** Outbound routes that dial, with the numbers of their trunks: `{ _2XX: [3, 1] }`. */
   readonly routes?: Readonly<Record<string, readonly number[]>>
   /** The trunk that a route has as its destination on congestion: `{ _2XX: 1 }`. */
-  readonly congested?: Readonly<Record<string, number>>
+  readonly congestionTrunks?: Readonly<Record<string, number>>
   /** The members of the ring group, whose option "Enable Call Pickup" is off. */
-  readonly grouped?: readonly number[]
+  readonly ringGroupMembers?: readonly number[]
   /** The number of the ring group. Default: 600. */
   readonly group?: number
   /** The setting "Use bad-number Context". */
-  readonly hasBadNumber?: boolean
+  readonly hasBadNumberContext?: boolean
 }
 
 /**
@@ -38,7 +38,7 @@ export interface FreepbxOptions {
  * left to the administrator, and devices for its switches. Its web page, its sounds and most of its
  * applications are left out.
  */
-export const freepbx = (options: FreepbxOptions): Kind => ({
+export const freepbx = (options: FreepbxOptions): PbxTemplate => ({
   suite: 'bullseye',
   files: {
     ...generatedFiles(options),
@@ -47,7 +47,7 @@ export const freepbx = (options: FreepbxOptions): Kind => ({
 })
 
 /** Stands for systemd, and does what the unit of the package says. */
-const systemctl = `#!/bin/sh
+const systemctlScript = `#!/bin/sh
 value() {
   sed -n "s/^$1=//p" /usr/lib/systemd/system/lampfield.service
 }
@@ -77,7 +77,7 @@ export async function installPackage(server: PbxServer, file: string): Promise<v
   await server.run(
     `rm /usr/local/bin/lampfield; DEBIAN_FRONTEND=noninteractive apt install -y /srv/${file} </dev/null`,
   )
-  await server.write('/usr/local/bin/systemctl', systemctl)
+  await server.write('/usr/local/bin/systemctl', systemctlScript)
   await server.run('systemctl start')
 }
 
@@ -85,7 +85,7 @@ export async function installPackage(server: PbxServer, file: string): Promise<v
  * The firewall of FreePBX, for `nft`. Multicast passes from anywhere, and connections only from
  * trusted networks: those in "Connectivity > Firewall > Networks".
  */
-export const firewall = (trusted?: string): string => `add table inet freepbx
+export const firewallRules = (trusted?: string): string => `add table inet freepbx
 delete table inet freepbx
 table inet freepbx {
   chain input {
@@ -100,7 +100,8 @@ table inet freepbx {
 }`
 
 /** FreePBX does this at each start. */
-export const resetPermissions = 'chown -R asterisk: /etc/asterisk; chmod 664 /etc/asterisk/*.conf'
+export const resetPermissionsCommand =
+  'chown -R asterisk: /etc/asterisk; chmod 664 /etc/asterisk/*.conf'
 
 /** FreePBX creates these files empty, and never writes into them. */
 const customFiles = [
@@ -163,12 +164,13 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
     sister = '192.0.2.1',
     branch,
     routes = {},
-    congested = {},
-    grouped = [],
+    congestionTrunks = {},
+    ringGroupMembers = [],
     group = 600,
-    hasBadNumber = true,
+    hasBadNumberContext = true,
   } = options
-  const each = (text: (extension: number) => string): string => extensions.map(text).join('')
+  const forEachExtension = (text: (extension: number) => string): string =>
+    extensions.map(text).join('')
   const contact = (number: number): string =>
     phones.includes(number) ? contactOf(number) : `sip:${number}@127.0.0.1:${port}`
   const dialString = (extension: number): string =>
@@ -177,8 +179,8 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
     `[${name}]\ntype=endpoint\naors=${name}\ncontext=from-internal\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\ncontact=${uri}\n`
   const trunk = (name: string, host: string): string =>
     `${endpoint(name, `sip:${host}`)}[${name}]\ntype=identify\nendpoint=${name}\nmatch=${host}\n`
-  const outbound = ([pattern, trunks]: readonly [string, readonly number[]]): string =>
-    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,\${EXTEN},1(${trunk},\${EXTEN}))\n`).join('')} same => n,${pattern in congested ? `Goto(ext-trunk,${congested[pattern]},1)` : 'Congestion(1)'}\n`
+  const outboundRoute = ([pattern, trunks]: readonly [string, readonly number[]]): string =>
+    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,\${EXTEN},1(${trunk},\${EXTEN}))\n`).join('')} same => n,${pattern in congestionTrunks ? `Goto(ext-trunk,${congestionTrunks[pattern]},1)` : 'Congestion(1)'}\n`
   return {
     'modules.conf': '[modules]\nautoload=yes\nnoload=app_voicemail.so\nnoload=chan_sip.so\n',
 
@@ -194,7 +196,7 @@ user_agent=FPBX-16.0.33(16.28.0)
     // Each phone is this Asterisk itself, which answers as [handset]. [carrier] is a trunk.
     // [100-default] and [100-device] report the messages of mailbox 100 in place of FreePBX's
     // voicemail, which publishes them under both names.
-    'pjsip.endpoint.conf': `${each(
+    'pjsip.endpoint.conf': `${forEachExtension(
       (extension) => `[${extension}]
 type=endpoint
 aors=${extension}
@@ -285,13 +287,13 @@ exten => _**.,1,${identifyUser}
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
  same => n,Pickup(\${EXTEN:2}&\${EXTEN:2}@PICKUPMARK)
  same => n,Hangup()
-${grouped.map((member) => memberPickup(group, member)).join('')}${grouped.length > 0 ? groupPickup(group, grouped) : ''}
+${ringGroupMembers.map((member) => memberPickup(group, member)).join('')}${ringGroupMembers.length > 0 ? groupPickup(group, ringGroupMembers) : ''}
 [ext-group]
 include => ext-group-custom
-${grouped.length > 0 ? `exten => ${group},1,Dial(${grouped.map(dialString).join('&')},20)\n` : ''}
+${ringGroupMembers.length > 0 ? `exten => ${group},1,Dial(${ringGroupMembers.map(dialString).join('&')},20)\n` : ''}
 [app-dialvm]
 include => app-dialvm-custom
-${each((extension) => `exten => *98${extension},1,Answer()\n same => n,Wait(5)\n`)}
+${forEachExtension((extension) => `exten => *98${extension},1,Answer()\n same => n,Wait(5)\n`)}
 exten => _*98X.,hint,MWI:\${EXTEN:3}@\${DB(AMPUSER/\${EXTEN:3}/voicemail)}
 
 [ext-queues]
@@ -321,7 +323,7 @@ exten => 800,hint,confbridge:800
 
 [ext-local]
 include => ext-local-custom
-${each(
+${forEachExtension(
   (extension) => `exten => ${extension},1,Set(__PICKUPMARK=${extension})
  same => n,Dial(${dialString(extension)},20)
 exten => ${extension},hint,${dialString(extension)}&Custom:DND${extension},CustomPresence:${extension}
@@ -332,7 +334,7 @@ include => outbound-allroutes-custom
 exten => ${route},1,Set(GLOBAL(CARRIED)=\${EXTEN})
  same => n,Answer()
  same => n,Wait(5)
-${Object.entries(routes).map(outbound).join('')}
+${Object.entries(routes).map(outboundRoute).join('')}
 [park-hints]
 include => park-hints-custom
 exten => 701,1,ParkedCall(,701)
@@ -361,7 +363,7 @@ exten => *2810,hint,Custom:DAYNIGHT10
 include => from-queue-custom
 exten => _X.,1,Goto(from-internal,\${EXTEN},1)
 
-${hasBadNumber ? '[bad-number]\ninclude => bad-number-custom\nexten => _X.,1,Congestion(1)\n' : ''}`,
+${hasBadNumberContext ? '[bad-number]\ninclude => bad-number-custom\nexten => _X.,1,Congestion(1)\n' : ''}`,
 
     'queues.conf': `[general]
 #include queues_custom.conf
@@ -370,7 +372,7 @@ strategy=ringall
 ringinuse=no
 timeout=15
 retry=1
-${each((extension) => `member=Local/${extension}@from-queue/n,0,"Agent ${extension}",hint:${extension}@ext-local\n`)}
+${forEachExtension((extension) => `member=Local/${extension}@from-queue/n,0,"Agent ${extension}",hint:${extension}@ext-local\n`)}
 #include queues_post_custom.conf
 `,
 

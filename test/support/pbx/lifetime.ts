@@ -3,9 +3,9 @@ import type { Lifetime } from '../lan.ts'
 
 /** Ends with all tests of a file. Call it outside of tests and hooks. */
 export function fileLifetime(): Lifetime {
-  const ends: (() => void | Promise<void>)[] = []
+  const cleanups: (() => void | Promise<void>)[] = []
   afterAll(async () => {
-    for (const end of ends.reverse()) await end()
+    for (const cleanup of cleanups.reverse()) await cleanup()
   })
-  return { onTestFinished: (end) => void ends.push(end) }
+  return { onTestFinished: (cleanup) => void cleanups.push(cleanup) }
 }

@@ -2,41 +2,41 @@ import type { ChildProcess } from 'node:child_process'
 import { until } from '../wait.ts'
 
 /** A message of Asterisk's manager interface, by header. */
-export type ManagerMessage = Readonly<Record<string, string>>
+export type AmiMessage = Readonly<Record<string, string>>
 
 /**
  * A connection with the manager interface: the quickest way to set and read states, and to see each
  * value that phones see.
  */
-export class Manager {
+export class AmiClient {
   readonly #process: ChildProcess
-  readonly #answers = new Map<string, (message: ManagerMessage) => void>()
+  readonly #pendingActions = new Map<string, (message: AmiMessage) => void>()
   /** All events since the connection began. */
-  readonly events: ManagerMessage[] = []
+  readonly events: AmiMessage[] = []
   /** Called with each event as it is read. */
-  onEvent: (event: ManagerMessage) => void = () => {}
+  onEvent: (event: AmiMessage) => void = () => {}
   #lastId = 0
-  #rest = ''
+  #unparsed = ''
 
   private constructor(process: ChildProcess) {
     this.#process = process
-    process.stdout!.setEncoding('utf8').on('data', (part: string) => this.#read(part))
+    process.stdout!.setEncoding('utf8').on('data', (chunk: string) => this.#read(chunk))
     process.stdin!.on('error', () => {})
   }
 
   /** `process` copies its input to Asterisk, and Asterisk's output to its own. */
-  static async connect(process: ChildProcess): Promise<Manager> {
-    const manager = new Manager(process)
+  static async connect(process: ChildProcess): Promise<AmiClient> {
+    const manager = new AmiClient(process)
     await manager.action('Login', { Username: 'test', Secret: 'test' })
     return manager
   }
 
-  async action(name: string, headers: ManagerMessage = {}): Promise<ManagerMessage> {
+  async action(name: string, headers: AmiMessage = {}): Promise<AmiMessage> {
     const id = String((this.#lastId += 1))
     const lines = Object.entries({ Action: name, ActionID: id, ...headers }).map(
       ([header, value]) => `${header}: ${value}\r\n`,
     )
-    const answer = new Promise<ManagerMessage>((resolve) => this.#answers.set(id, resolve))
+    const answer = new Promise<AmiMessage>((resolve) => this.#pendingActions.set(id, resolve))
     this.#process.stdin!.write(`${lines.join('')}\r\n`)
     const { Response, Message } = await answer
     if (Response === 'Error') throw new Error(`${name}: ${Message}`)
@@ -64,13 +64,13 @@ export class Manager {
           : [],
       )
     if (shown !== undefined) await until(() => states().at(-1) === shown)
-    const from = states().length
-    return () => states().slice(from)
+    const startIndex = states().length
+    return () => states().slice(startIndex)
   }
 
-  #read(part: string): void {
-    const messages = (this.#rest + part).split('\r\n\r\n')
-    this.#rest = messages.pop()!
+  #read(chunk: string): void {
+    const messages = (this.#unparsed + chunk).split('\r\n\r\n')
+    this.#unparsed = messages.pop()!
     for (const text of messages) {
       const message: Record<string, string> = {}
       for (const line of text.split('\r\n')) {
@@ -80,9 +80,9 @@ export class Manager {
             ? `${message[header]}\n${value}`
             : value
       }
-      const answer = this.#answers.get(message['ActionID'] ?? '')
+      const answer = this.#pendingActions.get(message['ActionID'] ?? '')
       if (message['Response'] !== undefined && answer !== undefined) {
-        this.#answers.delete(message['ActionID']!)
+        this.#pendingActions.delete(message['ActionID']!)
         answer(message)
       } else {
         this.onEvent(message)

@@ -12,7 +12,9 @@ const portOf = (number: number): number => 30_000 + (number % 30_000)
 export const contactOf = (number: number): string => `sip:${number}@${host}:${portOf(number)}`
 
 /** Runs on the server, and copies between its socket and lines of JSON. */
-const relay = (port: number): string => `const socket = require('dgram').createSocket('udp4')
+const udpRelayScript = (
+  port: number,
+): string => `const socket = require('dgram').createSocket('udp4')
 socket.on('message', (data) => console.log(JSON.stringify(String(data)))).bind(${port}, '${host}', () => console.log('""'))
 require('readline').createInterface(process.stdin).on('line', (line) => socket.send(JSON.parse(line), 5060, '127.0.0.1'))`
 
@@ -32,15 +34,15 @@ export class Phone {
   /** The dialled number of each call that came in, by Call-ID. */
   readonly #calls = new Map<string, string>()
   /** The response that answered its last call. */
-  #answer = ''
+  #lastCallResponse = ''
 
   private constructor(number: number, send: (message: string) => void) {
     this.#number = number
     this.#send = send
   }
 
-  static async plug(server: PbxServer, number: number): Promise<Phone> {
-    const child = server.spawn(['node', '-e', relay(portOf(number))])
+  static async connect(server: PbxServer, number: number): Promise<Phone> {
+    const child = server.spawn(['node', '-e', udpRelayScript(portOf(number))])
     child.stdin!.on('error', () => {})
     const phone = new Phone(number, (message) => child.stdin!.write(`${JSON.stringify(message)}\n`))
     const lines = createInterface(child.stdout!).on('line', (line) =>
@@ -67,18 +69,25 @@ export class Phone {
 
   /** The number that its display shows for the other party of its last call. */
   get connectedNumber(): string | undefined {
-    return userOf(headerOf(this.#answer, 'P-Asserted-Identity'))
+    return userOf(headerOf(this.#lastCallResponse, 'P-Asserted-Identity'))
   }
 
   /** Resolves with the final status, such as 200 when the call is answered. */
   async dial(number: string): Promise<number> {
     const invite = this.#request('INVITE', number, ['Content-Type: application/sdp'], sdp)
-    const response = await this.#responseTo(invite)
+    const response = await this.#waitForResponse(invite)
     const status = Number(response.slice(8, 11))
     const via = status < 300 ? `${headerOf(invite, 'Via')}ack` : headerOf(invite, 'Via')
-    const same = ['From', 'To', 'Call-ID'].map((name) => `${name}: ${headerOf(response, name)}`)
-    this.#write([`ACK ${invite.split(' ')[1]} SIP/2.0`, `Via: ${via}`, ...same, 'CSeq: 1 ACK'])
-    if (status < 300) this.#answer = response
+    const copiedHeaders = ['From', 'To', 'Call-ID'].map(
+      (name) => `${name}: ${headerOf(response, name)}`,
+    )
+    this.#write([
+      `ACK ${invite.split(' ')[1]} SIP/2.0`,
+      `Via: ${via}`,
+      ...copiedHeaders,
+      'CSeq: 1 ACK',
+    ])
+    if (status < 300) this.#lastCallResponse = response
     return status
   }
 
@@ -86,11 +95,11 @@ export class Phone {
   async transfer(number: string): Promise<void> {
     const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${randomUUID()}`
     const dialog = ['From', 'To', 'Call-ID'].map(
-      (name) => `${name}: ${headerOf(this.#answer, name)}`,
+      (name) => `${name}: ${headerOf(this.#lastCallResponse, name)}`,
     )
     const target = [`Contact: <${contactOf(this.#number)}>`, `Refer-To: <sip:${number}@127.0.0.1>`]
     this.#write(['REFER sip:127.0.0.1 SIP/2.0', via, ...dialog, 'CSeq: 2 REFER', ...target])
-    const id = headerOf(this.#answer, 'Call-ID')
+    const id = headerOf(this.#lastCallResponse, 'Call-ID')
     await until(() =>
       this.#received.some((message) => message.startsWith('SIP/2.0 202') && message.includes(id)),
     )
@@ -106,7 +115,7 @@ export class Phone {
       'Accept: application/dialog-info+xml',
       'Expires: 3600',
     ])
-    const response = await this.#responseTo(subscribe)
+    const response = await this.#waitForResponse(subscribe)
     if (!response.startsWith('SIP/2.0 200')) {
       throw new Error(`the key ${number} gets ${response.split('\r')[0]}`)
     }
@@ -120,24 +129,24 @@ export class Phone {
   }
 
   #request(method: string, number: string, headers: readonly string[], body = ''): string {
-    const [id, own, uri] = [randomUUID(), contactOf(this.#number), `sip:${number}@127.0.0.1`]
+    const [id, ownContact, uri] = [randomUUID(), contactOf(this.#number), `sip:${number}@127.0.0.1`]
     const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${id}`
     const dialog = [
-      `From: <${own}>;tag=${id}`,
+      `From: <${ownContact}>;tag=${id}`,
       `To: <${uri}>`,
       `Call-ID: ${id}`,
       `CSeq: 1 ${method}`,
-      `Contact: <${own}>`,
+      `Contact: <${ownContact}>`,
     ]
     return this.#write([`${method} ${uri} SIP/2.0`, via, ...dialog, ...headers], body)
   }
 
-  async #responseTo(request: string): Promise<string> {
+  async #waitForResponse(request: string): Promise<string> {
     const id = headerOf(request, 'Call-ID')
-    const final = (): string | undefined =>
+    const finalResponse = (): string | undefined =>
       this.#received.find((message) => /^SIP\/2.0 [2-6]/.test(message) && message.includes(id))
-    await until(() => final() !== undefined)
-    return final()!
+    await until(() => finalResponse() !== undefined)
+    return finalResponse()!
   }
 
   #receive(message: string): void {
@@ -158,13 +167,19 @@ export class Phone {
   }
 
   #respond(request: string, status: string, body = ''): void {
-    const same = ['Via', 'From', 'Call-ID', 'CSeq'].map(
+    const copiedHeaders = ['Via', 'From', 'Call-ID', 'CSeq'].map(
       (name) => `${name}: ${headerOf(request, name)}`,
     )
     const to = headerOf(request, 'To').replace(/(;tag=.*)?$/, (tag) => tag || ';tag=phone')
     const type = body === '' ? [] : ['Content-Type: application/sdp']
     this.#write(
-      [`SIP/2.0 ${status}`, ...same, `To: ${to}`, `Contact: <${contactOf(this.#number)}>`, ...type],
+      [
+        `SIP/2.0 ${status}`,
+        ...copiedHeaders,
+        `To: ${to}`,
+        `Contact: <${contactOf(this.#number)}>`,
+        ...type,
+      ],
       body,
     )
   }

@@ -1,10 +1,10 @@
-import type { Kind } from './server.ts'
+import type { PbxTemplate } from './server.ts'
 
 /**
  * To a voicemail server on the same machine. Which of all sections for an address Asterisk takes
  * depends on their names.
  */
-const trunks = [
+const trunkNames = [
   '0trunk',
   'amail',
   'atrunk',
@@ -21,14 +21,14 @@ const trunks = [
  * Asterisk as Debian configures it, with some phones, a queue and trunks. Another release of Debian
  * has another version of Asterisk.
  */
-export const plain: Kind = {
+export const plainAsterisk: PbxTemplate = {
   suite: process.env['ASTERISK_SUITE'] ?? 'bullseye',
   files: {
     'pjsip.conf': `[udp]
 type = transport
 protocol = udp
 bind = 0.0.0.0
-${trunks
+${trunkNames
   .map(
     (name) => `[${name}]
 type = endpoint
@@ -67,12 +67,12 @@ member => Local/bob-${queue}@phones/n,0,Bob,Custom:bob
  * Reports messages of the mailbox that each of these endpoints has, all at once. Default: those of
  * 100@default, as the voicemail server does.
  */
-export const notifyMailbox = (
-  fresh: number,
-  old: number,
+export const notifyMailboxCommand = (
+  newMessages: number,
+  oldMessages: number,
   endpoints = ['mail'],
 ): string => `node --no-warnings -e "
-  const body = 'Messages-Waiting: yes\\r\\nVoice-Message: ${fresh}/${old} (0/0)\\r\\n'
+  const body = 'Messages-Waiting: yes\\r\\nVoice-Message: ${newMessages}/${oldMessages} (0/0)\\r\\n'
   const endpoints = '${endpoints.join()}'.split(',')
   let answers = 0
   const socket = require('dgram').createSocket('udp4').on('message', () => ++answers === endpoints.length && socket.close())
@@ -88,20 +88,20 @@ export const notifyMailbox = (
   }"`
 
 /** The sections of pjsip.conf with which Asterisk shares states directly with another server. */
-export const publication = (other: string): string => `[other]
+export const sipPublicationConfig = (peerAddress: string): string => `[other]
 type = endpoint
 identify_by = ip
 [other-address]
 type = identify
 endpoint = other
-match = ${other}
+match = ${peerAddress}
 [other-states]
 type = outbound-publish
-server_uri = sip:other@${other}:5060
+server_uri = sip:other@${peerAddress}:5060
 event = asterisk-devicestate
 [other-mailboxes]
 type = outbound-publish
-server_uri = sip:other@${other}:5060
+server_uri = sip:other@${peerAddress}:5060
 event = asterisk-mwi
 [other]
 type = inbound-publication

@@ -11,13 +11,13 @@ import { bundle } from '../bundle.ts'
 import { Lan, type Lifetime } from '../lan.ts'
 import { until } from '../wait.ts'
 import { debianWithAsterisk } from './debian.ts'
-import { Manager } from './manager.ts'
+import { AmiClient } from './manager.ts'
 
-const execute = promisify(execFile)
+const execFileAsync = promisify(execFile)
 const repository = join(import.meta.dirname, '../../..')
 
 /** What a server is made of. */
-export interface Kind {
+export interface PbxTemplate {
   /** A release of Debian that has Asterisk. */
   readonly suite: string
   /** Files of /etc/asterisk, by name. All others are Debian's. */
@@ -75,7 +75,7 @@ export class PbxServer {
   readonly name: string
   /** The first process of its namespaces, for `nsenter --all --target`. */
   readonly pid: string
-  #manager: Manager | undefined
+  #manager: AmiClient | undefined
 
   private constructor(name: string, pid: string) {
     this.name = name
@@ -83,7 +83,12 @@ export class PbxServer {
   }
 
   /** Starts the system, without Asterisk. */
-  static async boot(life: Lifetime, host: string, root: string, name: string): Promise<PbxServer> {
+  static async boot(
+    lifetime: Lifetime,
+    host: string,
+    root: string,
+    name: string,
+  ): Promise<PbxServer> {
     const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child']
     const command = [
       'netns',
@@ -99,23 +104,28 @@ export class PbxServer {
       repository,
       process.execPath,
     ]
-    const outside = spawn('ip', command, { stdio: ['ignore', 'pipe', 'inherit'] })
-    life.onTestFinished(async () => {
-      outside.kill('SIGKILL')
-      if (outside.exitCode === null && outside.signalCode === null) await once(outside, 'exit')
+    const namespaceProcess = spawn('ip', command, { stdio: ['ignore', 'pipe', 'inherit'] })
+    lifetime.onTestFinished(async () => {
+      namespaceProcess.kill('SIGKILL')
+      if (namespaceProcess.exitCode === null && namespaceProcess.signalCode === null) {
+        await once(namespaceProcess, 'exit')
+      }
     })
     // Before that, a command would run on this machine.
-    const failed = once(outside, 'exit').then(() =>
+    const failed = once(namespaceProcess, 'exit').then(() =>
       Promise.reject(new Error(`the system of ${name} did not start`)),
     )
-    await Promise.race([once(outside.stdout, 'data'), failed])
-    const pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')
+    await Promise.race([once(namespaceProcess.stdout, 'data'), failed])
+    const pid = await readFile(
+      `/proc/${namespaceProcess.pid}/task/${namespaceProcess.pid}/children`,
+      'utf8',
+    )
     return new PbxServer(name, pid.trim())
   }
 
   /** Resolves with the output of a shell command, and rejects if it fails. */
   async run(command: string): Promise<string> {
-    const { stdout } = await execute(
+    const { stdout } = await execFileAsync(
       'nsenter',
       ['--all', '--target', this.pid, 'sh', '-c', command],
       { env },
@@ -147,7 +157,7 @@ export class PbxServer {
         () => false,
       ),
     )
-    this.#manager = await Manager.connect(
+    this.#manager = await AmiClient.connect(
       this.spawn(['bash', '-c', 'exec 3<>/dev/tcp/127.0.0.1/5038; cat <&3 & exec cat >&3']),
     )
   }
@@ -160,7 +170,7 @@ export class PbxServer {
   }
 
   /** The manager interface of Asterisk. */
-  get manager(): Manager {
+  get manager(): AmiClient {
     return this.#manager!
   }
 
@@ -182,20 +192,20 @@ const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root
  * but does not run.
  */
 export async function startPbxServers(
-  life: Lifetime,
-  kinds: readonly Kind[],
-  hosts: readonly string[] = new Lan(life, kinds.length).hosts,
+  lifetime: Lifetime,
+  templates: readonly PbxTemplate[],
+  hosts: readonly string[] = new Lan(lifetime, templates.length).hosts,
   startsAsterisk = true,
 ): Promise<PbxServer[]> {
   const program = (await bundle('src/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
-  for (const { suite } of kinds) {
+  for (const { suite } of templates) {
     roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))
   }
   return Promise.all(
-    kinds.map(async ({ files }, index) => {
+    templates.map(async ({ files }, index) => {
       const name = `pbx${index + 1}`
-      const server = await PbxServer.boot(life, hosts[index]!, roots[index]!, name)
+      const server = await PbxServer.boot(lifetime, hosts[index]!, roots[index]!, name)
       await server.run(
         `hostname ${name}; mkdir -p /run/asterisk /etc/lampfield; chown asterisk: /run/asterisk`,
       )

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { during, pass, until } from '../../support/wait.ts'
+import { expectThroughout, sleep, until } from '../../support/wait.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { startServers } from '../../support/bridge/site.ts'
 
@@ -10,23 +10,23 @@ describe.concurrent('the bridge', () => {
     const states = ['NOT_INUSE', 'RINGING', 'INUSE', 'ONHOLD'] as const
     for (const state of states) a.asterisk.set('Custom:presence', state)
     await until(() => b.asterisk.device('Custom:presence') === 'ONHOLD')
-    expect(b.asterisk.heard).toEqual(states.map((state) => `Custom:presence ${state}`))
+    expect(b.asterisk.receivedStates).toEqual(states.map((state) => `Custom:presence ${state}`))
     b.asterisk.set('Custom:presence', 'RINGING')
     await until(() => a.asterisk.device('Custom:presence') === 'RINGINUSE')
   })
 
   test('delivers every message count to the other Asterisks in order', async (t) => {
     const [a, b] = await startServers(t, 2)
-    for (const [fresh, old] of [
+    for (const [newMessages, oldMessages] of [
       [2, 0],
       [1, 1],
       [0, 2],
       [0, 0],
     ] as const) {
-      a.asterisk.setMailbox('bunny-rabbit', fresh, old)
+      a.asterisk.setMailbox('bunny-rabbit', newMessages, oldMessages)
     }
-    await until(() => b.asterisk.heard.length === 4)
-    expect(b.asterisk.heard).toEqual([
+    await until(() => b.asterisk.receivedStates.length === 4)
+    expect(b.asterisk.receivedStates).toEqual([
       'bunny-rabbit 2/0',
       'bunny-rabbit 1/1',
       'bunny-rabbit 0/2',
@@ -36,18 +36,18 @@ describe.concurrent('the bridge', () => {
 
   test('does not share transient states or MWI devices', async (t) => {
     const [a, b] = await startServers(t, 2)
-    a.asterisk.pass('Local/100@default', 'INUSE')
+    a.asterisk.publishUncached('Local/100@default', 'INUSE')
     a.asterisk.set('MWI:100@default', 'INUSE')
     a.asterisk.set('PJSIP/100', 'INUSE')
     await until(() => b.asterisk.device('PJSIP/100') === 'INUSE')
-    expect(b.asterisk.heard).toEqual(['PJSIP/100 INUSE'])
+    expect(b.asterisk.receivedStates).toEqual(['PJSIP/100 INUSE'])
   })
 
   test('shares DAHDI phones although their states are not cachable', async (t) => {
     const [a, b] = await startServers(t, 2)
-    a.asterisk.pass('DAHDI/1', 'INUSE')
+    a.asterisk.publishUncached('DAHDI/1', 'INUSE')
     await until(() => b.asterisk.device('DAHDI/1') === 'INUSE')
-    a.asterisk.pass('DAHDI/1', 'NOT_INUSE')
+    a.asterisk.publishUncached('DAHDI/1', 'NOT_INUSE')
     await until(() => b.asterisk.device('DAHDI/1') === 'NOT_INUSE')
   })
 
@@ -95,8 +95,8 @@ describe.concurrent('the bridge', () => {
         b.node.get('device_state', 'Custom:a') === 'INUSE' &&
         b.node.get('mwi', '100@default') !== undefined,
     )
-    await pass(500)
-    expect(b.asterisk.heard).toEqual([])
+    await sleep(500)
+    expect(b.asterisk.receivedStates).toEqual([])
   })
 
   test('applies its inbound and outbound filters', async (t) => {
@@ -108,10 +108,10 @@ describe.concurrent('the bridge', () => {
     for (const device of ['PJSIP/b', 'Custom:a', 'Custom:b']) a.asterisk.set(device, 'INUSE')
     for (const mailbox of ['1@other', '1@default']) a.asterisk.setMailbox(mailbox, 1)
     await until(
-      () => b.asterisk.isWaiting('1@default') && b.asterisk.device('Custom:b') === 'INUSE',
+      () => b.asterisk.hasMessageWaiting('1@default') && b.asterisk.device('Custom:b') === 'INUSE',
     )
     expect(b.node.list('device_state').map(({ key }) => key)).toEqual(['Custom:a', 'Custom:b'])
-    expect(b.asterisk.heard).toHaveLength(2)
+    expect(b.asterisk.receivedStates).toHaveLength(2)
   })
 
   test('adopts the entity ID of its Asterisk', async (t) => {
@@ -145,7 +145,7 @@ describe.concurrent('a failure of Asterisk', () => {
     await until(
       () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
     )
-    const asked = a.asterisk.refreshes['asterisk-devicestate']
+    const refreshCountBefore = a.asterisk.refreshes['asterisk-devicestate']
     a.asterisk.kill()
     await until(() => b.asterisk.device('Custom:a') === 'UNKNOWN', 5000)
     expect(a.bridge.status()).toMatchObject({ connected: false, devices: 0 })
@@ -155,22 +155,23 @@ describe.concurrent('a failure of Asterisk', () => {
     )
     expect(a.bridge.status()).toMatchObject({ connected: true, problems: [] })
     // An Asterisk that starts reports all its devices without being asked.
-    expect(a.asterisk.refreshes['asterisk-devicestate']).toBe(asked)
+    expect(a.asterisk.refreshes['asterisk-devicestate']).toBe(refreshCountBefore)
   })
 
   test('a restart on another SIP port does not stop replication', async (t) => {
     const [a, b] = await startServers(t, 2)
     a.asterisk.kill()
-    const moved = new ScriptedAsterisk(a.asterisk.eid, a.settings.sipListen.port)
-    t.onTestFinished(() => moved.kill())
-    await moved.start()
-    moved.set('Custom:a', 'INUSE')
+    const movedAsterisk = new ScriptedAsterisk(a.asterisk.eid, a.settings.sipListen.port)
+    t.onTestFinished(() => movedAsterisk.kill())
+    await movedAsterisk.start()
+    movedAsterisk.set('Custom:a', 'INUSE')
     b.asterisk.set('Custom:b', 'BUSY')
     await until(
-      () => b.asterisk.device('Custom:a') === 'INUSE' && moved.device('Custom:b') === 'BUSY',
+      () =>
+        b.asterisk.device('Custom:a') === 'INUSE' && movedAsterisk.device('Custom:b') === 'BUSY',
     )
     expect(a.bridge.status()).toMatchObject({
-      asterisk: `127.0.0.1:${moved.port}`,
+      asterisk: `127.0.0.1:${movedAsterisk.port}`,
       connected: true,
       problems: [],
     })
@@ -194,7 +195,7 @@ describe.concurrent('a failure of Asterisk', () => {
     const [a, b] = await startServers(t, 2)
     b.asterisk.set('Custom:b', 'INUSE')
     a.asterisk.kill()
-    a.asterisk.own.set('Custom:a', 'INUSE')
+    a.asterisk.ownStates.set('Custom:a', 'INUSE')
     a.asterisk.status = 401
     await a.asterisk.start()
     await until(() => a.bridge.status().problems.length > 0)
@@ -228,7 +229,7 @@ describe.concurrent('a failure of Asterisk', () => {
     for (const publishes of [true, false]) {
       await restart(403, publishes)
       await until(isRefused)
-      await during(6000, isRefused)
+      await expectThroughout(6000, isRefused)
       expect(a.bridge.status().problems[0]).toContain('run "lampfield asterisk setup"')
       await restart(undefined)
       await until(() => a.bridge.status().problems.length === 0)
@@ -244,15 +245,15 @@ describe.concurrent('a node that stops', () => {
     await until(
       () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE',
     )
-    const areOn = (): boolean =>
+    const areLampsOn = (): boolean =>
       b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE'
     const before = { ...a.asterisk.refreshes }
     const restart = (async () => {
       await a.stopNode({ returns: true })
-      await pass(1000)
+      await sleep(1000)
       await a.startNode()
     })()
-    await during(7000, areOn)
+    await expectThroughout(7000, areLampsOn)
     await restart
     expect(a.asterisk.refreshes).toEqual({
       'asterisk-devicestate': before['asterisk-devicestate'] + 1,
@@ -284,67 +285,67 @@ describe.concurrent('a node that stops', () => {
 describe.concurrent('a device with the reducer latest', () => {
   test('has its newest state on all servers, across restarts', async (t) => {
     const [a, b, c] = await startServers(t, 3)
-    const areAll = (state: string): boolean =>
+    const allServersShow = (state: string): boolean =>
       [a, b, c].every(({ asterisk }) => asterisk.device('Custom:night') === state)
     a.asterisk.set('Custom:night', 'INUSE')
-    await until(() => areAll('INUSE'))
-    await pass(1000)
+    await until(() => allServersShow('INUSE'))
+    await sleep(1000)
     b.asterisk.set('Custom:night', 'NOT_INUSE')
-    await until(() => areAll('NOT_INUSE'))
+    await until(() => allServersShow('NOT_INUSE'))
     // The database of the first one still has the old state.
     a.asterisk.kill()
-    a.asterisk.own.set('Custom:night', 'INUSE')
+    a.asterisk.ownStates.set('Custom:night', 'INUSE')
     await a.asterisk.start()
-    await until(() => areAll('NOT_INUSE'))
+    await until(() => allServersShow('NOT_INUSE'))
     await a.stopNode()
     await a.startNode()
-    await during(2000, () => areAll('NOT_INUSE'))
+    await expectThroughout(2000, () => allServersShow('NOT_INUSE'))
     a.asterisk.set('Custom:night', 'BUSY')
-    await until(() => areAll('BUSY'))
-    await during(1500, () => areAll('BUSY'))
+    await until(() => allServersShow('BUSY'))
+    await expectThroughout(1500, () => allServersShow('BUSY'))
     // A new server, whose Asterisk has another state in its database.
     await c.stopNode()
     rmSync(c.directory, { recursive: true })
     c.asterisk.kill()
-    c.asterisk.own.set('Custom:night', 'INUSE')
+    c.asterisk.ownStates.set('Custom:night', 'INUSE')
     await c.asterisk.start()
     await c.startNode()
-    await until(() => areAll('BUSY'))
+    await until(() => allServersShow('BUSY'))
   })
 
   test('keeps the state that a phone set when a server with an older one returns', async (t) => {
     const [a, b] = await startServers(t, 2)
-    const areAll = (state: string): boolean =>
+    const allServersShow = (state: string): boolean =>
       [a, b].every(
         ({ asterisk, node }) =>
           asterisk.device('Custom:night') === state &&
           node.get('device_state', 'Custom:night') === state,
       )
     await b.node.set('device_state', 'Custom:night', 'INUSE')
-    await until(() => areAll('INUSE'))
+    await until(() => allServersShow('INUSE'))
     await b.stopNode()
     a.asterisk.set('Custom:night', 'NOT_INUSE')
     await until(() => a.node.get('device_state', 'Custom:night') === 'NOT_INUSE')
     await a.stopNode()
     await a.startNode()
-    await during(1500, () => a.asterisk.device('Custom:night') === 'NOT_INUSE')
+    await expectThroughout(1500, () => a.asterisk.device('Custom:night') === 'NOT_INUSE')
     await b.startNode()
-    await until(() => areAll('NOT_INUSE'))
+    await until(() => allServersShow('NOT_INUSE'))
   })
 
   test('is not reverted by the stale Asterisk of a returning node', async (t) => {
     const [a, b] = await startServers(t, 2)
-    const areAll = (state: string): boolean =>
+    const allServersShow = (state: string): boolean =>
       [a, b].every(({ asterisk }) => asterisk.device('Custom:night') === state)
     await a.node.set('device_state', 'Custom:night', 'INUSE')
-    await until(() => areAll('INUSE'))
+    await until(() => allServersShow('INUSE'))
     b.asterisk.set('Custom:night', 'NOT_INUSE')
-    await until(() => areAll('NOT_INUSE'))
+    await until(() => allServersShow('NOT_INUSE'))
     await a.stopNode()
     b.asterisk.set('Custom:night', 'INUSE')
     await until(() => b.node.get('device_state', 'Custom:night') === 'INUSE')
     await a.startNode()
-    await during(3000, () => b.asterisk.device('Custom:night') === 'INUSE')
-    await until(() => areAll('INUSE'))
+    await expectThroughout(3000, () => b.asterisk.device('Custom:night') === 'INUSE')
+    await until(() => allServersShow('INUSE'))
   })
 })

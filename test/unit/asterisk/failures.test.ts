@@ -8,14 +8,14 @@ import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startServers } from '../../support/bridge/site.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 
-const nightLamp = 'Custom:DAYNIGHT10'
+const dayNightDevice = 'Custom:DAYNIGHT10'
 
 /** A server with Asterisk, whose phone 100 is in use, and a second node without one. */
 async function startSite(settings: Partial<AsteriskSettings> = {}) {
   const cluster = new VirtualCluster({ seed: 1 })
   const [server, other] = await cluster.add(2, {
     channels: ['device_state', 'mwi', 'shared_db'],
-    latestDevices: [nightLamp],
+    latestDevices: [dayNightDevice],
     clusterKey: new Uint8Array(32),
   })
   await server!.stop()
@@ -29,7 +29,7 @@ async function startSite(settings: Partial<AsteriskSettings> = {}) {
 }
 
 describe('a SIP request that carries no state', () => {
-  function statusesFor(site: VirtualSite, datagram: string): number[] {
+  function responseStatusesFor(site: VirtualSite, datagram: string): number[] {
     const sent: string[] = []
     site.onEffect = (effect) => sent.push(effect)
     site.receive(datagram, { host: '127.0.0.1', port: site.asterisk.port })
@@ -53,12 +53,12 @@ describe('a SIP request that carries no state', () => {
       event,
     })
     const request = formatSip(`${method} sip:lampfield@127.0.0.1 SIP/2.0`, headers, 'no JSON')
-    expect(statusesFor(site, request)).toEqual([status])
+    expect(responseStatusesFor(site, request)).toEqual([status])
   })
 
   test('is counted and not answered if it is malformed', async () => {
     const { site } = await startSite()
-    expect(statusesFor(site, 'hello')).toEqual([])
+    expect(responseStatusesFor(site, 'hello')).toEqual([])
     expect(site.bridge!.counts()['asterisk_malformed']).toBe(1)
   })
 })
@@ -123,14 +123,14 @@ describe('a stop', () => {
     partner.asterisk.set('PJSIP/100', 'RINGING')
     await cluster.waitFor(() => other.get('device_state', 'PJSIP/100') === 'RINGING')
 
-    const shown: unknown[] = []
-    other.addEventListener('change', ({ detail }) => shown.push(detail.after))
+    const observedStates: unknown[] = []
+    other.addEventListener('change', ({ detail }) => observedStates.push(detail.after))
     await cluster.letRun(partner.bridge!.stop())
     await cluster.pass(100)
     await server!.stop()
     await cluster.pass(100)
 
-    expect(shown).toEqual(['INUSE'])
+    expect(observedStates).toEqual(['INUSE'])
   })
 
   test('does not make the node a standby, which would pair it with an accidental clone', async () => {
@@ -183,7 +183,7 @@ describe('an Asterisk that accepts states and reports none', () => {
 describe('a report that Asterisk has given up', () => {
   test('is fetched when its publication is overdue', async () => {
     const { cluster, site, other } = await startSite()
-    site.asterisk.own.set('PJSIP/100', 'NOT_INUSE')
+    site.asterisk.ownStates.set('PJSIP/100', 'NOT_INUSE')
     await cluster.pass(200_000)
     expect(other.get('device_state', 'PJSIP/100')).toBe('NOT_INUSE')
   })
@@ -207,7 +207,7 @@ describe('a shared day/night switch', () => {
     const { cluster, site, other } = await startSite()
     site.asterisk.hasOldDialplan = true
     for (const state of ['INUSE', 'NOT_INUSE'] as const) {
-      await other.set('device_state', nightLamp, state)
+      await other.set('device_state', dayNightDevice, state)
       await cluster.pass(2000)
     }
     expect(site.warnings).toEqual([expect.stringContaining('do not follow the shared day/night')])
@@ -216,7 +216,7 @@ describe('a shared day/night switch', () => {
   test('leaves its AstDB key alone in a state that is neither day nor night', async () => {
     const { cluster, site, other } = await startSite()
     for (const state of ['INUSE', 'RINGING'] as const) {
-      await other.set('device_state', nightLamp, state)
+      await other.set('device_state', dayNightDevice, state)
       await cluster.pass(2000)
     }
     expect(site.asterisk.database.get('DAYNIGHT/C10')).toBe('NIGHT')

@@ -26,7 +26,7 @@ async function startPair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> 
   return [cluster, a, b]
 }
 
-const targetsOf = (...sites: VirtualSite[]): (string | undefined)[] =>
+const forwardingTargetsOf = (...sites: VirtualSite[]): (string | undefined)[] =>
   sites.map(({ asterisk }) => asterisk.database.get('CF/104'))
 
 describe('a new forwarding target that the node discovers late', () => {
@@ -41,7 +41,7 @@ describe('a new forwarding target that the node discovers late', () => {
       a.asterisk.setSwitch('forwarding', '104', '')
       await cluster.pass(20_000)
 
-      expect(targetsOf(a, b)).toEqual([undefined, undefined])
+      expect(forwardingTargetsOf(a, b)).toEqual([undefined, undefined])
     },
   )
 
@@ -56,7 +56,7 @@ describe('a new forwarding target that the node discovers late', () => {
     cluster.hub.heal()
     await cluster.pass(40_000)
 
-    expect(targetsOf(a, b)).toEqual([undefined, undefined])
+    expect(forwardingTargetsOf(a, b)).toEqual([undefined, undefined])
   })
 
   test('wins over an earlier db del, also if its clock is behind', async () => {
@@ -68,7 +68,7 @@ describe('a new forwarding target that the node discovers late', () => {
     b.asterisk.setKey('forwarding', '104', '202')
     await cluster.pass(40_000)
 
-    expect(targetsOf(a, b)).toEqual(['202', '202'])
+    expect(forwardingTargetsOf(a, b)).toEqual(['202', '202'])
   })
 
   test.each([100, 20_000])(
@@ -84,7 +84,7 @@ describe('a new forwarding target that the node discovers late', () => {
       cluster.hub.heal()
       await cluster.pass(40_000)
 
-      expect(targetsOf(a, b)).toEqual(['202', '202'])
+      expect(forwardingTargetsOf(a, b)).toEqual(['202', '202'])
     },
   )
 })

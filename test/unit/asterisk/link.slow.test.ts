@@ -8,10 +8,10 @@ import { formatSip } from '../../../src/asterisk/sip/message.ts'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 
-const night = 'Custom:DAYNIGHT0'
+const dayNightDevice = 'Custom:DAYNIGHT0'
 
 /** Two servers whose Asterisks and nodes do not run yet. */
-async function install(
+async function createStoppedSites(
   settings: Partial<AsteriskSettings> = {},
 ): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -23,10 +23,10 @@ async function install(
   return [cluster, new VirtualSite(servers[0]!, settings), new VirtualSite(servers[1]!, settings)]
 }
 
-async function start(
+async function startSites(
   settings?: Partial<AsteriskSettings>,
 ): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
-  const [cluster, ...sites] = await install(settings)
+  const [cluster, ...sites] = await createStoppedSites(settings)
   for (const site of sites) {
     await site.asterisk.start()
     await site.startNode()
@@ -37,34 +37,34 @@ async function start(
 
 describe('the link with Asterisk', () => {
   test('shows each of its states in the status', async () => {
-    const [cluster, a] = await install()
+    const [cluster, a] = await createStoppedSites()
     const states: string[] = []
-    const watch = (ms: number): Promise<unknown> =>
+    const recordLinkStates = (ms: number): Promise<unknown> =>
       cluster.until(() => {
         const { link } = a.bridge!.status()
         if (link !== states.at(-1)) states.push(link)
         return false
       }, ms)
     await a.startNode()
-    await watch(4000)
+    await recordLinkStates(4000)
     await a.asterisk.start(500)
-    await watch(2000)
+    await recordLinkStates(2000)
     expect(a.bridge!.status().roundTrip).toBe(true)
     a.asterisk.isOverloaded = true
-    await watch(32_000)
+    await recordLinkStates(32_000)
     a.asterisk.isOverloaded = false
-    await watch(5000)
+    await recordLinkStates(5000)
     a.asterisk.status = 403
-    await watch(3000)
+    await recordLinkStates(3000)
     expect(
       states.filter((state, index) => state !== 'catching up' || states[index + 1] !== 'refused'),
     ).toEqual(['absent', 'starting', 'in step', 'absent', 'catching up', 'in step', 'refused'])
   })
 
   test('gets in step although a filter in pjsip.conf drops the marker', async () => {
-    const [cluster, a, b] = await install()
+    const [cluster, a, b] = await createStoppedSites()
     a.asterisk.filter = /^PJSIP/
-    a.asterisk.own.set('PJSIP/100', 'INUSE')
+    a.asterisk.ownStates.set('PJSIP/100', 'INUSE')
     for (const site of [a, b]) {
       await site.asterisk.start()
       await site.startNode()
@@ -75,7 +75,7 @@ describe('the link with Asterisk', () => {
   })
 
   test('drops requests from other hosts', async () => {
-    const [cluster, a] = await start()
+    const [cluster, a] = await startSites()
     const headers = ['via', 'from', 'to', 'call-id', 'cseq', 'sip-if-match'].map(
       (name) => [name, 'x'] as const,
     )
@@ -95,7 +95,9 @@ describe('the link with Asterisk', () => {
   })
 
   test('detects a crash with few authenticated probes', async () => {
-    const [cluster, a, b] = await start({ credentials: { username: 'node', password: 'secret' } })
+    const [cluster, a, b] = await startSites({
+      credentials: { username: 'node', password: 'secret' },
+    })
     a.asterisk.set('PJSIP/100', 'INUSE')
     await cluster.pass(1000)
     a.asterisk.requests.length = 0
@@ -110,7 +112,7 @@ describe('the link with Asterisk', () => {
   })
 
   test('withdraws the phones of a dead server as INVALID, and other devices as UNKNOWN', async () => {
-    const [cluster, a, b] = await start()
+    const [cluster, a, b] = await startSites()
     for (const device of ['PJSIP/101', 'Custom:agent']) a.asterisk.set(device, 'INUSE')
     await cluster.pass(1000)
     expect(b.asterisk.hint('PJSIP/101')).toBe('INUSE')
@@ -123,7 +125,7 @@ describe('the link with Asterisk', () => {
   })
 
   test('does not overwrite a new message with a count that an overload has delayed', async () => {
-    const [cluster, a, b] = await start({ mailboxStorage: 'separate' })
+    const [cluster, a, b] = await startSites({ mailboxStorage: 'separate' })
     a.asterisk.isOverloaded = true
     a.asterisk.setMailbox('102@default', 1)
     b.asterisk.setMailbox('101@default', 1)
@@ -137,62 +139,62 @@ describe('the link with Asterisk', () => {
 
 describe('a day/night switch', () => {
   test('takes a missed change, unless another server has changed it meanwhile', async () => {
-    const [cluster, a, b] = await start()
-    const routes = (): unknown[] =>
+    const [cluster, a, b] = await startSites()
+    const readSwitchState = (): unknown[] =>
       [a, b].map(({ asterisk }) => asterisk.database.get('DAYNIGHT/C0'))
-    b.asterisk.set(night, 'NOT_INUSE')
+    b.asterisk.set(dayNightDevice, 'NOT_INUSE')
     await cluster.pass(1000)
     a.killNode()
-    a.asterisk.set(night, 'INUSE')
+    a.asterisk.set(dayNightDevice, 'INUSE')
     await cluster.pass(60_000)
     await a.startNode()
     await cluster.pass(10_000)
-    expect(routes()).toEqual(['NIGHT', 'NIGHT'])
+    expect(readSwitchState()).toEqual(['NIGHT', 'NIGHT'])
 
     a.killNode()
-    a.asterisk.set(night, 'NOT_INUSE')
+    a.asterisk.set(dayNightDevice, 'NOT_INUSE')
     for (const state of ['NOT_INUSE', 'INUSE'] as const) {
       await cluster.pass(60_000)
-      b.asterisk.set(night, state)
+      b.asterisk.set(dayNightDevice, state)
     }
     await a.startNode()
     await cluster.pass(10_000)
-    expect(routes()).toEqual(['NIGHT', 'NIGHT'])
+    expect(readSwitchState()).toEqual(['NIGHT', 'NIGHT'])
   })
 
   test('is rewritten until AstDB has its mode', async () => {
-    const [cluster, a, b] = await start({ devicesLocal: /^Custom:DAYNIGHT/ })
-    const routes = (): unknown[] => [
+    const [cluster, a, b] = await startSites({ devicesLocal: /^Custom:DAYNIGHT/ })
+    const readSwitchState = (): unknown[] => [
       b.asterisk.database.get('DAYNIGHT/C10'),
       b.bridge!.status().problems,
     ]
     b.asterisk.hasOldDialplan = true
     a.asterisk.set('Custom:DAYNIGHT10', 'INUSE')
     await cluster.pass(30_000)
-    expect(routes()).toEqual([
+    expect(readSwitchState()).toEqual([
       undefined,
       [expect.stringMatching(/DAYNIGHT\/C10.*lampfield asterisk setup/)],
     ])
     b.asterisk.hasOldDialplan = false
     await cluster.pass(10_000)
-    expect(routes()).toEqual(['NIGHT', []])
+    expect(readSwitchState()).toEqual(['NIGHT', []])
     b.asterisk.database.set('DAYNIGHT/C10', 'DAY')
     await cluster.pass(11_000)
-    expect(routes()).toEqual(['NIGHT', []])
+    expect(readSwitchState()).toEqual(['NIGHT', []])
   })
 
   test('is not delayed by a missing dialplan for follow', async () => {
-    const [cluster, a, b] = await start({ follow: ['dnd'] })
-    b.asterisk.follows = false
+    const [cluster, a, b] = await startSites({ follow: ['dnd'] })
+    b.asterisk.hasFollowDialplan = false
     for (let user = 100; user < 120; user++) a.asterisk.setSwitch('dnd', String(user), 'YES')
     await cluster.pass(1000)
-    a.asterisk.set(night, 'INUSE')
+    a.asterisk.set(dayNightDevice, 'INUSE')
     await cluster.pass(6000)
     expect(b.asterisk.database.get('DAYNIGHT/C0')).toBe('NIGHT')
     expect(b.bridge!.status().problems).toEqual([
       expect.stringMatching(/follow does not answer.*lampfield asterisk setup/),
     ])
-    b.asterisk.follows = true
+    b.asterisk.hasFollowDialplan = true
     await cluster.pass(6000)
     expect([b.asterisk.database.size, b.bridge!.status().problems]).toEqual([21, []])
   })
@@ -202,19 +204,19 @@ describe('an AstDB key of a user', () => {
   test.each([5, 20, 1000, 30_000])(
     'replicates if it is written %i ms after its lamp',
     async (delayMs) => {
-      const [cluster, a, b] = await start({ follow: ['dnd'] })
+      const [cluster, a, b] = await startSites({ follow: ['dnd'] })
       for (const value of ['YES', '']) {
         a.asterisk.setLamp('dnd', '104', value !== '')
         await cluster.pass(delayMs)
         a.asterisk.setKey('dnd', '104', value)
         await cluster.pass(20_000)
         for (const { asterisk, bridge } of [a, b]) {
-          const shown = [
+          const actual = [
             asterisk.database.get('DND/104') ?? '',
             asterisk.device('Custom:DND104'),
             bridge!.status().problems,
           ]
-          expect(shown).toEqual([value, value === '' ? 'UNAVAILABLE' : 'BUSY', []])
+          expect(actual).toEqual([value, value === '' ? 'UNAVAILABLE' : 'BUSY', []])
         }
       }
     },
@@ -224,7 +226,7 @@ describe('an AstDB key of a user', () => {
     ['today', false],
     ['an earlier release', true],
   ])('is found without a lamp change, with the dialplan of %s', async (_, hasOldDialplan) => {
-    const [cluster, a, b] = await start({ follow: ['dnd'] })
+    const [cluster, a, b] = await startSites({ follow: ['dnd'] })
     a.asterisk.hasOldDialplan = hasOldDialplan
     for (let user = 100; user < 140; user++) a.asterisk.setLamp('dnd', String(user), false)
     await cluster.pass(30_000)
@@ -234,7 +236,7 @@ describe('an AstDB key of a user', () => {
   })
 
   test('is a problem while its lamp differs', async () => {
-    const [cluster, a, b] = await start({ follow: ['dnd'] })
+    const [cluster, a, b] = await startSites({ follow: ['dnd'] })
     a.asterisk.hasOldDialplan = true
     a.asterisk.setLamp('dnd', '103', true)
     await cluster.pass(20_000)
@@ -250,7 +252,7 @@ describe('an AstDB key of a user', () => {
   })
 
   test('is a problem while Asterisk does not write it', async () => {
-    const [cluster, a, b] = await start({ follow: ['dnd'] })
+    const [cluster, a, b] = await startSites({ follow: ['dnd'] })
     b.asterisk.isLocked = true
     a.asterisk.setSwitch('dnd', '104', 'YES')
     await cluster.pass(20_000)
@@ -263,7 +265,7 @@ describe('an AstDB key of a user', () => {
   })
 
   test('does not replicate call forwarding without a cluster key', async () => {
-    const [cluster, a, b] = await start({
+    const [cluster, a, b] = await startSites({
       follow: ['dnd', 'forwarding'],
       credentials: { username: 'node', password: 'secret' },
     })
@@ -278,15 +280,15 @@ describe('an AstDB key of a user', () => {
 
 describe('the log of the bridge', () => {
   test('has the rule that decided on each report, at debug level', async () => {
-    const [cluster, a, b] = await start()
+    const [cluster, a, b] = await startSites()
     const lines: string[] = []
     a.onDebug = (line) => lines.push(line)
 
     a.asterisk.set('PJSIP/100', 'INUSE')
     a.asterisk.set('MWI:100@default', 'INUSE')
-    a.asterisk.pass('Local/100@default', 'INUSE')
+    a.asterisk.publishUncached('Local/100@default', 'INUSE')
     await cluster.pass(1000)
-    b.asterisk.set(night, 'INUSE')
+    b.asterisk.set(dayNightDevice, 'INUSE')
     await cluster.pass(1000)
 
     expect(lines).toEqual([
@@ -298,7 +300,7 @@ describe('the log of the bridge', () => {
   })
 
   test('has one line when the disk fills, and one when it recovers', async () => {
-    const [cluster, a, b] = await start()
+    const [cluster, a, b] = await startSites()
     b.asterisk.setMailbox('100@default', 1)
     await cluster.pass(1000)
     b.isDiskFull = true

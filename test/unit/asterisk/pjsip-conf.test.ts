@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { pjsipConf } from '../../../src/asterisk/link/pjsip-conf.ts'
+import { formatPjsipConf } from '../../../src/asterisk/link/pjsip-conf.ts'
 
 const settings = {
   mode: 'bridge',
@@ -10,7 +10,7 @@ const settings = {
 
 describe('the generated sections of pjsip.conf', () => {
   test('refer only to the node and to each other', () => {
-    const block = pjsipConf(settings)
+    const block = formatPjsipConf(settings)
     expect(block).toContain('server_uri=sip:node@127.0.0.1:5070\n')
     expect(block).toContain('match=127.0.0.1:5070\n')
     const sections = new Set([...block.matchAll(/^\[(.+)\]$/gm)].map(([, name]) => name))
@@ -22,13 +22,16 @@ describe('the generated sections of pjsip.conf', () => {
   })
 
   test('match a dedicated loopback address without a port', () => {
-    expect(pjsipConf({ ...settings, sipListen: { host: '127.0.0.70', port: 5070 } })).toContain(
-      'match=127.0.0.70\n',
-    )
+    expect(
+      formatPjsipConf({ ...settings, sipListen: { host: '127.0.0.70', port: 5070 } }),
+    ).toContain('match=127.0.0.70\n')
   })
 
   test('have an auth section with an escaped password', () => {
-    const block = pjsipConf({ ...settings, credentials: { username: 'node', password: 'a;b' } })
+    const block = formatPjsipConf({
+      ...settings,
+      credentials: { username: 'node', password: 'a;b' },
+    })
     expect(block).toContain('auth=node-auth\n')
     expect(block).toContain('username=node\npassword=a\\;b\n')
   })

@@ -2,19 +2,19 @@ import { describe, expect, test } from 'vitest'
 import { formatSip, parseSip } from '../../../src/asterisk/sip/message.ts'
 import { anyString, fc, printable } from '../../support/properties.ts'
 
-const value = printable.map((text) => text.trim())
-const required = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) =>
-  fc.tuple(fc.constant(name), value),
+const headerValue = printable.map((text) => text.trim())
+const requiredHeaders = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) =>
+  fc.tuple(fc.constant(name), headerValue),
 )
-const otherName = fc.oneof(
+const otherHeaderName = fc.oneof(
   fc.stringMatching(/^[a-z][a-z-]{1,12}$/),
   fc.constantFrom('via', 'constructor'),
 )
 const headers = fc
-  .tuple(fc.tuple(...required), fc.array(fc.tuple(otherName, value)))
+  .tuple(fc.tuple(...requiredHeaders), fc.array(fc.tuple(otherHeaderName, headerValue)))
   .map((lists) => lists.flat())
 
-const lengthOf = (body: string) => ['content-length', String(Buffer.byteLength(body))]
+const contentLengthHeader = (body: string) => ['content-length', String(Buffer.byteLength(body))]
 
 describe('a SIP message', () => {
   test('round-trips as a request', () => {
@@ -23,8 +23,13 @@ describe('a SIP message', () => {
 
     fc.assert(
       fc.property(methods, uris, headers, anyString, (method, uri, headers, body) => {
-        const read = parseSip(Buffer.from(formatSip(`${method} ${uri} SIP/2.0`, headers, body)))
-        expect(read).toEqual({ method, uri, headers: [...headers, lengthOf(body)], body })
+        const parsed = parseSip(Buffer.from(formatSip(`${method} ${uri} SIP/2.0`, headers, body)))
+        expect(parsed).toEqual({
+          method,
+          uri,
+          headers: [...headers, contentLengthHeader(body)],
+          body,
+        })
       }),
     )
   })
@@ -33,9 +38,16 @@ describe('a SIP message', () => {
     const statuses = fc.integer({ min: 100, max: 699 })
 
     fc.assert(
-      fc.property(statuses, value, headers, anyString, (status, reason, headers, body) => {
-        const read = parseSip(Buffer.from(formatSip(`SIP/2.0 ${status} ${reason}`, headers, body)))
-        expect(read).toEqual({ status, reason, headers: [...headers, lengthOf(body)], body })
+      fc.property(statuses, headerValue, headers, anyString, (status, reason, headers, body) => {
+        const parsed = parseSip(
+          Buffer.from(formatSip(`SIP/2.0 ${status} ${reason}`, headers, body)),
+        )
+        expect(parsed).toEqual({
+          status,
+          reason,
+          headers: [...headers, contentLengthHeader(body)],
+          body,
+        })
       }),
     )
   })

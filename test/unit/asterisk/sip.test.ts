@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { authorize } from '../../../src/asterisk/sip/digest.ts'
+import { createAuthorizationHeader } from '../../../src/asterisk/sip/digest.ts'
 import {
   formatResponse,
   formatSip,
@@ -9,7 +9,7 @@ import {
 } from '../../../src/asterisk/sip/message.ts'
 
 /** From a real Asterisk 23, with its own spacing. */
-const publish = [
+const publishRequest = [
   'PUBLISH sip:lampfield@127.0.0.1:5070 SIP/2.0',
   'Via: SIP/2.0/UDP 127.0.0.1:5060;rport;branch=z9hG4bKPj719427c3-4f95-4137-a6f3-db327fa89151',
   'From: <sip:lampfield@127.0.0.1>;tag=2b27ed6a-8d26-465d-83d1-e4a37123ec27',
@@ -29,13 +29,13 @@ const publish = [
 
 describe('SIP messages', () => {
   test('a PUBLISH of Asterisk is parsed', () => {
-    const request = parseSip(Buffer.from(publish)) as SipRequest
+    const request = parseSip(Buffer.from(publishRequest)) as SipRequest
     expect(request).toMatchObject({ method: 'PUBLISH', uri: 'sip:lampfield@127.0.0.1:5070' })
     expect(JSON.parse(request.body)).toMatchObject({ device: 'Custom:mystate' })
   })
 
   test('a response copies the headers that identify its request', () => {
-    const request = parseSip(Buffer.from(publish)) as SipRequest
+    const request = parseSip(Buffer.from(publishRequest)) as SipRequest
     const response = parseSip(
       Buffer.from(formatResponse(request, 200, [['sip-etag', 'a']], '127.0.0.1', 5060)),
     )
@@ -50,7 +50,7 @@ describe('SIP messages', () => {
   })
 
   test('compact header names and folded lines are parsed', () => {
-    const text = publish
+    const text = publishRequest
       .replace('Via:', 'v:')
       .replace('Event: ', 'o:\r\n\t')
       .replace('Content-Length:', 'l:')
@@ -61,15 +61,15 @@ describe('SIP messages', () => {
 
   test.each([
     ['', 'no empty line'],
-    [publish.replace('PUBLISH sip', 'PUBLISH  sip'), 'begins with "PUBLISH  sip'],
+    [publishRequest.replace('PUBLISH sip', 'PUBLISH  sip'), 'begins with "PUBLISH  sip'],
     [
-      publish.replace('Content-Length:   103', 'Content-Length: 104'),
+      publishRequest.replace('Content-Length:   103', 'Content-Length: 104'),
       'Content-Length "104" and a body of 103 bytes',
     ],
-    [publish.replace('Content-Length:   103', 'Content-Length: -1'), 'Content-Length "-1"'],
-    [publish.replace(/Call-ID.*\r\n/, ''), 'no call-id header'],
-    [publish.replace('Expires: 60', 'Expires'), 'the header line "Expires" without a name'],
-    [publish + 'x'.repeat(8192), 'at most 8192 are read'],
+    [publishRequest.replace('Content-Length:   103', 'Content-Length: -1'), 'Content-Length "-1"'],
+    [publishRequest.replace(/Call-ID.*\r\n/, ''), 'no call-id header'],
+    [publishRequest.replace('Expires: 60', 'Expires'), 'the header line "Expires" without a name'],
+    [publishRequest + 'x'.repeat(8192), 'at most 8192 are read'],
   ])('malformed message %# is rejected with its reason', (text, error) => {
     expect(() => parseSip(Buffer.from(text))).toThrow(error)
   })
@@ -90,16 +90,16 @@ describe('digest authentication', () => {
     const nonce = '7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v'
     const challenge = `Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=${algorithm}, nonce="${nonce}", opaque="FQhe"`
     const credentials = { username: 'Mufasa', password: 'Circle of Life' }
-    const answer = authorize(challenge, {
+    const authorization = createAuthorizationHeader(challenge, {
       method: 'GET',
       uri: '/dir/index.html',
       credentials,
       cnonce: 'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ',
     })
-    expect(answer).toContain(`response="${response}"`)
-    expect(answer).toContain('opaque="FQhe"')
+    expect(authorization).toContain(`response="${response}"`)
+    expect(authorization).toContain('opaque="FQhe"')
     expect(
-      authorize('Basic realm="asterisk"', { method: 'GET', uri: '/', credentials }),
+      createAuthorizationHeader('Basic realm="asterisk"', { method: 'GET', uri: '/', credentials }),
     ).toBeUndefined()
   })
 })

@@ -1,17 +1,17 @@
 /** What other servers learn of a user of FreePBX, beside the states of her phones. */
 import { describe, expect, test } from 'vitest'
-import { followUsers } from '../../../src/asterisk/state/users.ts'
+import { publishUserDevices } from '../../../src/asterisk/state/users.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { VirtualCluster } from '../../../src/testing.ts'
-import { allAlive } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
-async function twoServers() {
+async function startTwoServers() {
   const cluster = new VirtualCluster({ seed: 1 })
   const [home, other] = (await cluster.add(2)).map(({ node }) => node)
-  followUsers(home!, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
-  followUsers(other!, new Map(), silentLog)
-  await allAlive(cluster)
+  publishUserDevices(home!, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
+  publishUserDevices(other!, new Map(), silentLog)
+  await waitUntilAllAlive(cluster)
   /** An Asterisk reports a state. */
   const report = async (
     device: string,
@@ -23,33 +23,37 @@ async function twoServers() {
       : node.set('device_state', device, state))
     await cluster.pass(100)
   }
-  return { other: other!, report, seen: (device: string) => other!.get('device_state', device) }
+  return {
+    other: other!,
+    report,
+    stateOnOther: (device: string) => other!.get('device_state', device),
+  }
 }
 
 describe('the summary devices of a FreePBX user', () => {
   test('User: aggregates only the phones on her own server', async () => {
-    const { other, report, seen } = await twoServers()
+    const { other, report, stateOnOther } = await startTwoServers()
     await report('DAHDI/1', 'INUSE', other)
     await report('DAHDI/1', 'NOT_INUSE')
-    expect(seen('User:200')).toBe('NOT_INUSE')
+    expect(stateOnOther('User:200')).toBe('NOT_INUSE')
     await report('PJSIP/5001', 'RINGING')
-    expect(seen('User:200')).toBe('RINGING')
+    expect(stateOnOther('User:200')).toBe('RINGING')
     await report('PJSIP/5001', undefined)
     await report('DAHDI/1', undefined)
-    expect(seen('User:200')).toBeUndefined()
+    expect(stateOnOther('User:200')).toBeUndefined()
   })
 
   test('Pause: is in use while a queue of her own server has her paused', async () => {
-    const { other, report, seen } = await twoServers()
-    const pause = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
-    await report(pause(400), 'INUSE', other)
-    expect(seen('Pause:201')).toBeUndefined()
+    const { other, report, stateOnOther } = await startTwoServers()
+    const pauseDevice = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
+    await report(pauseDevice(400), 'INUSE', other)
+    expect(stateOnOther('Pause:201')).toBeUndefined()
     // Asterisk reports its devices in any order.
-    await report(pause(400), 'INUSE')
+    await report(pauseDevice(400), 'INUSE')
     await report('PJSIP/201', 'NOT_INUSE')
-    await report(pause(401), 'NOT_INUSE')
-    expect(seen('Pause:201')).toBe('INUSE')
-    await report(pause(400), 'NOT_INUSE')
-    expect(seen('Pause:201')).toBeUndefined()
+    await report(pauseDevice(401), 'NOT_INUSE')
+    expect(stateOnOther('Pause:201')).toBe('INUSE')
+    await report(pauseDevice(400), 'NOT_INUSE')
+    expect(stateOnOther('Pause:201')).toBeUndefined()
   })
 })

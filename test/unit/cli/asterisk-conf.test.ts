@@ -4,23 +4,23 @@ import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { readAsteriskConf } from '../../../src/cli/setup/inspect/asterisk-conf.ts'
 import { Draft } from '../../../src/cli/files/draft.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 
-const directories = makeDirectory()
+const tempRoot = makeTempDirectory()
 
-function read(files: Readonly<Record<string, string>>) {
-  const directory = mkdtempSync(join(directories, 'etc-'))
+function parseFiles(files: Readonly<Record<string, string>>) {
+  const directory = mkdtempSync(join(tempRoot, 'etc-'))
   for (const [name, text] of Object.entries(files)) {
     mkdirSync(dirname(join(directory, name)), { recursive: true })
     writeFileSync(join(directory, name), text)
   }
-  const { sections, faults } = readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
+  const { sections, errors } = readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
   return [
     ...sections.map(
       ({ name, variables }) =>
-        `${name}: ${variables.map((each) => `${each.name}=${each.value}`).join(' ')}`,
+        `${name}: ${variables.map((variable) => `${variable.name}=${variable.value}`).join(' ')}`,
     ),
-    ...faults.map((fault) => fault.replace(`${directory}/`, '')),
+    ...errors.map((errorMessage) => errorMessage.replace(`${directory}/`, '')),
   ]
 }
 
@@ -35,12 +35,12 @@ describe('the parser for the configuration files of Asterisk', () => {
     ['with a template', '[phone](!)\ntype=endpoint\n[100](Phone)\n'],
     ['with an addition', '[100]\n[100](+)\ntype=endpoint\n#tryinclude none.conf\n'],
   ])('reads a section %s', (_, text) => {
-    expect(read({ 'pjsip.conf': text })).toEqual(['100: type=endpoint'])
+    expect(parseFiles({ 'pjsip.conf': text })).toEqual(['100: type=endpoint'])
   })
 
   test('appends a line with an escaped semicolon to the section that (+type=…) selects', () => {
     const text = '[100]\ntype=endpoint\n[100]\ntype=auth\n[100](+type=auth)\npassword=a\\;b\n'
-    expect(read({ 'pjsip.conf': text })).toEqual([
+    expect(parseFiles({ 'pjsip.conf': text })).toEqual([
       '100: type=endpoint',
       '100: type=auth password=a;b',
     ])
@@ -58,7 +58,10 @@ describe('the parser for the configuration files of Asterisk', () => {
       'sites/a/.old.conf': '[0]',
       'sites/a/1.conf~': '[0]',
     }
-    expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
+    expect(parseFiles({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual([
+      '100: ',
+      '200: ',
+    ])
   })
 
   test.each([
@@ -67,7 +70,7 @@ describe('the parser for the configuration files of Asterisk', () => {
     ['[100](phone)', 'pjsip.conf:2 needs a section [phone] above it'],
     ['[100', 'pjsip.conf:2 lacks the "]"'],
     ['type=endpoint', 'pjsip.conf:2 belongs to no section'],
-  ])('reports the line %s, for which Asterisk would reject the file', (line, fault) => {
-    expect(read({ 'pjsip.conf': `; Phones\n${line}\n` }).at(-1)).toContain(fault)
+  ])('reports the line %s, for which Asterisk would reject the file', (line, errorMessage) => {
+    expect(parseFiles({ 'pjsip.conf': `; Phones\n${line}\n` }).at(-1)).toContain(errorMessage)
   })
 })

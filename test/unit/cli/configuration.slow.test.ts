@@ -1,62 +1,67 @@
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { newClusterKey } from '../../../src/cli/configuration/cluster-key.ts'
+import { generateClusterKeyFile } from '../../../src/cli/configuration/cluster-key.ts'
 import {
   readConfiguration,
-  sampleConf,
+  formatSampleConf,
   type Configuration,
 } from '../../../src/cli/configuration/configuration.ts'
 import { readTokenFile } from '../../../src/control/token.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 
-const directory = makeDirectory()
-const conf = join(directory, 'lampfield.conf')
+const directory = makeTempDirectory()
+const configFile = join(directory, 'lampfield.conf')
 
-function read(
+function parseConfig(
   text: string,
   flags: Readonly<Record<string, unknown>> = {},
   env: NodeJS.ProcessEnv = {},
 ): Configuration {
-  writeFileSync(conf, text)
-  return readConfiguration({ config: conf, ...flags }, env)
+  writeFileSync(configFile, text)
+  return readConfiguration({ config: configFile, ...flags }, env)
 }
 
-const faultsOf = (text: string): string[] =>
-  read(text).faults.map(({ source, sentence }) => `${source.replace(conf, '')} ${sentence}`)
+const errorMessagesOf = (text: string): string[] =>
+  parseConfig(text).errors.map(
+    ({ source, sentence }) => `${source.replace(configFile, '')} ${sentence}`,
+  )
 
 describe('the configuration', () => {
   test('takes a flag over a variable over the file over the default', () => {
     const text = '[general]\ncluster = file\nname = file\nlog_level = warn'
-    const { settings, views, faults } = read(
+    const { settings, settingViews, errors } = parseConfig(
       text,
       { cluster: 'flag' },
       { LAMPFIELD_CLUSTER: 'variable', LAMPFIELD_NAME: 'variable' },
     )
-    expect(faults).toEqual([])
+    expect(errors).toEqual([])
     expect(settings.general).toMatchObject({
       cluster: 'flag',
       name: 'variable',
       logLevel: 'warn',
       heartbeatMs: 1000,
     })
-    const sources = Object.fromEntries(views.map(({ name, source }) => [name, source]))
+    const sources = Object.fromEntries(settingViews.map(({ name, source }) => [name, source]))
     expect(sources).toMatchObject({
       cluster: '--cluster',
       name: 'LAMPFIELD_NAME',
-      log_level: `${conf}:4`,
+      log_level: `${configFile}:4`,
       heartbeat_ms: 'default',
     })
   })
 
   test('has a sample with every default, except that it admits only known hosts', () => {
-    const active = sampleConf().replaceAll(/^;(?! )/gm, '')
-    const [sample, none] = [read(active), read('[general]\nadmit = known')]
-    expect(read('').settings.general.admit).toBe('everyone')
-    expect(read(sampleConf()).settings.general.admit).toBe('known')
-    expect(sample.faults).toEqual([])
-    expect(sample.settings).toEqual(none.settings)
-    expect(sample.views.filter(({ source }) => source === 'default')).toEqual([])
+    const uncommentedSample = formatSampleConf().replaceAll(/^;(?! )/gm, '')
+    const [sample, defaults] = [
+      parseConfig(uncommentedSample),
+      parseConfig('[general]\nadmit = known'),
+    ]
+    expect(parseConfig('').settings.general.admit).toBe('everyone')
+    expect(parseConfig(formatSampleConf()).settings.general.admit).toBe('known')
+    expect(sample.errors).toEqual([])
+    expect(sample.settings).toEqual(defaults.settings)
+    expect(sample.settingViews.filter(({ source }) => source === 'default')).toEqual([])
   })
 
   test('reports each error with its line and remedy', () => {
@@ -74,7 +79,7 @@ hint = 100
 mode = bridge
 [hooks]
 on_change = /bin/no-such-program`
-    expect(faultsOf(text)).toEqual([
+    expect(errorMessagesOf(text)).toEqual([
       expect.stringMatching(/^:7 "cluster" is not a setting: write "name = value"/),
       expect.stringMatching(/^:8 Lampfield does not read #include/),
       expect.stringMatching(/^:2 clustr is unknown: use one of cluster, entity_id/),
@@ -87,26 +92,26 @@ on_change = /bin/no-such-program`
   })
 
   test('refuses a setting that is given twice', () => {
-    expect(faultsOf('[general]\nname = a\nname = b')).toEqual([
+    expect(errorMessagesOf('[general]\nname = a\nname = b')).toEqual([
       ':3 this is set a second time: keep one line',
     ])
   })
 
   test('refuses two hints for one extension', () => {
-    expect(faultsOf('[hints]\nhint = 100, PJSIP/a\nhint = 100@default, PJSIP/b')).toEqual([
+    expect(errorMessagesOf('[hints]\nhint = 100, PJSIP/a\nhint = 100@default, PJSIP/b')).toEqual([
       ':2 100@default has two hints: write all its devices into one',
     ])
   })
 
   test('reports a missing file', () => {
-    expect(readConfiguration({ config: '/nowhere' }, {}).faults).toMatchObject([
+    expect(readConfiguration({ config: '/nowhere' }, {}).errors).toMatchObject([
       { source: '/nowhere', sentence: expect.stringContaining('ENOENT') },
     ])
   })
 
   test('refuses a sip_listen that does not fit the address of Asterisk', () => {
     const faults = (sipListen: string): string[] =>
-      faultsOf(`[asterisk]\nsip_listen = ${sipListen}`)
+      errorMessagesOf(`[asterisk]\nsip_listen = ${sipListen}`)
     expect(faults('127.0.0.1:5060')).toEqual([
       expect.stringMatching(/^:2 sip_listen and asterisk must differ/),
     ])
@@ -119,17 +124,17 @@ on_change = /bin/no-such-program`
   })
 
   test('requires a token for HTTP beyond loopback', () => {
-    expect(faultsOf('[general]\nhttp = 0.0.0.0:8090')).toEqual([
+    expect(errorMessagesOf('[general]\nhttp = 0.0.0.0:8090')).toEqual([
       expect.stringMatching(/^:2 other machines can reach this address: set http_token_file/),
     ])
-    expect(faultsOf('[general]\nhttp = 127.0.0.1:8090')).toEqual([])
+    expect(errorMessagesOf('[general]\nhttp = 127.0.0.1:8090')).toEqual([])
   })
 
   test('accepts an unchanged ais.conf', () => {
-    const { settings, faults } = read(
+    const { settings, errors } = parseConfig(
       `[mwi]\ntype = event_channel\npublish_event = mwi\nsubscribe_event = mwi\n[lamps]\ntype = event_channel\npublish_event = device_state`,
     )
-    expect(faults).toEqual([])
+    expect(errors).toEqual([])
     expect(settings.general).toMatchObject({
       publishEvent: ['mwi', 'device_state'],
       subscribeEvent: ['mwi'],
@@ -137,19 +142,21 @@ on_change = /bin/no-such-program`
   })
 
   test('accepts an unchanged res_corosync.conf', () => {
-    const { settings, faults } = read(
+    const { settings, errors } = parseConfig(
       '[general]\npublish_event => device_state ; lamps\npublish_event = ping',
     )
-    expect(faults).toEqual([])
+    expect(errors).toEqual([])
     expect(settings.general).toMatchObject({ publishEvent: ['device_state'], subscribeEvent: [] })
   })
 
   test('reads hints, patterns and relative paths', () => {
-    writeFileSync(join(directory, 'key'), newClusterKey() + newClusterKey(), { mode: 0o600 })
-    const { settings, faults } = read(
+    writeFileSync(join(directory, 'key'), generateClusterKeyFile() + generateClusterKeyFile(), {
+      mode: 0o600,
+    })
+    const { settings, errors } = parseConfig(
       `[general]\nkey_file = key\n[hints]\nhint = 1234, PJSIP/a&Custom:b,CustomPresence:c\n[reducers]\nlatest = Custom:night*, Custom:x`,
     )
-    expect(faults).toEqual([])
+    expect(errors).toEqual([])
     expect(settings.general.keyFile).toHaveLength(2)
     expect(settings.hints.hint).toEqual([
       ['1234@default', { devices: ['PJSIP/a', 'Custom:b'], presence: ['CustomPresence:c'] }],
@@ -158,22 +165,22 @@ on_change = /bin/no-such-program`
   })
 
   test('refuses a world-readable cluster key', () => {
-    writeFileSync(join(directory, 'open'), newClusterKey())
+    writeFileSync(join(directory, 'open'), generateClusterKeyFile())
     chmodSync(join(directory, 'open'), 0o644)
-    expect(faultsOf('[general]\nkey_file = open')).toEqual([
+    expect(errorMessagesOf('[general]\nkey_file = open')).toEqual([
       expect.stringMatching(/^:2 other users can read the cluster key .*chmod 600/),
     ])
   })
 
   test('warns of an unknown environment variable', () => {
-    expect(read('', {}, { LAMPFIELD_KEYFILE: 'x' }).warnings).toEqual([
+    expect(parseConfig('', {}, { LAMPFIELD_KEYFILE: 'x' }).warnings).toEqual([
       { source: 'LAMPFIELD_KEYFILE', sentence: 'this is not a setting, and has no effect' },
     ])
   })
 
   test('accepts a group-readable key and token, as in a mounted secret', () => {
     writeFileSync(join(directory, 'mounted'), 'ab'.repeat(32), { mode: 0o440 })
-    expect(faultsOf('[general]\nkey_file = mounted')).toEqual([])
+    expect(errorMessagesOf('[general]\nkey_file = mounted')).toEqual([])
     expect(readTokenFile(join(directory, 'mounted'))).toBe('ab'.repeat(32))
   })
 
@@ -182,21 +189,23 @@ on_change = /bin/no-such-program`
     writeFileSync(huge, '', { mode: 0o600 })
     truncateSync(huge, 300e6)
     for (const config of [huge, '/dev/zero']) {
-      expect(readConfiguration({ config }, {}).faults).toEqual([
+      expect(readConfiguration({ config }, {}).errors).toEqual([
         { source: config, sentence: expect.stringContaining('more than 16 MB') },
       ])
     }
-    expect(faultsOf('[general]\nkey_file = huge')).toEqual([
+    expect(errorMessagesOf('[general]\nkey_file = huge')).toEqual([
       expect.stringContaining(`${huge} cannot be read: it has more than 16 MB`),
     ])
     expect(() => readTokenFile(huge)).toThrow(`${huge} cannot be read: it has more than 16 MB`)
-    expect(faultsOf('x\n'.repeat(200_001))).toEqual([
+    expect(errorMessagesOf('x\n'.repeat(200_001))).toEqual([
       expect.stringContaining('more than 200,000 lines'),
     ])
   })
 
   test('refuses a binary file', () => {
-    expect(faultsOf('\x7fELF\x02\0\0\x1b[2J')).toEqual([expect.stringContaining('not a text file')])
+    expect(errorMessagesOf('\x7fELF\x02\0\0\x1b[2J')).toEqual([
+      expect.stringContaining('not a text file'),
+    ])
   })
 
   test('reads 100,000 hints', () => {
@@ -204,6 +213,6 @@ on_change = /bin/no-such-program`
       { length: 100_000 },
       (_, number) => `hint = ${number}@default, PJSIP/${number}&Custom:DND${number}`,
     )
-    expect(read(`[hints]\n${hints.join('\n')}`).settings.hints.hint).toHaveLength(100_000)
+    expect(parseConfig(`[hints]\n${hints.join('\n')}`).settings.hints.hint).toHaveLength(100_000)
   })
 })

@@ -4,26 +4,26 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createNode } from '../../../src/index.ts'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import { bundle } from '../../support/bundle.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
-import { cli, startNode, type StartedNode } from '../../support/cli.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 
-const directory = makeDirectory()
-const data = join(directory, 'data')
-const client = new ControlClient(data)
-const ask = (...words: readonly string[]) => cli([...words, '--data-dir', data])
-let node: StartedNode
+const directory = makeTempDirectory()
+const dataDirectory = join(directory, 'data')
+const client = new ApiClient(dataDirectory)
+const runCli = (...words: readonly string[]) => cli([...words, '--data-dir', dataDirectory])
+let node: DaemonProcess
 
 beforeAll(async () => {
   const config = join(directory, 'lampfield.conf')
   writeFileSync(config, '[reducers]\nlatest = Custom:night\n')
-  node = await startNode(data, ['--config', config])
+  node = await startNode(dataDirectory, ['--config', config])
 })
 afterAll(() => node.stop())
 
 describe('warnings of data loss', () => {
-  test.runIf(has('root', 'mount'))(
+  test.runIf(hasPrerequisites('root', 'mount'))(
     'db export fails when the disk takes only a part of its output',
     async (t) => {
       await client.importValues(
@@ -38,14 +38,14 @@ describe('warnings of data loss', () => {
       t.onTestFinished(() => void execFileSync('umount', [disk]))
 
       // The check waits until the node has joined.
-      await cli(['check', '--data-dir', data])
+      await cli(['check', '--data-dir', dataDirectory])
       const command = [
         process.execPath,
         await bundle('src/cli/main.ts'),
         'db',
         'export',
         '--data-dir',
-        data,
+        dataDirectory,
       ]
       const { status, stderr } = spawnSync('sh', ['-c', '"$@" >values.csv', 'sh', ...command], {
         cwd: disk,
@@ -57,16 +57,16 @@ describe('warnings of data loss', () => {
   )
 
   test('unset says when it deletes on all servers', async () => {
-    for (const device of ['Custom:night', 'Custom:door']) await ask('set', device, 'INUSE')
-    await ask('mwi', 'set', '100', '1')
+    for (const device of ['Custom:night', 'Custom:door']) await runCli('set', device, 'INUSE')
+    await runCli('mwi', 'set', '100', '1')
 
-    expect(await ask('unset', 'Custom:door')).toEqual({ code: 0, out: '', err: '' })
-    expect(await ask('unset', 'Custom:night')).toEqual({
+    expect(await runCli('unset', 'Custom:door')).toEqual({ code: 0, out: '', err: '' })
+    expect(await runCli('unset', 'Custom:night')).toEqual({
       code: 0,
       out: 'deleted Custom:night on all servers\n',
       err: '',
     })
-    expect(await ask('mwi', 'unset', '100')).toEqual({
+    expect(await runCli('mwi', 'unset', '100')).toEqual({
       code: 0,
       out: 'deleted 100@default on all servers\n',
       err: '',
@@ -86,7 +86,7 @@ describe('warnings of data loss', () => {
     await expect.poll(() => client.mailbox('200@default')).toBeDefined()
     await other.stop()
 
-    expect(await ask('forget', 'lyon')).toEqual({
+    expect(await runCli('forget', 'lyon')).toEqual({
       code: 0,
       out: 'deleted its mailboxes on all servers: 200@default\n',
       err: '',

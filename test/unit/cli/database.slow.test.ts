@@ -3,16 +3,16 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { LampfieldError } from '../../../src/index.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 import { fc } from '../../support/properties.ts'
 import { sharedKey, sharedValue } from '../../support/shared-values.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
 
-const file = join(makeDirectory(), 'values')
-let served: ServedNode
-beforeEach(async () => void (served = await ServedNode.start('alpha')))
+const file = join(makeTempDirectory(), 'values')
+let served: NodeWithApi
+beforeEach(async () => void (served = await NodeWithApi.start('alpha')))
 afterEach(async () => {
   vi.restoreAllMocks()
   await served[Symbol.asyncDispose]()
@@ -20,23 +20,23 @@ afterEach(async () => {
 
 const lampfield = (...args: string[]): Promise<CliResult> =>
   cli([...args, '--data-dir', served.directory])
-const shared = ({ node }: ServedNode = served): Record<string, string> =>
+const sharedValues = ({ node }: NodeWithApi = served): Record<string, string> =>
   Object.fromEntries(node.list('shared_db').map(({ key, value }) => [key, value]))
 const put = (values: Record<string, string>): Promise<unknown> =>
   Promise.all(
     Object.entries(values).map(([key, value]) => served.node.set('shared_db', key, value)),
   )
-const csv = (count: number, family = 'n'): string =>
+const createCsv = (count: number, family = 'n'): string =>
   `key,value\n${Array.from({ length: count }, (_, number) => `${family}/${number},${number}\n`).join('')}`
 
-function imports(content: string | Uint8Array, ...args: string[]): Promise<CliResult> {
+function runImport(content: string | Uint8Array, ...args: string[]): Promise<CliResult> {
   writeFileSync(file, content)
   return lampfield('db', 'import', file, ...args)
 }
 
 describe('db export', () => {
   test('escapes with an apostrophe what a spreadsheet would run or convert', async () => {
-    const changed = [
+    const valuesToEscape = [
       '=1+1',
       '+4930123',
       '-1',
@@ -51,12 +51,12 @@ describe('db export', () => {
       'May 1',
       'sept-2',
     ]
-    await put(Object.fromEntries(changed.map((value, at) => [`a/${10 + at}`, value])))
+    await put(Object.fromEntries(valuesToEscape.map((value, index) => [`a/${10 + index}`, value])))
     await put({ '=b/1': 'x', 'desk/104': 'Zoë', 'desk/105': 'x;=1+1', 'desk/106': 'Smith, "Jo"' })
     expect((await lampfield('db', 'export')).out.split('\n')).toEqual([
       'key,value,expires',
       "'=b/1,x,",
-      ...changed.map((value, at) => `a/${10 + at},'${value},`),
+      ...valuesToEscape.map((value, index) => `a/${10 + index},'${value},`),
       'desk/104,Zoë,',
       `desk/105,"x;'=1+1",`,
       'desk/106,"Smith, ""Jo""",',
@@ -71,12 +71,12 @@ describe('db export', () => {
       const values = Object.fromEntries(fc.sample(fc.tuple(sharedKey, sharedValue), 5000))
       await put(values)
       const { out } = await lampfield(...command.split(' '))
-      await using other = await ServedNode.start('beta')
+      await using other = await NodeWithApi.start('beta')
       expect(await cli(['db', 'import', '-', '--node', other.url], out)).toMatchObject({
         code: 0,
         err: '',
       })
-      expect(shared(other)).toEqual(values)
+      expect(sharedValues(other)).toEqual(values)
     },
   )
 })
@@ -84,7 +84,7 @@ describe('db export', () => {
 describe('db import', () => {
   const values = { 'cidname/5551234': 'Zoë’s, 5 €', 'desk/104': '007', 'desk/105': '' }
   const rows = [['key', 'value'], ...Object.entries(values)]
-  const table = (separator: string): string =>
+  const formatTable = (separator: string): string =>
     rows
       .map(
         (row) =>
@@ -92,7 +92,7 @@ describe('db import', () => {
       )
       .join('')
   const formats = {
-    CSV: table(','),
+    CSV: formatTable(','),
     JSON: JSON.stringify(
       rows.slice(1).map(([key, value]) => ({ key, value })),
       undefined,
@@ -104,7 +104,7 @@ describe('db import', () => {
 3 results found.
 `,
   }
-  const saved: Record<string, (text: string) => string | Uint8Array> = {
+  const fileVariants: Record<string, (text: string) => string | Uint8Array> = {
     'as it is': (text) => text,
     'with a byte-order mark and CRLF': (text) => `\ufeff${text.replaceAll('\n', '\r\n')}`,
     'with a title': (text) => `Keys and values, 2021\n\n${text}`,
@@ -117,14 +117,16 @@ describe('db import', () => {
 
   test.each<readonly [string, string | Uint8Array]>([
     ...Object.entries(formats).flatMap(([format, text]) =>
-      Object.entries(saved).map(([how, save]) => [`${format} ${how}`, save(text)] as const),
+      Object.entries(fileVariants).map(
+        ([variant, encode]) => [`${format} ${variant}`, encode(text)] as const,
+      ),
     ),
     ...[';', '\t', '|', ' , '].map(
-      (separator) => [`CSV with ${JSON.stringify(separator)}`, table(separator)] as const,
+      (separator) => [`CSV with ${JSON.stringify(separator)}`, formatTable(separator)] as const,
     ),
     [
       'CSV with a title and empty rows',
-      `sep=;\nDesks/phones: all\n"Values of the 5" desks;\n;\n${table(';').replaceAll('\n', ';\n;;\n')}`,
+      `sep=;\nDesks/phones: all\n"Values of the 5" desks;\n;\n${formatTable(';').replaceAll('\n', ';\n;;\n')}`,
     ],
     [
       'CSV with other columns',
@@ -142,19 +144,19 @@ describe('db import', () => {
     const err = title.endsWith('Windows-1252')
       ? expect.stringContaining('was read as Windows-1252')
       : ''
-    expect(await imports(content)).toEqual({ code: 0, out: 'imported 3 values\n', err })
-    expect(shared()).toEqual(values)
+    expect(await runImport(content)).toEqual({ code: 0, out: 'imported 3 values\n', err })
+    expect(sharedValues()).toEqual(values)
   })
 
   test('reads the CSV of the manual', async () => {
-    await imports(example('import-formats.md', 'family,key,value'))
-    expect(shared()).toEqual({ 'desk/104': '5001', 'cidname/5551234': 'Smith, Jo' })
+    await runImport(example('import-formats.md', 'family,key,value'))
+    expect(sharedValues()).toEqual({ 'desk/104': '5001', 'cidname/5551234': 'Smith, Jo' })
   })
 
   test("preserves colons in the keys and values of Asterisk's listing", async () => {
     const long = `a/${'b:'.repeat(30)}c`
-    await imports(`${'/a/b: c'.padEnd(50)}: d: e\n/${long}: sip:1\n/a/short: f: g\n`)
-    expect(shared()).toEqual({ 'a/b: c': 'd: e', [long]: 'sip:1', 'a/short': 'f: g' })
+    await runImport(`${'/a/b: c'.padEnd(50)}: d: e\n/${long}: sip:1\n/a/short: f: g\n`)
+    expect(sharedValues()).toEqual({ 'a/b: c': 'd: e', [long]: 'sip:1', 'a/short': 'f: g' })
   })
 
   test.each([
@@ -181,8 +183,8 @@ describe('db import', () => {
     ['a/1 x\n', 1, 'the header key,value'],
     ['', 1, 'empty'],
   ])('refuses the whole file with the line of the error (%#)', async (content, line, reason) => {
-    const { code, out, err } = await imports(content)
-    expect([code, out, shared()]).toEqual([2, '', {}])
+    const { code, out, err } = await runImport(content)
+    expect([code, out, sharedValues()]).toEqual([2, '', {}])
     expect(err.split('\n')).toEqual([
       expect.stringContaining(`${file}:${line}: `),
       'lampfield: nothing was imported',
@@ -194,40 +196,45 @@ describe('db import', () => {
   test('answers briefly for a file that is missing, too large or full of errors', async () => {
     expect((await lampfield('db', 'import', `${file}.old`)).err).toContain('there is no such file')
     expect((await lampfield('db', 'import', '/dev/zero')).err).toContain('more than 50 MB')
-    expect((await imports(csv(250_001))).err).toContain('more than 250,000 values')
-    expect((await imports(csv(30, '/'))).err).toMatch(
+    expect((await runImport(createCsv(250_001))).err).toContain('more than 250,000 values')
+    expect((await runImport(createCsv(30, '/'))).err).toMatch(
       /^(.*a family and a key.*\n){10}.*and 20 more errors\n.*nothing was imported\n$/,
     )
   })
 
   test('writes nothing over HTTP if one value is refused', async () => {
-    const wrong = served.client.importValues([
+    const invalidImport = served.client.importValues([
       { key: 'a/1', value: 'x' },
       { key: 'a/2', value: '\n' },
     ])
-    await expect(wrong).rejects.toMatchObject({
+    await expect(invalidImport).rejects.toMatchObject({
       code: 'invalid-argument',
       message: expect.stringContaining('value 2'),
     })
-    expect(shared()).toEqual({})
+    expect(sharedValues()).toEqual({})
   })
 
   test('writes nothing unless all values fit below entries_max', async () => {
-    await using small = await ServedNode.start('small', [], { entriesMax: 1000 })
-    const importsThere = (text: string): Promise<CliResult> =>
+    await using small = await NodeWithApi.start('small', [], { entriesMax: 1000 })
+    const importIntoSmall = (text: string): Promise<CliResult> =>
       cli(['db', 'import', '-', '--data-dir', small.directory], text)
-    const room = 899 - small.node.stats()['entries']!
-    expect(await importsThere(csv(room + 1))).toMatchObject({
+    const freeEntries = 899 - small.node.stats()['entries']!
+    expect(await importIntoSmall(createCsv(freeEntries + 1))).toMatchObject({
       code: 1,
       err: expect.stringContaining('entries_max (1000)'),
     })
-    expect(shared(small)).toEqual({})
-    const both = await Promise.all([importsThere(csv(room, 'a')), importsThere(csv(room, 'b'))])
+    expect(sharedValues(small)).toEqual({})
+    const results = await Promise.all([
+      importIntoSmall(createCsv(freeEntries, 'a')),
+      importIntoSmall(createCsv(freeEntries, 'b')),
+    ])
     expect([
-      both.map(({ code }) => code).sort((a, b) => a - b),
-      Object.keys(shared(small)).length,
-    ]).toEqual([[0, 1], room])
-    expect((await importsThere(csv(room, both[0].code === 0 ? 'a' : 'b'))).code).toBe(0)
+      results.map(({ code }) => code).sort((a, b) => a - b),
+      Object.keys(sharedValues(small)).length,
+    ]).toEqual([[0, 1], freeEntries])
+    expect(
+      (await importIntoSmall(createCsv(freeEntries, results[0].code === 0 ? 'a' : 'b'))).code,
+    ).toBe(0)
     await small.node.set('device_state', 'PJSIP/new', 'INUSE')
   })
 
@@ -236,18 +243,18 @@ describe('db import', () => {
     const { out } = await lampfield('db', 'export')
     await put({ 'desk/2': 'new', 'desk/3': 'new', 'desks/1': 'new' })
     await lampfield('db', 'del', 'desk', '1')
-    expect(await imports(out, 'Desk')).toMatchObject({
+    expect(await runImport(out, 'Desk')).toMatchObject({
       code: 2,
       err: expect.stringContaining('desk/1 is not in the family Desk'),
     })
-    expect(await imports(out, 'room')).toMatchObject({
+    expect(await runImport(out, 'room')).toMatchObject({
       code: 2,
       err: expect.stringContaining('no value of the family room'),
     })
-    expect((await imports(`${out}other/1,${'x'.repeat(1001)}\n`, 'desk')).out).toBe(
+    expect((await runImport(`${out}other/1,${'x'.repeat(1001)}\n`, 'desk')).out).toBe(
       'imported 2 values\n',
     )
-    expect(shared()).toEqual({
+    expect(sharedValues()).toEqual({
       'desk/1': 'old',
       'desk/2': 'old',
       'desk/3': 'new',
@@ -260,10 +267,10 @@ describe('db import', () => {
     const { out } = await lampfield('db', 'export')
     expect(out).toContain("CF/104,'0900123")
     await lampfield('db', 'deltree', 'CF')
-    expect((await imports(out)).out).toBe(
+    expect((await runImport(out)).out).toBe(
       'imported 1 value\nskipped 1 call forwarding: the family CF can be set only in Asterisk\n',
     )
-    expect(shared()).toEqual({ 'desk/104': '5001' })
+    expect(sharedValues()).toEqual({ 'desk/104': '5001' })
   })
 
   test('honours expiry times, and skips values that have expired', async () => {
@@ -275,10 +282,10 @@ describe('db import', () => {
       inAnHour.toLocaleString('sv'),
       inAnHour.getTime(),
     ]
-    const { out } = await imports(
-      `key,value,expires\n${times.map((time, at) => `a/${at},x,${time}\n`).join('')}`,
+    const { out } = await runImport(
+      `key,value,expires\n${times.map((time, index) => `a/${index},x,${time}\n`).join('')}`,
     )
-    expect([out, Object.keys(shared())]).toEqual([
+    expect([out, Object.keys(sharedValues())]).toEqual([
       'imported 3 values\nskipped 1 expired value\n',
       ['a/1', 'a/2', 'a/3'],
     ])
@@ -288,8 +295,8 @@ describe('db import', () => {
   })
 
   test('replicates 100,000 values, with progress', async () => {
-    await using other = await ServedNode.start('beta', [served])
-    const { out, err } = await imports(csv(100_000))
+    await using other = await NodeWithApi.start('beta', [served])
+    const { out, err } = await runImport(createCsv(100_000))
     expect(out).toBe('imported 100,000 values\n')
     expect(err).toMatch(/^10,000 of 100,000 values\n(.*\n){8}100,000 of 100,000 values\n$/)
     await other.node.until(() => other.node.snapshot('shared_db').size === 100_000)
@@ -307,7 +314,7 @@ describe('db import', () => {
       signal: stop.signal,
     })
     stop.abort()
-    await expect.poll(() => Object.keys(shared()).length).toBe(5000)
+    await expect.poll(() => Object.keys(sharedValues()).length).toBe(5000)
   })
 
   test('fails when the node stops halfway', async () => {
@@ -315,7 +322,7 @@ describe('db import', () => {
       'change',
       ({ detail }) => void (detail.key === 'n/600' && served.server.stop()),
     )
-    expect(await imports(csv(5000))).toMatchObject({
+    expect(await runImport(createCsv(5000))).toMatchObject({
       code: 1,
       out: '',
       err: expect.stringContaining('repeat the command'),
@@ -328,20 +335,20 @@ describe('db import', () => {
       await set(...args)
       throw new LampfieldError('not-kept', 'make room on the disk')
     })
-    expect(await imports(csv(2000))).toMatchObject({
+    expect(await runImport(createCsv(2000))).toMatchObject({
       code: 1,
       err: expect.stringMatching(/all values were changed.*make room/),
     })
-    expect(Object.keys(shared())).toHaveLength(2000)
+    expect(Object.keys(sharedValues())).toHaveLength(2000)
   })
 })
 
 describe('db deltree', () => {
   test('deletes exactly one family, on all servers', async () => {
-    await using other = await ServedNode.start('beta', [served])
+    await using other = await NodeWithApi.start('beta', [served])
     await other.node.set('shared_db', 'user/1/name', 'x')
     await put({ 'user/1/desk': 'x', 'user/10/desk': 'x', 'users/1': 'x' })
-    await expect.poll(() => Object.keys(shared())).toHaveLength(4)
+    await expect.poll(() => Object.keys(sharedValues())).toHaveLength(4)
     for (const family of ['', '/']) expect((await lampfield('db', 'deltree', family)).code).toBe(2)
     expect(await lampfield('db', 'deltree', '*')).toEqual({
       code: 1,
@@ -350,7 +357,7 @@ describe('db deltree', () => {
     })
     expect((await lampfield('db', 'deltree', 'user', '1')).out).toBe('deleted 2 values\n')
     expect((await lampfield('db', 'deltree', '/user/')).out).toBe('deleted 1 value\n')
-    await expect.poll(() => shared(other)).toEqual({ 'users/1': 'x' })
+    await expect.poll(() => sharedValues(other)).toEqual({ 'users/1': 'x' })
   })
 })
 
@@ -384,7 +391,7 @@ describe('the console', () => {
       ['console', '--data-dir', served.directory],
       dialogue.map(([line]) => `${line}\n`).join(''),
     )
-    expect(out).toBe(dialogue.map(([, answer]) => `${answer}\n`).join(''))
+    expect(out).toBe(dialogue.map(([, response]) => `${response}\n`).join(''))
     expect(await lampfield('-rx', 'database get cidname 5551234')).toEqual({
       code: 1,
       out: 'Database entry not found.\n',
@@ -433,16 +440,16 @@ describe('the expiry time of a value', () => {
   })
 
   test('survives replication, export and import', async () => {
-    await using writer = await ServedNode.start('beta', [served])
+    await using writer = await NodeWithApi.start('beta', [served])
     const inEightHours = expect.closeTo(Date.now() + 8 * 3_600_000, -5)
     await cli(['db', 'put', 'desk', '104', '5001', '--data-dir', writer.directory])
     await cli(['db', 'put', 'visitor', '1', 'lobby', '--for', '8h', '--data-dir', writer.directory])
-    await expect.poll(() => Object.keys(shared())).toHaveLength(2)
+    await expect.poll(() => Object.keys(sharedValues())).toHaveLength(2)
     const { expiresAt } = served.node.explain('shared_db', 'visitor/1')
     expect(expiresAt).toEqual(inEightHours)
     await expectShown(expiresAt!)
     for (const command of ['db export', 'db show --json']) {
-      await using other = await ServedNode.start('gamma')
+      await using other = await NodeWithApi.start('gamma')
       await cli(
         ['db', 'import', '-', '--data-dir', other.directory],
         (await lampfield(...command.split(' '))).out,

@@ -12,25 +12,25 @@ import {
 import { join } from 'node:path'
 import { afterAll, describe, expect, test, vi } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
-import { ServedNode } from '../../support/served-node.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { cli, startNode, type CliResult } from '../../support/cli.ts'
 
-const directory = makeDirectory()
-const conf = join(directory, 'lampfield.conf')
-const served = await ServedNode.start('messages')
+const directory = makeTempDirectory()
+const configFile = join(directory, 'lampfield.conf')
+const served = await NodeWithApi.start('messages')
 await served.node.settled()
 afterAll(() => served[Symbol.asyncDispose]())
 
-const ask = (...args: string[]): Promise<CliResult> =>
+const runCli = (...args: string[]): Promise<CliResult> =>
   cli([...args, '--data-dir', served.directory])
 
-function check(text: string, ...flags: string[]): Promise<CliResult> {
-  writeFileSync(conf, text)
-  return cli(['config', 'check', conf, ...flags])
+function checkConfig(text: string, ...flags: string[]): Promise<CliResult> {
+  writeFileSync(configFile, text)
+  return cli(['config', 'check', configFile, ...flags])
 }
 
-function hookWith(text: string): string {
+function writeHook(text: string): string {
   const file = join(mkdtempSync(join(directory, 'hook-')), 'hook')
   writeFileSync(file, text, { mode: 0o755 })
   return file
@@ -38,25 +38,29 @@ function hookWith(text: string): string {
 
 describe('config check', () => {
   test('suggests peer for peers with an address', async () => {
-    const warning = `${conf}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
-    expect(await check('[general]\npeers = 10.0.0.2')).toMatchObject({ code: 0, out: warning })
+    const warning = `${configFile}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
+    expect(await checkConfig('[general]\npeers = 10.0.0.2')).toMatchObject({
+      code: 0,
+      out: warning,
+    })
   })
 
   test('calls peers with the peer IDs of 0.1 obsolete', async () => {
     expect(
-      (await check(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`)).out,
+      (await checkConfig(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`))
+        .out,
     ).toContain('remove the line')
   })
 
   test('prints 20 errors and counts the rest', async () => {
     const text = `[general]\n${'colour = red\n'.repeat(500)}`
-    const { code, out } = await check(text)
+    const { code, out } = await checkConfig(text)
     expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([
       1,
       [expect.stringContaining(':21: colour'), 'and 480 more errors'],
     ])
-    expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more errors\n$/)
-    expect(JSON.parse((await check(text, '--json')).out)).toHaveLength(500)
+    expect((await cli(['start', '--config', configFile])).err).toMatch(/and 480 more errors\n$/)
+    expect(JSON.parse((await checkConfig(text, '--json')).out)).toHaveLength(500)
   })
 
   test.for([
@@ -66,13 +70,13 @@ describe('config check', () => {
     ['#!/usr/bin/no-python\n', /cannot run: its interpreter \/usr\/bin\/no-python does not exist/],
     ['#! /bin/sh -e\ntrue\n', /is correct/],
   ] as const)('checks the first line of the hook %j', async ([text, message]) => {
-    const { code, out } = await check(`[hooks]\non_change = ${hookWith(text)}`)
+    const { code, out } = await checkConfig(`[hooks]\non_change = ${writeHook(text)}`)
     expect(out).toMatch(message)
     expect(code).toBe(Number(message.source.includes('cannot')))
   })
 
   test('checks the hook for alarms too', async () => {
-    const { out } = await check(`[hooks]\non_alarm = ${hookWith('#!/bin/sh\r\n')}`)
+    const { out } = await checkConfig(`[hooks]\non_alarm = ${writeHook('#!/bin/sh\r\n')}`)
     expect(out).toMatch(/:2: .* cannot run: it has Windows line endings/)
   })
 })
@@ -81,7 +85,7 @@ describe('a mistake at the command line', () => {
   test.for([17_000, 1_000_000])(
     'a value of %d characters is refused as too long',
     async (length) => {
-      const { code, err } = await ask('db', 'put', 'desk', '104', 'x'.repeat(length))
+      const { code, err } = await runCli('db', 'put', 'desk', '104', 'x'.repeat(length))
       expect([code, err]).toEqual([
         2,
         expect.stringMatching(/a value (has )?at most 1000 characters/),
@@ -91,20 +95,20 @@ describe('a mistake at the command line', () => {
 
   test('blanks pasted with a device name create no second device', async () => {
     for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) {
-      await ask('set', name, 'INUSE')
+      await runCli('set', name, 'INUSE')
     }
     expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
     // An earlier release kept them.
     await served.node.set('device_state', 'Custom:y ', 'BUSY')
-    expect((await ask('get', 'Custom:y ')).out).toBe('BUSY\n')
-    await ask('unset', 'Custom:y ')
+    expect((await runCli('get', 'Custom:y ')).out).toBe('BUSY\n')
+    await runCli('unset', 'Custom:y ')
     expect(await served.client.deviceStates('*y*')).toEqual([])
   })
 
   test('--for accepts combined units', async () => {
     const set = vi.spyOn(served.node, 'set')
     for (const duration of ['1h30m', '1H 30M', '90m']) {
-      expect(await ask('set', 'Custom:backup', 'INUSE', '--for', duration)).toMatchObject({
+      expect(await runCli('set', 'Custom:backup', 'INUSE', '--for', duration)).toMatchObject({
         code: 0,
       })
       expect(set).toHaveBeenLastCalledWith('device_state', 'Custom:backup', 'INUSE', {
@@ -114,7 +118,7 @@ describe('a mistake at the command line', () => {
   })
 
   test('--for beyond its limit is refused with the range', async () => {
-    const { code, err } = await ask('set', 'Custom:backup', 'INUSE', '--for', '30d')
+    const { code, err } = await runCli('set', 'Custom:backup', 'INUSE', '--for', '30d')
     expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 24d, not 30d')])
   })
 
@@ -130,20 +134,20 @@ describe('a mistake at the command line', () => {
   test('asterisk setup without Asterisk says to install it', async (t) => {
     vi.stubEnv('PATH', directory)
     t.onTestFinished(() => void vi.unstubAllEnvs())
-    writeFileSync(conf, '')
-    expect((await cli(['asterisk', 'setup', '--dry-run', '--config', conf])).err).toMatch(
+    writeFileSync(configFile, '')
+    expect((await cli(['asterisk', 'setup', '--dry-run', '--config', configFile])).err).toMatch(
       /asterisk is not in PATH: install Asterisk/,
     )
   })
 
   test('asterisk status without a bridge suggests the setup', async () => {
-    expect((await ask('asterisk', 'status')).err).toMatch(
+    expect((await runCli('asterisk', 'status')).err).toMatch(
       /no bridge to an Asterisk: run "lampfield asterisk setup"/,
     )
   })
 
   test('explain says that an unknown device has no state', async () => {
-    expect((await ask('explain', 'PJSIP/300')).out).toMatch(/^PJSIP\/300 has no state\. /)
+    expect((await runCli('explain', 'PJSIP/300')).out).toMatch(/^PJSIP\/300 has no state\. /)
   })
 
   test.for([
@@ -154,7 +158,7 @@ describe('a mistake at the command line', () => {
     ['Room', 'there is no family Room: case matters, and there is a key room/1'],
   ] as const)('"db export %s" warns of the unknown family', async ([family, warning]) => {
     await served.node.set('shared_db', 'room/1', 'x')
-    expect(await ask('db', 'export', family)).toEqual({
+    expect(await runCli('db', 'export', family)).toEqual({
       code: 0,
       out: 'key,value,expires\n',
       err: `lampfield: warning: ${warning}\n`,
@@ -162,7 +166,7 @@ describe('a mistake at the command line', () => {
   })
 
   test('a device without a provider is set, with a suggestion of Custom:', async () => {
-    expect(await ask('set', 'night', 'INUSE')).toEqual({
+    expect(await runCli('set', 'night', 'INUSE')).toEqual({
       code: 0,
       out: '',
       err: expect.stringContaining('Custom:night'),
@@ -178,51 +182,53 @@ describe('reports on the cluster', () => {
       members: [],
       alarms: ['No other server was discovered'],
     })
-    expect(await ask('check')).toMatchObject({
+    expect(await runCli('check')).toMatchObject({
       code: 0,
       out: 'note: No other server was discovered\nno other server is known\n',
     })
   })
 
   test('members on a single server prints a note, unless an earlier release omits the details', async () => {
-    await using single = await ServedNode.start('single')
+    await using single = await NodeWithApi.start('single')
     const members = async (): Promise<string> =>
       (await cli(['members', '--data-dir', single.directory])).out
     const { alarmDetails: _, ...self } = single.node.members()[0]!
     const sentence = 'No other server was discovered'
-    const earlier = { ...self, alarms: [sentence] }
+    const earlierReleaseMember = { ...self, alarms: [sentence] }
     const alarmDetails = [{ kind: 'unheard', subject: '', entity: self.entity, sentence }] as const
 
-    const spy = vi.spyOn(single.node, 'members').mockReturnValue([{ ...earlier, alarmDetails }])
+    const spy = vi
+      .spyOn(single.node, 'members')
+      .mockReturnValue([{ ...earlierReleaseMember, alarmDetails }])
     expect(await members()).toContain(`\nnote: ${sentence}\n`)
 
-    spy.mockReturnValue([earlier])
+    spy.mockReturnValue([earlierReleaseMember])
     expect(await members()).toContain(`\nalarm: ${sentence}\n`)
   })
 
   test('members says why a killed server is dead', async (t) => {
-    await using here = await ServedNode.start('here')
-    const flags = ['--name', 'pbx2', '--cluster', here.node.cluster]
-    const peer = ['--peer', here.node.addresses()[0]!]
+    await using local = await NodeWithApi.start('here')
+    const flags = ['--name', 'pbx2', '--cluster', local.node.cluster]
+    const peer = ['--peer', local.node.addresses()[0]!]
     const pbx2 = await startNode(join(directory, 'killed'), [...flags, ...peer])
     t.onTestFinished(async () => void (await pbx2.stop('SIGKILL')))
-    const ask = (...args: string[]) => cli([...args, '--data-dir', here.directory])
-    await expect.poll(() => ask('check', '--others', '1')).toMatchObject({ code: 0 })
+    const runCli = (...args: string[]) => cli([...args, '--data-dir', local.directory])
+    await expect.poll(() => runCli('check', '--others', '1')).toMatchObject({ code: 0 })
 
     await pbx2.stop('SIGKILL')
 
     await expect
-      .poll(async () => (await ask('members')).out)
+      .poll(async () => (await runCli('members')).out)
       .toContain('\npbx2 is dead: its port is closed\n')
   })
 })
 
 describe('the daemon', () => {
   test('logs why a hook cannot start, and keeps running', async (t) => {
-    const [hook, data] = [hookWith('#!/bin/sh\r\ntrue\r\n'), join(directory, 'data')]
+    const [hook, data] = [writeHook('#!/bin/sh\r\ntrue\r\n'), join(directory, 'data')]
     mkdirSync(data)
-    writeFileSync(conf, `[hooks]\non_change = ${hook}`)
-    const node = await startNode(data, ['--config', conf])
+    writeFileSync(configFile, `[hooks]\non_change = ${hook}`)
+    const node = await startNode(data, ['--config', configFile])
     t.onTestFinished(() => void node.process.kill('SIGKILL'))
     await cli(['set', 'Custom:a', 'INUSE', '--data-dir', data])
     await expect.poll(node.log).toMatch(/failed for device_state Custom:a: /)
@@ -239,7 +245,7 @@ describe('the daemon', () => {
   })
 
   test('advises chown after a run as root', async (t) => {
-    if (!has('root')) t.skip()
+    if (!hasPrerequisites('root')) t.skip()
     const nobody = 65_534
     const data = join(directory, 'service')
     chmodSync(directory, 0o755)

@@ -4,12 +4,12 @@ import { describe, expect, test } from 'vitest'
 import { readClusterKeys } from '../../../src/cli/configuration/cluster-key.ts'
 import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
 import { readTokenFile } from '../../../src/control/token.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 /** The same text as editors of other systems save it. */
-const saved: Readonly<Record<string, (text: string) => Buffer>> = {
+const fileVariants: Readonly<Record<string, (text: string) => Buffer>> = {
   'as it is': (text) => Buffer.from(text),
   'with a byte-order mark': (text) => Buffer.from(`\ufeff${text}`),
   'in UTF-16': (text) => Buffer.from(`\ufeff${text}`, 'utf16le'),
@@ -22,34 +22,34 @@ const saved: Readonly<Record<string, (text: string) => Buffer>> = {
   'with comments': (text) => Buffer.from(`# ours\n; since May\n${text}`),
 }
 
-function write(content: Buffer | string): string {
+function writeTempFile(content: Buffer | string): string {
   const file = join(directory, 'file')
   writeFileSync(file, content, { mode: 0o600 })
   return file
 }
 
-function read(content: Buffer | string) {
-  const config = write(content)
-  const { settings, faults, warnings } = readConfiguration({ config }, {})
-  const sentences = (findings: typeof faults): string[] =>
+function parseConfig(content: Buffer | string) {
+  const config = writeTempFile(content)
+  const { settings, errors, warnings } = readConfiguration({ config }, {})
+  const formatFindings = (findings: typeof errors): string[] =>
     findings.map(({ source, sentence }) => `${source.replace(config, '')} ${sentence}`)
-  return { ...settings, faults: sentences(faults), warnings: sentences(warnings) }
+  return { ...settings, faults: formatFindings(errors), warnings: formatFindings(warnings) }
 }
 
-const conf = '[general]\ncluster = office\nname = Büro\n[hints]\nhint = 1235, PJSIP/zoé\n'
+const configText = '[general]\ncluster = office\nname = Büro\n[hints]\nhint = 1235, PJSIP/zoé\n'
 const key = '3d3b2f1a9c8e7d6c5b4a39281706f5e4d3c2b1a0f9e8d7c6b5a4938271605f4e'
 const token = 'q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQ='
 
 describe('files as editors save them', () => {
-  test.each(Object.entries(saved))(
+  test.each(Object.entries(fileVariants))(
     'a configuration, a cluster key and a token are read %s',
-    (how, save) => {
-      const { general, hints, faults, warnings } = read(save(conf))
+    (variant, encode) => {
+      const { general, hints, faults, warnings } = parseConfig(encode(configText))
       expect(faults).toEqual([])
       expect(general).toMatchObject({ cluster: 'office', name: 'Büro' })
       expect(hints.hint).toEqual([['1235@default', { devices: ['PJSIP/zoé'], presence: [] }]])
       const [first, second, ...others] = warnings
-      if (how === 'in Latin-1') {
+      if (variant === 'in Latin-1') {
         expect([first, second]).toEqual([
           expect.stringMatching(/^:3 .*"Büro": save the file in UTF-8/),
           expect.stringMatching(/^:5 /),
@@ -57,9 +57,11 @@ describe('files as editors save them', () => {
         expect(others).toEqual([])
       } else expect(warnings).toEqual([])
 
-      const keys = readClusterKeys(write(save(`/key/swarm/psk/1.0.0/\n/base16/\n${key}\n`)))
-      expect(keys.map((each) => Buffer.from(each).toString('hex'))).toEqual([key])
-      expect(readTokenFile(write(save(`${token}\n`)))).toBe(token)
+      const keys = readClusterKeys(
+        writeTempFile(encode(`/key/swarm/psk/1.0.0/\n/base16/\n${key}\n`)),
+      )
+      expect(keys.map((keyBytes) => Buffer.from(keyBytes).toString('hex'))).toEqual([key])
+      expect(readTokenFile(writeTempFile(encode(`${token}\n`)))).toBe(token)
     },
   )
 })
@@ -75,16 +77,16 @@ describe('the syntax of the configuration', () => {
     ['"our #1 office" ; ours', 'our #1 office'],
     ['office#1', 'office#1'],
     ['office\\;1', 'office;1'],
-  ])('name = %s means %s', (written, meant) => {
-    const { general, asterisk, faults } = read(
-      `[General] # main\nName = ${written}\n[asterisk]\nusername = a\npassword = ${written}\n`,
+  ])('name = %s means %s', (rawValue, parsedValue) => {
+    const { general, asterisk, faults } = parseConfig(
+      `[General] # main\nName = ${rawValue}\n[asterisk]\nusername = a\npassword = ${rawValue}\n`,
     )
     expect(faults).toEqual([])
-    expect([general.name, asterisk.password]).toEqual([meant, meant])
+    expect([general.name, asterisk.password]).toEqual([parsedValue, parsedValue])
   })
 
   test('a quoted cluster name causes a warning, since earlier releases kept the quotes', () => {
-    const { general, warnings } = read('[general]\ncluster = "office"')
+    const { general, warnings } = parseConfig('[general]\ncluster = "office"')
     expect(general.cluster).toBe('office')
     expect(warnings).toEqual([
       expect.stringMatching(/^:2 the cluster is office\. .* "office" .*write only the name/),
@@ -111,7 +113,7 @@ describe('the syntax of the configuration', () => {
       { hints: { hint: [['#72@default', { devices: ['Custom:dnd'], presence: [] }]] } },
     ],
   ])('%s is understood', (line, expected) => {
-    expect(read(`[general]\n${line}`)).toMatchObject({ ...expected, faults: [] })
+    expect(parseConfig(`[general]\n${line}`)).toMatchObject({ ...expected, faults: [] })
   })
 
   test.each([
@@ -119,16 +121,16 @@ describe('the syntax of the configuration', () => {
     ['^PJSIP/[:digit:]+$', 'PJSIP/100', 'PJSIP/alice'],
     ['^PJSIP/[[:alpha:][:digit:]_]+$', 'PJSIP/alice_1', 'PJSIP/alice-1'],
     ['^PJSIP/[^[:space:]]+$', 'PJSIP/alice', 'PJSIP/a b'],
-  ])("Asterisk's filter %s matches %s, and not %s", (filter, passes, not) => {
-    const { devicesIn } = read(`[asterisk]\ndevices_in = ${filter}`).asterisk
-    expect([devicesIn.test(passes), devicesIn.test(not)]).toEqual([true, false])
+  ])("Asterisk's filter %s matches %s, and not %s", (filter, matchingDevice, otherDevice) => {
+    const { devicesIn } = parseConfig(`[asterisk]\ndevices_in = ${filter}`).asterisk
+    expect([devicesIn.test(matchingDevice), devicesIn.test(otherDevice)]).toEqual([true, false])
   })
 
   test('a line that cannot be parsed is reported with its remedy', () => {
-    expect(read('Our office\n[general]\nname = a').faults).toEqual([
+    expect(parseConfig('Our office\n[general]\nname = a').faults).toEqual([
       expect.stringMatching(/^:1 "Our office" is not a setting: .*in front of a comment/),
     ])
-    expect(read('[hints]\nexten => _1XXX,hint,PJSIP/${EXTEN}').faults).toEqual([
+    expect(parseConfig('[hints]\nexten => _1XXX,hint,PJSIP/${EXTEN}').faults).toEqual([
       expect.stringMatching(/^:2 only hints of single extensions/),
     ])
   })
@@ -136,12 +138,14 @@ describe('the syntax of the configuration', () => {
 
 describe('a malformed secret', () => {
   test('in a key file gets the advice to copy the file again', () => {
-    expect(() => readClusterKeys(write(`# ours\n${key.slice(1)}\n`))).toThrow(
+    expect(() => readClusterKeys(writeTempFile(`# ours\n${key.slice(1)}\n`))).toThrow(
       /file:2 is not a cluster key, .* copy the file again/,
     )
   })
 
   test('in a token file is refused with the valid form', () => {
-    expect(() => readTokenFile(write('short'))).toThrow(/one line of 16 to 512 ASCII characters/)
+    expect(() => readTokenFile(writeTempFile('short'))).toThrow(
+      /one line of 16 to 512 ASCII characters/,
+    )
   })
 })

@@ -1,8 +1,8 @@
 /** What one command writes, another one reads back. */
 import { describe, expect, test } from 'vitest'
-import { csvOf } from '../../../src/cli/import/csv.ts'
+import { formatCsv } from '../../../src/cli/import/csv.ts'
 import { readRows } from '../../../src/cli/import/formats.ts'
-import { lineOf, readInvitation } from '../../../src/cli/join/invitation.ts'
+import { encodeInvitation, decodeInvitation } from '../../../src/cli/join/invitation.ts'
 import { decodeText } from '../../../src/control/text-file.ts'
 import { fc, optional, printable } from '../../support/properties.ts'
 import { sharedKey, sharedValue } from '../../support/shared-values.ts'
@@ -17,16 +17,19 @@ describe('an invitation', () => {
   })
 
   test('round-trips, wherever a mail program wraps it', () => {
-    const breaks = fc.constantFrom('', '\n', '\r\n\t', '\n> ', '=\r\n')
+    const lineBreaks = fc.constantFrom('', '\n', '\r\n\t', '\n> ', '=\r\n')
 
     fc.assert(
       fc.property(
         invitations,
         fc.integer({ min: 1, max: 80 }),
-        breaks,
-        (invitation, width, end) => {
-          const wrapped = lineOf(invitation).replaceAll(new RegExp(`.{${width}}`, 'g'), `$&${end}`)
-          expect(readInvitation(wrapped)).toEqual(invitation)
+        lineBreaks,
+        (invitation, width, lineBreak) => {
+          const wrapped = encodeInvitation(invitation).replaceAll(
+            new RegExp(`.{${width}}`, 'g'),
+            `$&${lineBreak}`,
+          )
+          expect(decodeInvitation(wrapped)).toEqual(invitation)
         },
       ),
     )
@@ -34,9 +37,9 @@ describe('an invitation', () => {
 
   test('is refused if any character is lost', () => {
     fc.assert(
-      fc.property(invitations.map(lineOf), fc.nat(), (line, place) => {
-        const rest = [...line].toSpliced(place % line.length, 1).join('')
-        expect(() => readInvitation(rest)).toThrow('nothing was changed')
+      fc.property(invitations.map(encodeInvitation), fc.nat(), (line, position) => {
+        const damaged = [...line].toSpliced(position % line.length, 1).join('')
+        expect(() => decodeInvitation(damaged)).toThrow('nothing was changed')
       }),
     )
   })
@@ -49,8 +52,8 @@ describe('exported values', () => {
     expiresAt: optional(fc.integer({ min: Date.UTC(2020), max: Date.UTC(2200) })),
   })
 
-  test.for<[string, typeof csvOf]>([
-    ['CSV', csvOf],
+  test.for<[string, typeof formatCsv]>([
+    ['CSV', formatCsv],
     ['JSON', (values) => JSON.stringify(values, undefined, 2)],
   ])('are imported unchanged from %s', ([, write]) => {
     fc.assert(

@@ -5,20 +5,20 @@ import { PassThrough } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { printSuccess } from '../../../src/cli/setup/dialog.ts'
-import type { Plan } from '../../../src/cli/setup/plan/plan.ts'
-import { readCluster } from '../../../src/cli/setup/verify/cluster.ts'
+import type { SetupPlan } from '../../../src/cli/setup/plan/plan.ts'
+import { readClusterReport } from '../../../src/cli/setup/verify/cluster.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
-import { ControlClient } from '../../../src/control/client/client.ts'
-import { ControlServer } from '../../../src/control/server.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
+import { ApiServer } from '../../../src/control/server.ts'
 import { createNode } from '../../../src/index.ts'
 import type { Symptom } from '../../../src/model/condition.ts'
 import { VirtualCluster } from '../../../src/testing.ts'
 import { cli, startNode, type CliResult } from '../../support/cli.ts'
-import { freePort, makeDirectory } from '../../support/machine.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { freePort, makeTempDirectory } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 import { until } from '../../support/wait.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 const ask = (dataDirectory: string, line: string): Promise<CliResult> =>
   cli([...line.split(' '), '--data-dir', dataDirectory])
@@ -31,7 +31,7 @@ describe('check', () => {
     await cluster.pass(15_000)
 
     const dataDirectory = mkdtempSync(join(directory, 'branch-'))
-    const server = new ControlServer(branch!.node, {
+    const server = new ApiServer(branch!.node, {
       dataDirectory,
       version: '0.0.1',
       entriesMax: 250_000,
@@ -71,8 +71,8 @@ describe('check', () => {
   })
 
   test('does not count a restarting server for --others', async () => {
-    await using pbx2 = await ServedNode.start('pbx2')
-    await using pbx1 = await ServedNode.start('pbx1', [pbx2])
+    await using pbx2 = await NodeWithApi.start('pbx2')
+    await using pbx1 = await NodeWithApi.start('pbx1', [pbx2])
     await pbx1.node.settled()
     await pbx1.node.stop({ returnMs: 60_000 })
     await until(() =>
@@ -86,8 +86,8 @@ describe('check', () => {
   })
 
   test('does not call a server that has left unknown', async () => {
-    await using pbx2 = await ServedNode.start('pbx2')
-    await using pbx1 = await ServedNode.start('pbx1', [pbx2])
+    await using pbx2 = await NodeWithApi.start('pbx2')
+    await using pbx1 = await NodeWithApi.start('pbx1', [pbx2])
     await pbx1.node.settled()
     await pbx1.node.stop()
 
@@ -100,7 +100,7 @@ describe('check', () => {
   })
 
   test('does not call a server that it cannot reach unknown', async () => {
-    await using served = await ServedNode.start('pbx1')
+    await using served = await NodeWithApi.start('pbx1')
     served.node.monitorPlugins.rules.add(() => [{ kind: 'alone', message: 'pbx2 is blocked.' }])
 
     expect((await ask(served.directory, 'check')).out).toMatch(/no other server can be reached\n$/)
@@ -117,8 +117,8 @@ describe('the severity of a condition', () => {
   const maintenance: Symptom = { kind: 'setup', message: 'It is old.', remedy: '' }
   const alarm: Symptom = { kind: 'http', message: 'It is broken.', remedy: '' }
 
-  async function nodeWith(...symptoms: Symptom[]): Promise<ServedNode> {
-    const served = await ServedNode.start('pbx1')
+  async function nodeWith(...symptoms: Symptom[]): Promise<NodeWithApi> {
+    const served = await NodeWithApi.start('pbx1')
     await served.node.settled()
     served.node.monitorPlugins.rules.add(() => symptoms)
     return served
@@ -155,8 +155,8 @@ describe('the severity of a condition', () => {
     })
 
     const output = new PassThrough()
-    const plan = { pbx: {}, findings: { notes: [] } } as unknown as Plan
-    printSuccess(output, plan, await readCluster(served.client))
+    const plan = { pbx: {}, findings: { notes: [] } } as unknown as SetupPlan
+    printSuccess(output, plan, await readClusterReport(served.client))
     expect(String(output.read())).toContain(lines)
   })
 
@@ -219,7 +219,7 @@ describe('a reload that changes a setting which needs a restart', () => {
     const ports = `sip_listen = ${await freePort()}\nasterisk = ${await freePort()}`
     const settings = `[asterisk]\nmode = bridge\n${ports}\n`
     const { data, reload } = await startDaemon(t, settings)
-    const { addresses } = await new ControlClient(data).node()
+    const { addresses } = await new ApiClient(data).node()
     const other = createNode({ mdns: false, listen: ['127.0.0.1:0'], peers: addresses })
     await other.start()
     t.onTestFinished(() => other.stop())

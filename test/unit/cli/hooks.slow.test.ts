@@ -9,30 +9,31 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { createNode } from '../../../src/index.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { bundle } from '../../support/bundle.ts'
-import { freePort, has, makeDirectory } from '../../support/machine.ts'
+import { freePort, hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, read } from '../../support/manual-pages.ts'
-import { cli, startNode, type StartedNode } from '../../support/cli.ts'
+import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 
-const directory = makeDirectory()
-const record = 'echo "$2 $3>$4${LAMPFIELD_INITIAL:+ initial}" >> "$LAMPFIELD_DATA_DIR/runs"'
+const directory = makeTempDirectory()
+const recordRunScript =
+  'echo "$2 $3>$4${LAMPFIELD_INITIAL:+ initial}" >> "$LAMPFIELD_DATA_DIR/runs"'
 
 /** A daemon with one hook, which runs one process at a time. */
-function serverWith(t: TestContext, setting: string, script: string, more = '') {
+function createServerWithHook(t: TestContext, setting: string, script: string, extraConfig = '') {
   const data = mkdtempSync(join(directory, 'data-'))
   const hook = join(data, 'hook')
   const conf = join(data, 'lampfield.conf')
   writeFileSync(hook, `#!/bin/sh\n${script}\n`, { mode: 0o755 })
-  writeFileSync(conf, `[hooks]\n${setting} = ${hook}\nconcurrency = 1\n${more}`)
+  writeFileSync(conf, `[hooks]\n${setting} = ${hook}\nconcurrency = 1\n${extraConfig}`)
 
   return {
     data,
-    async start(...flags: string[]): Promise<StartedNode> {
+    async start(...flags: string[]): Promise<DaemonProcess> {
       const node = await startNode(data, ['--config', conf, ...flags])
       t.onTestFinished(() => void node.process.kill('SIGKILL'))
       return node
     },
-    ask: (line: string) => cli([...line.split(' '), '--data-dir', data]),
-    lines: (name = 'runs'): string[] =>
+    runCli: (line: string) => cli([...line.split(' '), '--data-dir', data]),
+    readLines: (name = 'runs'): string[] =>
       existsSync(join(data, name))
         ? readFileSync(join(data, name), 'utf8').trimEnd().split('\n')
         : [],
@@ -59,24 +60,29 @@ describe('on_change', () => {
     for (const device of ['PJSIP/same', 'PJSIP/changes', 'PJSIP/goes', 'Custom:both']) {
       await other.set('device_state', device, 'INUSE')
     }
-    const server = serverWith(t, 'on_change', record, 'pattern = PJSIP/*, Custom:*')
+    const server = createServerWithHook(
+      t,
+      'on_change',
+      recordRunScript,
+      'pattern = PJSIP/*, Custom:*',
+    )
     const peer = ['--peer', other.addresses()[0]!]
 
     const first = await server.start(...peer)
-    await expect.poll(server.lines).toHaveLength(4)
-    await server.ask('set Custom:both NOT_INUSE')
-    await server.ask('set Custom:own BUSY')
-    await expect.poll(server.lines).toContainEqual(expect.stringContaining('Custom:own'))
+    await expect.poll(server.readLines).toHaveLength(4)
+    await server.runCli('set Custom:both NOT_INUSE')
+    await server.runCli('set Custom:own BUSY')
+    await expect.poll(server.readLines).toContainEqual(expect.stringContaining('Custom:own'))
     await first.stop('SIGUSR2')
-    const before = server.lines().length
+    const before = server.readLines().length
 
     await other.set('device_state', 'PJSIP/changes', 'BUSY')
     await other.unset('device_state', 'PJSIP/goes')
     const second = await server.start(...peer)
-    await expect.poll(server.lines).toContain('PJSIP/goes INUSE>')
-    await server.ask('set Custom:last BUSY')
-    await expect.poll(server.lines).toContain('Custom:last >BUSY')
-    expect(server.lines().slice(before).sort()).toEqual([
+    await expect.poll(server.readLines).toContain('PJSIP/goes INUSE>')
+    await server.runCli('set Custom:last BUSY')
+    await expect.poll(server.readLines).toContain('Custom:last >BUSY')
+    expect(server.readLines().slice(before).sort()).toEqual([
       'Custom:last >BUSY',
       'PJSIP/changes INUSE>BUSY',
       'PJSIP/goes INUSE>',
@@ -84,40 +90,40 @@ describe('on_change', () => {
 
     await second.stop()
     await server.start(...peer)
-    await expect.poll(server.lines).toContain('Custom:last >BUSY initial')
-    await expect.poll(server.lines).toContain('PJSIP/changes >BUSY initial')
+    await expect.poll(server.readLines).toContain('Custom:last >BUSY initial')
+    await expect.poll(server.readLines).toContain('PJSIP/changes >BUSY initial')
   })
 
   test('can leave a background job, which blocks neither the next hook nor a stop', async (t) => {
     const script = 'sleep 600 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"'
-    const server = serverWith(t, 'on_change', script, 'time_limit_s = 600')
+    const server = createServerWithHook(t, 'on_change', script, 'time_limit_s = 600')
     const node = await server.start()
-    t.onTestFinished(() => server.lines('jobs').forEach((pid) => process.kill(Number(pid))))
+    t.onTestFinished(() => server.readLines('jobs').forEach((pid) => process.kill(Number(pid))))
 
-    await server.ask('set Custom:a INUSE')
-    await server.ask('set Custom:b INUSE')
-    await expect.poll(() => server.lines('jobs')).toHaveLength(2)
+    await server.runCli('set Custom:a INUSE')
+    await server.runCli('set Custom:b INUSE')
+    await expect.poll(() => server.readLines('jobs')).toHaveLength(2)
 
     expect(await node.stop()).toBe(0)
-    expect(server.lines('jobs').map(isRunning)).toEqual([true, true])
+    expect(server.readLines('jobs').map(isRunning)).toEqual([true, true])
   })
 
   test('is killed with its children at the time limit', async (t) => {
     const script = 'sleep 100 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"\nwait'
-    const server = serverWith(t, 'on_change', script, 'time_limit_s = 1')
+    const server = createServerWithHook(t, 'on_change', script, 'time_limit_s = 1')
     const node = await server.start()
 
-    await server.ask('set Custom:a INUSE')
+    await server.runCli('set Custom:a INUSE')
 
     await expect.poll(node.log).toContain('it took longer than 1 s')
-    await expect.poll(() => server.lines('jobs').map(isRunning)).toEqual([false])
+    await expect.poll(() => server.readLines('jobs').map(isRunning)).toEqual([false])
   })
 
   test('has its error output logged when it fails', async (t) => {
-    const server = serverWith(t, 'on_change', 'echo the door is stuck >&2\nexit 3')
+    const server = createServerWithHook(t, 'on_change', 'echo the door is stuck >&2\nexit 3')
     const node = await server.start()
 
-    await server.ask('set Custom:a INUSE')
+    await server.runCli('set Custom:a INUSE')
 
     await expect.poll(node.log).toContain('failed for device_state Custom:a: the door is stuck')
   })
@@ -144,30 +150,30 @@ async function startMailServer(t: TestContext): Promise<{ port: number; subjects
 
 describe('on_alarm', () => {
   test('mails the beginning and end of each alarm with the script of the manual', async (t) => {
-    if (!has('curl')) t.skip()
+    if (!hasPrerequisites('curl')) t.skip()
     const { port, subjects } = await startMailServer(t)
     const script = example('monitoring.md', 'smtp://').replace('localhost:25', `127.0.0.1:${port}`)
-    const server = serverWith(t, 'on_alarm', script)
+    const server = createServerWithHook(t, 'on_alarm', script)
     await server.start()
-    const [{ addresses }] = JSON.parse((await server.ask('members --json')).out) as [
+    const [{ addresses }] = JSON.parse((await server.runCli('members --json')).out) as [
       { addresses: [string] },
     ]
-    const other = serverWith(t, 'on_change', 'true')
+    const other = createServerWithHook(t, 'on_change', 'true')
     const flags = ['--name', 'pbx2', '--peer', addresses[0]]
-    const about = (kind: string) => (): string[] =>
+    const subjectsContaining = (kind: string) => (): string[] =>
       subjects.filter((subject) => subject.includes(kind))
 
     const first = await other.start(...flags, '--heartbeat-ms', '900')
-    await expect.poll(about('heartbeat')).toHaveLength(1)
+    await expect.poll(subjectsContaining('heartbeat')).toHaveLength(1)
     await first.stop('SIGKILL')
-    await expect.poll(about('server-dead')).toHaveLength(1)
+    await expect.poll(subjectsContaining('server-dead')).toHaveLength(1)
     await other.start(...flags)
 
     await expect
-      .poll(about('server-dead'))
+      .poll(subjectsContaining('server-dead'))
       .toEqual(['Lampfield: server-dead begun (pbx2)', 'Lampfield: server-dead over (pbx2)'])
     await expect
-      .poll(about('heartbeat'))
+      .poll(subjectsContaining('heartbeat'))
       .toEqual([
         'Lampfield: heartbeat-differs begun (pbx2)',
         'Lampfield: heartbeat-differs over (pbx2)',
@@ -182,16 +188,21 @@ describe('on_alarm', () => {
 
     const addresses = `sip_listen = 127.0.0.1:${port}\nasterisk = 127.0.0.1:${asterisk.port}`
     const script = 'echo "$@" >> "$LAMPFIELD_DATA_DIR/runs"'
-    const server = serverWith(t, 'on_alarm', script, `[asterisk]\nmode = bridge\n${addresses}\n`)
+    const server = createServerWithHook(
+      t,
+      'on_alarm',
+      script,
+      `[asterisk]\nmode = bridge\n${addresses}\n`,
+    )
     await server.start('--name', 'pbx1')
-    await expect.poll(async () => (await server.ask('asterisk status')).out).toContain('in step')
+    await expect.poll(async () => (await server.runCli('asterisk status')).out).toContain('in step')
 
     asterisk.kill()
-    await expect.poll(server.lines).toHaveLength(1)
+    await expect.poll(server.readLines).toHaveLength(1)
     await asterisk.start()
 
     await expect
-      .poll(server.lines)
+      .poll(server.readLines)
       .toEqual([
         expect.stringMatching(/^asterisk begun pbx1 Asterisk does not answer/),
         expect.stringMatching(/^asterisk over pbx1 Asterisk does not answer/),
@@ -201,8 +212,12 @@ describe('on_alarm', () => {
 
 describe('the entry point of the container image', () => {
   test('acts as init for the daemon and its hooks', async (t) => {
-    if (!has('root', 'unshare', 'tini')) t.skip()
-    const server = serverWith(t, 'on_change', 'sleep 0.1 &\necho $! > "$LAMPFIELD_DATA_DIR/jobs"')
+    if (!hasPrerequisites('root', 'unshare', 'tini')) t.skip()
+    const server = createServerWithHook(
+      t,
+      'on_change',
+      'sleep 0.1 &\necho $! > "$LAMPFIELD_DATA_DIR/jobs"',
+    )
     const [, entryPoint = ''] = /^ENTRYPOINT (.*)/m.exec(read('src/packaging/Dockerfile')) ?? []
     const program = [process.execPath, await bundle('src/cli/main.ts')]
     const command = (JSON.parse(entryPoint) as string[]).flatMap((word) =>
@@ -225,14 +240,14 @@ describe('the entry point of the container image', () => {
     )
     t.onTestFinished(() => void container.kill('SIGKILL'))
 
-    await expect.poll(() => server.ask('set Custom:a INUSE')).toMatchObject({ code: 0 })
-    await expect.poll(() => server.lines('jobs')).toEqual([expect.stringMatching(/\d/)])
+    await expect.poll(() => server.runCli('set Custom:a INUSE')).toMatchObject({ code: 0 })
+    await expect.poll(() => server.readLines('jobs')).toEqual([expect.stringMatching(/\d/)])
     const init = Number(
       readFileSync(`/proc/${container.pid}/task/${container.pid}/children`, 'utf8'),
     )
     await expect
       .poll(() => readdirSync(`/proc/${init}/root/proc`))
-      .not.toContain(server.lines('jobs')[0])
+      .not.toContain(server.readLines('jobs')[0])
 
     process.kill(init, 'SIGTERM')
     expect(await once(container, 'exit')).toEqual([0, null])

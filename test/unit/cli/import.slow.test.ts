@@ -2,26 +2,27 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { ServedNode } from '../../support/served-node.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
 
-const file = join(makeDirectory(), 'values')
-let served: ServedNode
-beforeEach(async () => void (served = await ServedNode.start('alpha')))
+const file = join(makeTempDirectory(), 'values')
+let served: NodeWithApi
+beforeEach(async () => void (served = await NodeWithApi.start('alpha')))
 afterEach(() => served[Symbol.asyncDispose]())
 
 const lampfield = (...args: string[]): Promise<CliResult> =>
   cli([...args, '--data-dir', served.directory])
-const shared = (): Record<string, string> => Object.fromEntries(served.node.snapshot('shared_db'))
+const sharedValues = (): Record<string, string> =>
+  Object.fromEntries(served.node.snapshot('shared_db'))
 
-function imports(content: string | Uint8Array, ...args: string[]): Promise<CliResult> {
+function runImport(content: string | Uint8Array, ...args: string[]): Promise<CliResult> {
   writeFileSync(file, content)
   return lampfield('db', 'import', file, ...args)
 }
 
-function send(method: string, values: readonly unknown[]): Promise<Response> {
+function sendValues(method: string, values: readonly unknown[]): Promise<Response> {
   const headers = { 'content-type': 'application/json' }
   return fetch(`${served.url}/api/v1/db?family=cidname`, {
     method,
@@ -35,7 +36,7 @@ describe("db import of Asterisk's listing", () => {
     ['/a/1 : x\n3 results found.\n', ':2: Asterisk found 3 results, but the listing has 1'],
     ['/a/1 : x\n', ':1: the listing ends without "results found"'],
   ] as const)('%j is imported with a warning', async ([listing, warning]) => {
-    expect(await imports(listing)).toEqual({
+    expect(await runImport(listing)).toEqual({
       code: 0,
       out: 'imported 1 value\n',
       err: expect.stringContaining(warning),
@@ -43,13 +44,13 @@ describe("db import of Asterisk's listing", () => {
   })
 
   test('several listings in a file are counted one by one', async () => {
-    const { err } = await imports('/a/1 : x\n1 results found.\n/b/1 : x\n1 results found.\n')
+    const { err } = await runImport('/a/1 : x\n1 results found.\n/b/1 : x\n1 results found.\n')
     expect(err).toBe('')
   })
 
   test('a key is padded to 50 bytes, not characters', async () => {
-    await imports(`${'/a/ééé'.padEnd(47)}: x: y\n1 results found.\n`)
-    expect(shared()).toEqual({ 'a/ééé': 'x: y' })
+    await runImport(`${'/a/ééé'.padEnd(47)}: x: y\n1 results found.\n`)
+    expect(sharedValues()).toEqual({ 'a/ééé': 'x: y' })
   })
 })
 
@@ -59,17 +60,17 @@ describe('db import of other encodings', () => {
   const inUtf8 = 'key,value\na/1,Dvořák\na/2,VÝŠKA\n'
 
   test('the warning shows the first line whose encoding was assumed', async () => {
-    expect((await imports(czech)).err).toMatch(/:2: .* Windows-1252: "a\/1,Dvoøák".* --encoding/)
+    expect((await runImport(czech)).err).toMatch(/:2: .* Windows-1252: "a\/1,Dvoøák".* --encoding/)
   })
 
   test.for([czech, `\ufeff${inUtf8}`])(
     '--encoding yields only to a byte-order mark (%#)',
     async (content) => {
-      expect(await imports(content, '--encoding', 'Windows-1250')).toMatchObject({
+      expect(await runImport(content, '--encoding', 'Windows-1250')).toMatchObject({
         code: 0,
         err: '',
       })
-      expect(shared()).toEqual({ 'a/1': 'Dvořák', 'a/2': 'VÝŠKA' })
+      expect(sharedValues()).toEqual({ 'a/1': 'Dvořák', 'a/2': 'VÝŠKA' })
     },
   )
 
@@ -79,7 +80,7 @@ describe('db import of other encodings', () => {
     [czech, 'cp850', 2, 'convert the file with "iconv'],
     ['key,value\na/1,Zoë\n', 'cp1250', 0, 'looks like UTF-8'],
   ] as const)('a wrong --encoding is reported (%#)', async ([content, encoding, code, message]) => {
-    expect(await imports(content, '--encoding', encoding)).toMatchObject({
+    expect(await runImport(content, '--encoding', encoding)).toMatchObject({
       code,
       err: expect.stringContaining(message),
     })
@@ -90,8 +91,8 @@ describe('db import --encoding', () => {
   test.for(['latin-1', 'Latin_9', 'ISO8859_15', 'win1252', 'CP-1252'])(
     'accepts the spelling %s',
     async (name) => {
-      await imports(Buffer.from('key,value\na/1,Zoë\n', 'latin1'), '--encoding', name)
-      expect(shared()).toEqual({ 'a/1': 'Zoë' })
+      await runImport(Buffer.from('key,value\na/1,Zoë\n', 'latin1'), '--encoding', name)
+      expect(sharedValues()).toEqual({ 'a/1': 'Zoë' })
     },
   )
 })
@@ -101,18 +102,18 @@ describe('db import of an oversized file', () => {
     ['one line', 'x'],
     ['many lines', `${'x'.repeat(99)}\n`],
   ] as const)('refuses a cell of 45 MB on %s', async ([, filler]) => {
-    const { err } = await imports(`key,value\na/1,"${''.padEnd(45e6, filler)}"\n`)
+    const { err } = await runImport(`key,value\na/1,"${''.padEnd(45e6, filler)}"\n`)
     expect(err).toContain(':2: this row has more than 1 MB')
   })
 
   test('stops at the first value too many', async () => {
-    const rows = Array.from({ length: 250_005 }, (_, at) => `a/${at},x\n`)
-    const { err } = await imports(`key,value\n${rows.join('')}"broken`)
+    const rows = Array.from({ length: 250_005 }, (_, index) => `a/${index},x\n`)
+    const { err } = await runImport(`key,value\n${rows.join('')}"broken`)
     expect(err).toContain(':250002: there are more than 250,000 values')
   })
 
   test('looks for the header in the first lines only', async () => {
-    const { err } = await imports(`${'key/1,x\n'.repeat(20_000)}key,value\n`)
+    const { err } = await runImport(`${'key/1,x\n'.repeat(20_000)}key,value\n`)
     expect(err).toContain(':1: the format is unknown')
   })
 })
@@ -124,14 +125,14 @@ describe('db import of one family', () => {
     ['[{"key": "555", "value": "Jo"}]', 'cidname'],
   ])('adds it to the keys of a file without families (%#)', async ([content, ...args]) => {
     await served.node.settled()
-    expect(await imports(content!, ...args)).toMatchObject({ code: 0, err: '' })
-    expect(shared()).toEqual({ 'cidname/555': 'Jo' })
+    expect(await runImport(content!, ...args)).toMatchObject({ code: 0, err: '' })
+    expect(sharedValues()).toEqual({ 'cidname/555': 'Jo' })
   })
 
   test('skips a row without a key, with a warning', async () => {
-    const { err } = await imports('key,value\n555,Jo\n,Al\n', 'cidname')
+    const { err } = await runImport('key,value\n555,Jo\n,Al\n', 'cidname')
     expect(err).toContain(':3: the key is missing')
-    expect(shared()).toEqual({ 'cidname/555': 'Jo' })
+    expect(sharedValues()).toEqual({ 'cidname/555': 'Jo' })
   })
 
   test.for([
@@ -140,11 +141,11 @@ describe('db import of one family', () => {
   ] as const)(
     'reports a key without a family among others (%#)',
     async ([content, code, values]) => {
-      expect(await imports(content, 'cidname')).toMatchObject({
+      expect(await runImport(content, 'cidname')).toMatchObject({
         code,
         err: expect.stringMatching(/:2: the key has no family.* cidname\/555/),
       })
-      expect(shared()).toEqual(values)
+      expect(sharedValues()).toEqual(values)
     },
   )
 })
@@ -155,13 +156,13 @@ describe('db import of a number that only looks right', () => {
     ['cidname/1', '\u200e555', /:2: .* value has the invisible character U\+200E/],
     ['cidname/030 555-1', 'Jo', /:2: .* write 0305551/],
   ] as const)('warns, and stores it as it is written (%#)', async ([key, value, warning]) => {
-    const { err } = await imports(`key,value\n${key},${value}\n`, 'cidname', '--replace')
+    const { err } = await runImport(`key,value\n${key},${value}\n`, 'cidname', '--replace')
     expect(err).toMatch(warning)
-    expect(shared()).toEqual({ [key]: value })
+    expect(sharedValues()).toEqual({ [key]: value })
   })
 
   test('does not warn of a date, or of the marks in a name', async () => {
-    expect((await imports('key,value\nholiday/2031-12-24,\u200fדן\n')).err).toBe('')
+    expect((await runImport('key,value\nholiday/2031-12-24,\u200fדן\n')).err).toBe('')
   })
 })
 
@@ -170,7 +171,7 @@ describe('the console', () => {
     await lampfield('-rx', String.raw`database put a 1 "Jo \"JJ\" Smith"`)
     await lampfield('-rx', String.raw`database put a 2 Jo\ Smith\\`)
     await lampfield('-rx', 'database put a 3 name="Jo Smith"')
-    expect(shared()).toEqual({
+    expect(sharedValues()).toEqual({
       'a/1': 'Jo "JJ" Smith',
       'a/2': 'Jo Smith\\',
       'a/3': 'name=Jo Smith',
@@ -180,18 +181,19 @@ describe('the console', () => {
 
 describe('an import of JSON over HTTP', () => {
   test('takes null as no expiry, and a short number as its digits', async () => {
-    await (await send('POST', [{ key: 'a/1', value: 5001, expiresAt: null }])).text()
-    expect(shared()).toEqual({ 'a/1': '5001' })
+    await (await sendValues('POST', [{ key: 'a/1', value: 5001, expiresAt: null }])).text()
+    expect(sharedValues()).toEqual({ 'a/1': '5001' })
   })
 
   test.for([null, 2 ** 62])('refuses the value %s', async (value) => {
-    expect((await send('POST', [{ key: 'a/1', value }])).status).toBe(400)
+    expect((await sendValues('POST', [{ key: 'a/1', value }])).status).toBe(400)
   })
 })
 
 describe('db import --replace', () => {
   const before = { 'cidname/1': 'Al', 'cidname/2': 'Bo', 'cidname/3': 'Cy', 'cidnames/1': 'x' }
-  const replace = (content: string): Promise<CliResult> => imports(content, 'cidname', '--replace')
+  const replace = (content: string): Promise<CliResult> =>
+    runImport(content, 'cidname', '--replace')
   beforeEach(async () => {
     for (const [key, value] of Object.entries(before)) {
       await served.node.set('shared_db', key, value)
@@ -214,9 +216,9 @@ describe('db import --replace', () => {
   })
 
   test('deletes the values of other servers too', async () => {
-    await using other = await ServedNode.start('beta', [served])
+    await using other = await NodeWithApi.start('beta', [served])
     await other.node.set('shared_db', 'cidname/9', 'Ed')
-    await expect.poll(shared).toHaveProperty(['cidname/9'])
+    await expect.poll(sharedValues).toHaveProperty(['cidname/9'])
 
     await replace('key,value\ncidname/1,Al\n')
 
@@ -243,18 +245,18 @@ describe('db import --replace', () => {
     '/cidname/1 : x\n',
   ])('changes nothing for the file %j', async (content) => {
     expect((await replace(content)).code).toBe(2)
-    expect(shared()).toEqual(before)
+    expect(sharedValues()).toEqual(before)
   })
 
   test('needs a family', async () => {
-    expect((await imports('key,value\na/1,x\n', '--replace')).err).toContain('needs a family')
+    expect((await runImport('key,value\na/1,x\n', '--replace')).err).toContain('needs a family')
   })
 
   test.for([[[]], [[{ key: 'desk/1', value: 'x' }]]])(
     'changes nothing over HTTP for %j',
     async ([values]) => {
-      expect((await send('PUT', values!)).status).toBe(400)
-      expect(shared()).toEqual(before)
+      expect((await sendValues('PUT', values!)).status).toBe(400)
+      expect(sharedValues()).toEqual(before)
     },
   )
 })

@@ -4,31 +4,32 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { cli, type CliResult } from '../../support/cli.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-const file = join(makeDirectory(), "Jo's $book.csv")
-let served: ServedNode
-beforeEach(async () => void (served = await ServedNode.start('alpha')))
+const file = join(makeTempDirectory(), "Jo's $book.csv")
+let served: NodeWithApi
+beforeEach(async () => void (served = await NodeWithApi.start('alpha')))
 afterEach(() => served[Symbol.asyncDispose]())
 
-const shared = (): Record<string, string> => Object.fromEntries(served.node.snapshot('shared_db'))
+const sharedValues = (): Record<string, string> =>
+  Object.fromEntries(served.node.snapshot('shared_db'))
 
-function imports(content: string, ...args: string[]): Promise<CliResult> {
+function runImport(content: string, ...args: string[]): Promise<CliResult> {
   writeFileSync(file, content)
   return cli(['db', 'import', file, ...args, '--data-dir', served.directory])
 }
 
-const choosing = (numbers: string, names: string): string[] => [
+const columnArgs = (numbers: string, names: string): string[] => [
   'cidname',
   `--number-columns=${numbers}`,
   `--name-columns=${names}`,
 ]
-const byHeading = choosing('Number', 'Name')
+const headingColumnArgs = columnArgs('Number', 'Name')
 
 /** The arguments that a shell passes to each `lampfield` of a script. */
-function commandsIn(script: string): string[][] {
+function extractCommands(script: string): string[][] {
   const stub = String.raw`lampfield() { printf '%s\t' "$@"; echo; }`
   const lines = execFileSync('sh', ['-c', `${stub}\n${script}`], { encoding: 'utf8' })
   return lines
@@ -37,7 +38,7 @@ function commandsIn(script: string): string[][] {
     .map((line) => line.split('\t'))
 }
 
-const books = {
+const phoneBooks = {
   'contacts.csv': `groupname,grouptype,displayname,fname,lname,phone_1_type,phone_1_number,phone_1_extension,phone_2_type,phone_2_number,phone_2_extension
 Customers,external,"Ann Example",Ann,Example,work,0305550101,12,cell,+491715550102,
 Customers,external,"Bo Müller",Bo,Müller,home,0305550103,,,,
@@ -58,19 +59,19 @@ Bo,,Müller,,,,,,,,,030/5550103,,,,,,\r
 }
 
 /** The arguments with which the manual imports this file. */
-function argumentsFor(name: string): string[] {
-  const commands = commandsIn(example('values.md', '--number-columns'))
+function manualArgsFor(name: string): string[] {
+  const commands = extractCommands(example('values.md', '--number-columns'))
   return commands.find((words) => words.includes(name))!.slice(3)
 }
 
-describe.for(Object.entries(books))('the export %s', ([name, content]) => {
+describe.for(Object.entries(phoneBooks))('the export %s', ([name, content]) => {
   test('is imported by the command of the manual', async () => {
-    expect(await imports(content, ...argumentsFor(name))).toEqual({
+    expect(await runImport(content, ...manualArgsFor(name))).toEqual({
       code: 0,
       out: 'imported 3 values\n',
       err: '',
     })
-    expect(shared()).toEqual({
+    expect(sharedValues()).toEqual({
       'cidname/0305550101': 'Ann Example',
       'cidname/+491715550102': 'Ann Example',
       'cidname/0305550103': 'Bo Müller',
@@ -78,11 +79,11 @@ describe.for(Object.entries(books))('the export %s', ([name, content]) => {
   })
 
   test('is refused without the options, with a list of its columns', async () => {
-    expect(await imports(content, 'cidname')).toMatchObject({
+    expect(await runImport(content, 'cidname')).toMatchObject({
       code: 2,
       err: expect.stringMatching(/ 2 {2}(0305550101|Middle Name|grouptype)\n[^]* --number-columns/),
     })
-    expect(shared()).toEqual({})
+    expect(sharedValues()).toEqual({})
   })
 })
 
@@ -92,8 +93,13 @@ describe('the command of the manual imports every phone column', () => {
     ['google.csv', 'Phone 1 - Value,Phone 2 - Value,Phone 3 - Value', '1,2,3'],
     ['outlook.csv', 'Home Phone,Home Phone 2,Business Phone,Mobile Phone', '1,2,3,4'],
   ] as const)('of %s with %s', async ([name, headings, numbers]) => {
-    await imports(`First Name,Last Name,${headings}\nJo,Smith,${numbers}\n`, ...argumentsFor(name))
-    expect(Object.keys(shared()).sort()).toEqual(numbers.split(',').map((key) => `cidname/${key}`))
+    await runImport(
+      `First Name,Last Name,${headings}\nJo,Smith,${numbers}\n`,
+      ...manualArgsFor(name),
+    )
+    expect(Object.keys(sharedValues()).sort()).toEqual(
+      numbers.split(',').map((key) => `cidname/${key}`),
+    )
   })
 })
 
@@ -107,21 +113,21 @@ describe('a phone book that is not a table', () => {
     ['XML', xml],
     ['XML', `<?xml version="1.0"?>\n<contacts name="Smith, Jo"/>`],
   ] as const)('is recognized as %s, with or without columns (%#)', async ([format, content]) => {
-    for (const args of [['cidname'], choosing('3', '1')]) {
-      const { code, err } = await imports(content, ...args)
+    for (const args of [['cidname'], columnArgs('3', '1')]) {
+      const { code, err } = await runImport(content, ...args)
       expect(err).toMatch(
         new RegExp(`is in ${format} format.* as CSV.*\\n.*nothing was imported\\n$`),
       )
       expect(code).toBe(2)
     }
-    expect(shared()).toEqual({})
+    expect(sharedValues()).toEqual({})
   })
 
   test.for([`<unknown>;555\n`, `Jo;555;"\n${vCard}"\n`, `Jo;555;<b>VIP</b>`])(
     'is not confused with the table %j',
     async (content) => {
-      await imports(content, ...choosing('2', '1'))
-      expect(Object.keys(shared())).toEqual(['cidname/555'])
+      await runImport(content, ...columnArgs('2', '1'))
+      expect(Object.keys(sharedValues())).toEqual(['cidname/555'])
     },
   )
 })
@@ -138,8 +144,8 @@ describe('a cell of numbers', () => {
     ['030/5550101, 030/5550102', '0305550101', '0305550102'],
     ['030 5550101 / 030 5550102', '0305550101', '0305550102'],
   ])('%j gives the keys that a caller ID matches', async ([cell, ...numbers]) => {
-    expect((await imports(`Name;Number\nJo;"${cell}"\n`, ...byHeading)).err).toBe('')
-    expect(Object.keys(shared())).toEqual(numbers.map((number) => `cidname/${number}`))
+    expect((await runImport(`Name;Number\nJo;"${cell}"\n`, ...headingColumnArgs)).err).toBe('')
+    expect(Object.keys(sharedValues())).toEqual(numbers.map((number) => `cidname/${number}`))
   })
 
   test.for([
@@ -150,9 +156,9 @@ describe('a cell of numbers', () => {
     '5550101.0',
     '#######',
   ])('%j is skipped with a warning', async (cell) => {
-    const { err } = await imports(`Name;Number\nAl;1\nJo;${cell}\n`, ...byHeading)
+    const { err } = await runImport(`Name;Number\nAl;1\nJo;${cell}\n`, ...headingColumnArgs)
     expect(err).toContain(`:3: "${cell}" is not a phone number`)
-    expect(shared()).toEqual({ 'cidname/1': 'Al' })
+    expect(sharedValues()).toEqual({ 'cidname/1': 'Al' })
   })
 })
 
@@ -167,12 +173,12 @@ describe('db import of a phone book', () => {
     ['Phone list by name;\nName;Phone\nSmith, Jo;555\n', 'Phone*', '*Name'],
     ['Name*;Name 2;Tel\nSmith, Jo;Sales;555\n', 'Tel', 'Name*'],
   ] as const)('finds the columns of %j', async ([content, numbers, names]) => {
-    await imports(content, ...choosing(numbers, names))
-    expect(shared()).toEqual({ 'cidname/555': 'Smith, Jo' })
+    await runImport(content, ...columnArgs(numbers, names))
+    expect(sharedValues()).toEqual({ 'cidname/555': 'Smith, Jo' })
   })
 
   test('counts the rows without a number or a name', async () => {
-    const { out } = await imports('Name;Number\nAl;1\nBo;\nCy\n;\n;2\n', ...byHeading)
+    const { out } = await runImport('Name;Number\nAl;1\nBo;\nCy\n;\n;2\n', ...headingColumnArgs)
     expect(out).toBe(
       'imported 1 value\nskipped 2 rows without a number\nskipped 1 row without a name\n',
     )
@@ -180,44 +186,44 @@ describe('db import of a phone book', () => {
 
   test('replaces a family although contacts share a number or have none', async () => {
     await served.node.set('shared_db', 'cidname/9', 'Ed')
-    const { err } = await imports(
+    const { err } = await runImport(
       'Name;Number\nAl;55 5\nBo;555\nCy;n/a\n',
-      ...byHeading,
+      ...headingColumnArgs,
       '--replace',
     )
     expect(err).toContain(':3: 555 is also on line 2, and keeps the name "Al"')
-    expect(shared()).toEqual({ 'cidname/555': 'Al' })
+    expect(sharedValues()).toEqual({ 'cidname/555': 'Al' })
   })
 
   test('suggests a command that runs in a shell, on the same node', async () => {
-    const { err } = await imports('Name;Number\nJo;555\n', 'my book', '--replace')
+    const { err } = await runImport('Name;Number\nJo;555\n', 'my book', '--replace')
     const [command] = /lampfield db import .*/.exec(err)!
-    const [args] = commandsIn(command.replace('COLUMNS', 'Number').replace('COLUMNS', 'Name'))
+    const [args] = extractCommands(command.replace('COLUMNS', 'Number').replace('COLUMNS', 'Name'))
 
     await cli(args!)
-    expect(shared()).toEqual({ 'my book/555': 'Jo' })
+    expect(sharedValues()).toEqual({ 'my book/555': 'Jo' })
   })
 
   test.for([
     ['a/1,x\n', [], /:1: .* the header key,value/],
     ['\x1b[2JName;Number\n', [], / 1 {2}\[2JName\n/],
-    ['Name;Tel\nJo;555\n', byHeading, /no column "Number"\n[^]* 2 {2}Tel\n/],
-    ['Name;Tel\nJo;555\n', choosing('Phone*', 'Name'), /no column "Phone\*"/],
-    ['Jo;555\n', choosing('3', '0'), /no column "3" or "0"/],
-    ['Jo;555\n', choosing('1', '2'), /"Jo" is not a phone number[^]* 2 {2}555\n/],
-    ['Name;Number\nJo;\n', byHeading, /no row with a number and a name/],
-    ['Name;Number\nAl;1\nJo;4,93012E+11\n', byHeading, /:3: a spreadsheet has rounded/],
-    ['Number,Name\n1,Al\n2,Smith, Jo\n', byHeading, /:3: there are more cells/],
-    ['"Al";"1"\n"Jo";"55', choosing('2', '1'), /:2: the quotation marks/],
-    ['', byHeading, /has no columns/],
-    ['Jo;555\n', byHeading.slice(1), /needs .* a family/],
-    ['Jo;555\n', byHeading.slice(0, 2), /needs .* --name-columns/],
+    ['Name;Tel\nJo;555\n', headingColumnArgs, /no column "Number"\n[^]* 2 {2}Tel\n/],
+    ['Name;Tel\nJo;555\n', columnArgs('Phone*', 'Name'), /no column "Phone\*"/],
+    ['Jo;555\n', columnArgs('3', '0'), /no column "3" or "0"/],
+    ['Jo;555\n', columnArgs('1', '2'), /"Jo" is not a phone number[^]* 2 {2}555\n/],
+    ['Name;Number\nJo;\n', headingColumnArgs, /no row with a number and a name/],
+    ['Name;Number\nAl;1\nJo;4,93012E+11\n', headingColumnArgs, /:3: a spreadsheet has rounded/],
+    ['Number,Name\n1,Al\n2,Smith, Jo\n', headingColumnArgs, /:3: there are more cells/],
+    ['"Al";"1"\n"Jo";"55', columnArgs('2', '1'), /:2: the quotation marks/],
+    ['', headingColumnArgs, /has no columns/],
+    ['Jo;555\n', headingColumnArgs.slice(1), /needs .* a family/],
+    ['Jo;555\n', headingColumnArgs.slice(0, 2), /needs .* --name-columns/],
   ] as const)('is refused with the reason (%#)', async ([content, args, reason]) => {
-    expect(await imports(content, ...args)).toEqual({
+    expect(await runImport(content, ...args)).toEqual({
       code: 2,
       out: '',
       err: expect.stringMatching(reason),
     })
-    expect(shared()).toEqual({})
+    expect(sharedValues()).toEqual({})
   })
 })

@@ -3,10 +3,10 @@ import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { commands } from '../../../src/cli/program.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { cli } from '../../support/cli.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 describe('keygen', () => {
   test('writes a key that only its owner can read', async () => {
@@ -162,7 +162,7 @@ describe('the command line', () => {
 })
 
 describe('systemd', () => {
-  test.runIf(has('systemd-analyze'))('prints a valid unit', async () => {
+  test.runIf(hasPrerequisites('systemd-analyze'))('prints a valid unit', async () => {
     const file = join(directory, 'lampfield.service')
     writeFileSync(file, (await cli(['systemd', '--user', 'root'])).out)
     execFileSync('systemd-analyze', ['verify', file])

@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
-import { makeDirectory } from '../../support/machine.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
 /** Runs the built program, and returns its output and the URL of each script that V8 has run. */
 async function runWithCoverage(args: readonly string[]): Promise<{ out: string; urls: string[] }> {
-  const directory = makeDirectory()
+  const directory = makeTempDirectory()
   const { stdout } = await promisify(execFile)(
     process.execPath,
     [await bundle('src/cli/main.ts'), ...args],
@@ -24,19 +24,19 @@ async function runWithCoverage(args: readonly string[]): Promise<{ out: string; 
 }
 
 /** The bundler names each source file in a comment above its code. */
-function sourcesIn(url: string): string[] {
+function bundledSourcesOf(url: string): string[] {
   const code = readFileSync(new URL(url), 'utf8')
   return code.match(/(?<=^\/\/ )(src|node_modules)\/\S+$/gm) ?? []
 }
 
 describe('the start of a client command', () => {
   test('get loads neither the code of other commands, nor TLS, nor undici', async () => {
-    await using served = await ServedNode.start('pbx1')
+    await using served = await NodeWithApi.start('pbx1')
     await served.client.setDeviceState('Custom:door', 'INUSE')
 
     const args = ['get', 'Custom:door', '--data-dir', served.directory]
     const { out, urls } = await runWithCoverage(args)
-    const sources = urls.filter((url) => url.startsWith('file:')).flatMap(sourcesIn)
+    const sources = urls.filter((url) => url.startsWith('file:')).flatMap(bundledSourcesOf)
 
     expect(out).toBe('INUSE\n')
     expect(urls).toContain('node:http')

@@ -1,19 +1,19 @@
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { cli, startNode, type CliResult } from '../../support/cli.ts'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-const directory = makeDirectory()
-const [, ...words] = example('troubleshooting.md', 'lampfield status').trim().split(' ')
+const directory = makeTempDirectory()
+const [, ...statusArgs] = example('troubleshooting.md', 'lampfield status').trim().split(' ')
 const status = (dataDirectory: string): Promise<CliResult> =>
-  cli([...words, '--data-dir', dataDirectory])
+  cli([...statusArgs, '--data-dir', dataDirectory])
 
 describe('status', () => {
   test('shows a healthy cluster, also as JSON from another machine', async () => {
-    await using pbx1 = await ServedNode.start('pbx1')
-    await using pbx2 = await ServedNode.start('pbx2', [pbx1])
+    await using pbx1 = await NodeWithApi.start('pbx1')
+    await using pbx2 = await NodeWithApi.start('pbx2', [pbx1])
     await pbx2.node.set('device_state', 'PJSIP/100', 'INUSE')
     await pbx2.node.set('device_state', 'PJSIP/101', 'INUSE')
     await pbx2.node.set('shared_db', 'desk/100', 'Ann')
@@ -46,18 +46,18 @@ describe('status', () => {
       t.onTestFinished(() => void node.process.kill('SIGKILL'))
       return node
     }
-    const here = join(directory, 'pbx1')
+    const pbx1Directory = join(directory, 'pbx1')
     const pbx1 = await start('pbx1')
     const members = async () =>
-      JSON.parse((await cli(['members', '--json', '--data-dir', here])).out)
+      JSON.parse((await cli(['members', '--json', '--data-dir', pbx1Directory])).out)
     const [{ addresses }] = await members()
     const pbx2 = await start('pbx2', '--peer', addresses[0])
     await expect
-      .poll(() => cli(['check', '--others', '1', '--data-dir', here]))
+      .poll(() => cli(['check', '--others', '1', '--data-dir', pbx1Directory]))
       .toMatchObject({ code: 0 })
     // A node saves a new member at its next heartbeat.
     await expect.poll(async () => (await members())[1].statusForMs).toBeGreaterThan(3000)
-    const dead = {
+    const deadServerStatus = {
       code: 1,
       out: expect.stringMatching(
         /1 alive, 1 dead \(pbx2\)[^]*alarm: pbx2 .*"lampfield forget pbx2"/,
@@ -65,23 +65,23 @@ describe('status', () => {
     }
 
     await pbx2.stop('SIGKILL')
-    await expect.poll(() => status(here)).toMatchObject(dead)
+    await expect.poll(() => status(pbx1Directory)).toMatchObject(deadServerStatus)
 
     await pbx1.stop()
     await start('pbx1')
     // The condition is pending until the node has joined.
-    expect(await status(here)).toMatchObject({
+    expect(await status(pbx1Directory)).toMatchObject({
       code: 1,
       out: expect.stringMatching(/1 dead \(pbx2\)[^]*(pending|alarm): pbx2 .*forget pbx2"/),
     })
-    await expect.poll(() => status(here)).toMatchObject(dead)
+    await expect.poll(() => status(pbx1Directory)).toMatchObject(deadServerStatus)
 
-    await cli(['forget', 'pbx2', '--data-dir', here])
-    await expect.poll(() => status(here)).toMatchObject({ code: 0 })
+    await cli(['forget', 'pbx2', '--data-dir', pbx1Directory])
+    await expect.poll(() => status(pbx1Directory)).toMatchObject({ code: 0 })
   })
 
   test('reports an unfinished sync and the problems of Asterisk of an earlier release', async () => {
-    await using pbx1 = await ServedNode.start('pbx1', [], {
+    await using pbx1 = await NodeWithApi.start('pbx1', [], {
       asterisk: () => ({ problems: ['Start Asterisk.'] }),
     })
     vi.spyOn(pbx1.node, 'hasJoined').mockReturnValue(false)
@@ -104,7 +104,7 @@ describe('status', () => {
 
 describe('list', () => {
   test('is another name of mailboxes and db show', async () => {
-    await using served = await ServedNode.start('pbx1')
+    await using served = await NodeWithApi.start('pbx1')
     await served.node.set('mwi', '100@default', { newMessages: 2, oldMessages: 1 })
     await served.node.set('shared_db', 'desk/100', 'Ann')
 

@@ -8,19 +8,19 @@ const notes = {
   value: (value: unknown): value is string => typeof value === 'string',
 }
 
-const throwingForBad =
-  <Result>(result: Result) =>
-  (key: string): Result => {
+const throwForBadKey =
+  <TResult>(result: TResult) =>
+  (key: string): TResult => {
     if (key === 'bad') throw new Error('unexpected key')
     return result
   }
 
 describe('a function of a channel that throws for the key of another node', () => {
   test.for([
-    ['keyFault', false, { keyFault: throwingForBad(undefined) }],
-    ['keyFault of a lasting key', true, { keyFault: throwingForBad(undefined) }],
-    ['lasting', true, { lasting: throwingForBad(true) }],
-    ['persistent', true, { persistent: throwingForBad(true) }],
+    ['keyFault', false, { keyFault: throwForBadKey(undefined) }],
+    ['keyFault of a lasting key', true, { keyFault: throwForBadKey(undefined) }],
+    ['lasting', true, { lasting: throwForBadKey(true) }],
+    ['persistent', true, { persistent: throwForBadKey(true) }],
   ] as const)(
     'affects only that key, with an alarm while it exists: %s',
     async ([, lasting, options]) => {
@@ -60,7 +60,7 @@ describe('a reducer whose explanation throws', () => {
 describe('until()', () => {
   test('rejects with the error of its condition', async () => {
     const [server] = await new VirtualCluster({ seed: 1 }).add(1)
-    await expect(server!.node.until(() => throwingForBad(true)('bad'))).rejects.toThrow(
+    await expect(server!.node.until(() => throwForBadKey(true)('bad'))).rejects.toThrow(
       'unexpected key',
     )
   })

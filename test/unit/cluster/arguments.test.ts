@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 const { createNode, defineChannel, isFiniteNumber, LampfieldError, latestReducer, maxReducer } =
   lampfield as any
 
-const refusal = (message: RegExp): unknown =>
+const invalidArgumentError = (message: RegExp): unknown =>
   expect.objectContaining({ code: 'invalid-argument', message: expect.stringMatching(message) })
 
 function collectWarnings(): string[] {
@@ -66,12 +66,12 @@ describe('the arguments of the library', () => {
   })
 
   test('take a cluster key as hexadecimal digits or as bytes', async () => {
-    const [digits, local] = ['0aF1'.repeat(16), { mdns: false, listen: ['127.0.0.1:0'] }]
-    await using a = createNode({ ...local, clusterKey: `${digits}\r\n` })
+    const [hexKey, localOptions] = ['0aF1'.repeat(16), { mdns: false, listen: ['127.0.0.1:0'] }]
+    await using a = createNode({ ...localOptions, clusterKey: `${hexKey}\r\n` })
     await a.start()
     await using b = createNode({
-      ...local,
-      clusterKey: Buffer.from(digits, 'hex'),
+      ...localOptions,
+      clusterKey: Buffer.from(hexKey, 'hex'),
       peers: a.addresses(),
     })
     await b.start()
@@ -79,12 +79,12 @@ describe('the arguments of the library', () => {
   })
 
   test('are refused with a malformed cluster key', async () => {
-    const digits = '0aF1'.repeat(16)
-    expect(() => createNode({ clusterKey: digits.slice(1) })).toThrow(
-      refusal(/64 hexadecimal digits, and this one has 63 characters$/),
+    const hexKey = '0aF1'.repeat(16)
+    expect(() => createNode({ clusterKey: hexKey.slice(1) })).toThrow(
+      invalidArgumentError(/64 hexadecimal digits, and this one has 63 characters$/),
     )
     for (const clusterKey of ['', null]) {
-      expect(() => createNode({ clusterKey })).toThrow(refusal(/hexadecimal/))
+      expect(() => createNode({ clusterKey })).toThrow(invalidArgumentError(/hexadecimal/))
     }
   })
 
@@ -106,30 +106,34 @@ describe('the arguments of the library', () => {
       },
     ],
   ] as const)('are refused with %s', ([message, options]) => {
-    expect(() => createNode(options)).toThrow(refusal(message))
+    expect(() => createNode(options)).toThrow(invalidArgumentError(message))
   })
 
   test('are refused with more than 1000 changes for roundTrips()', async () => {
     const node = await startNode()
-    await expect(node.roundTrips({ changes: 1001 })).rejects.toThrow(refusal(/use 1 to 1000/))
+    await expect(node.roundTrips({ changes: 1001 })).rejects.toThrow(
+      invalidArgumentError(/use 1 to 1000/),
+    )
   })
 
   test('are refused by name if they have the wrong type', async () => {
     expect(() => createNode({ peers: 'pbx2' })).toThrow(
-      refusal(/option peers of createNode must be an array of strings, and is a string/),
+      invalidArgumentError(
+        /option peers of createNode must be an array of strings, and is a string/,
+      ),
     )
     expect(() => createNode({ mdns: 'false' })).toThrow(
-      refusal(/option mdns of createNode must be true or false/),
+      invalidArgumentError(/option mdns of createNode must be true or false/),
     )
     expect(() => createNode({ heartbeatMs: 'fast' })).toThrow(
-      refusal(/option heartbeatMs of createNode must be a number/),
+      invalidArgumentError(/option heartbeatMs of createNode must be a number/),
     )
     const node = await startNode({ heartbeatMs: '500' })
     await expect(node.set('device_state', 104, 'INUSE')).rejects.toThrow(
-      refusal(/a key must be a string, and is a number/),
+      invalidArgumentError(/a key must be a string, and is a number/),
     )
     await expect(node.set('device_state', 'a', 'INUSE', { time: new Date() })).rejects.toThrow(
-      refusal(/option time of set/),
+      invalidArgumentError(/option time of set/),
     )
   })
 
@@ -177,9 +181,9 @@ describe('the arguments of the library', () => {
       addEventListener: ['change', () => {}, { channel: 'mwi', signal }],
       stop: [{ returnMs: 0, handOverMs: 0 }],
     }
-    const raw: string[] = []
-    for (const [name, right] of Object.entries(calls)) {
-      for (const args of withOneWrong(right)) {
+    const unexpectedErrors: string[] = []
+    for (const [name, validArgs] of Object.entries(calls)) {
+      for (const args of withOneInvalidValue(validArgs)) {
         const call = async (): Promise<unknown> =>
           ((lampfield as any)[name] ?? node[name]).apply(node, args)
         // Some calls are right all the same, and wait.
@@ -188,37 +192,41 @@ describe('the arguments of the library', () => {
           new Promise(setImmediate),
         ])
         if (outcome instanceof Error && !(outcome instanceof LampfieldError)) {
-          raw.push(`${name}: ${outcome.message}`)
+          unexpectedErrors.push(`${name}: ${outcome.message}`)
         }
       }
     }
-    expect(raw).toEqual([])
+    expect(unexpectedErrors).toEqual([])
   })
 })
 
 /** The arguments with a wrong value in one place: as an argument, or as one of its fields. */
-function withOneWrong(right: readonly unknown[]): unknown[][] {
-  return [undefined, null, 7, 'text', true, [null], [7], {}, Symbol('wrong')].flatMap((wrong) =>
-    right.flatMap((argument, index) => {
-      const fields = typeof argument === 'object' ? Object.keys(argument!) : []
-      return [wrong, ...fields.map((field) => ({ ...(argument as object), [field]: wrong }))].map(
-        (each) => right.with(index, each),
-      )
-    }),
+function withOneInvalidValue(validArgs: readonly unknown[]): unknown[][] {
+  return [undefined, null, 7, 'text', true, [null], [7], {}, Symbol('wrong')].flatMap(
+    (invalidValue) =>
+      validArgs.flatMap((argument, index) => {
+        const fields = typeof argument === 'object' ? Object.keys(argument!) : []
+        return [
+          invalidValue,
+          ...fields.map((field) => ({ ...(argument as object), [field]: invalidValue })),
+        ].map((replacement) => validArgs.with(index, replacement))
+      }),
   )
 }
 
 describe('defineChannel', () => {
   test('refuses a bare combining function as reducer, with the right form', async () => {
-    const remedy = refusal(/gets a key, and must return a reducer.*\{ name: 'count', reduce: /)
+    const expectedError = invalidArgumentError(
+      /gets a key, and must return a reducer.*\{ name: 'count', reduce: /,
+    )
     for (const reducer of [
       (entries: any) => entries.length,
       (entries: any) => entries.map(String),
     ]) {
       const channel = defineChannel({ name: 'calls', value: isFiniteNumber, reducer })
-      expect(() => createNode({ channels: [channel] })).toThrow(remedy)
+      expect(() => createNode({ channels: [channel] })).toThrow(expectedError)
       const node = await startNode({ channels: [{ ...channel, rule: 'own' }] })
-      await expect(node.set('calls', 'support', 1)).rejects.toThrow(remedy)
+      await expect(node.set('calls', 'support', 1)).rejects.toThrow(expectedError)
     }
     const chosen = defineChannel({
       name: 'calls',
@@ -242,47 +250,51 @@ describe('defineChannel', () => {
 
   test('refuses the name of a built-in channel', () => {
     expect(() => defineChannel({ name: 'mwi', value: isFiniteNumber })).toThrow(
-      refusal(/mwi is a built-in channel/),
+      invalidArgumentError(/mwi is a built-in channel/),
     )
   })
 
   test('refuses a name with upper-case letters, and suggests one', () => {
     expect(() => defineChannel({ name: 'rateLimit', value: isFiniteNumber })).toThrow(
-      refusal(/32 lower-case letters, digits.*rate_limit/),
+      invalidArgumentError(/32 lower-case letters, digits.*rate_limit/),
     )
   })
 })
 
 describe('a channel', () => {
-  const anything = defineChannel({ name: 'notes', value: () => true })
+  const permissiveChannel = defineChannel({ name: 'notes', value: () => true })
 
   test('refuses a write if the node does not publish it', async () => {
-    const node = await startNode({ channels: [{ channel: anything, publish: false }] })
+    const node = await startNode({ channels: [{ channel: permissiveChannel, publish: false }] })
     await expect(node.set('notes', 'a', 1)).rejects.toThrow('does not publish the channel notes')
   })
 
   test('refuses a read if the node does not subscribe to it', async () => {
-    const node = await startNode({ channels: [{ channel: anything, subscribe: false }] })
+    const node = await startNode({ channels: [{ channel: permissiveChannel, subscribe: false }] })
     expect(() => node.get('notes', 'a')).toThrow('does not subscribe to the channel notes')
   })
 
   test('refuses a value above 4096 characters', async () => {
-    const node = await startNode({ channels: [anything] })
+    const node = await startNode({ channels: [permissiveChannel] })
     await expect(node.set('notes', 'a', 'x'.repeat(4095))).rejects.toMatchObject({
       code: 'limit-reached',
     })
   })
 
   test('refuses a deeply nested value without a stack overflow', async () => {
-    const node = await startNode({ channels: [anything] })
+    const node = await startNode({ channels: [permissiveChannel] })
     const value = JSON.parse('['.repeat(50_000) + ']'.repeat(50_000))
-    await expect(node.set('notes', 'a', value)).rejects.toThrow(refusal(/nested too deeply/))
+    await expect(node.set('notes', 'a', value)).rejects.toThrow(
+      invalidArgumentError(/nested too deeply/),
+    )
   })
 
   test('refuses all values if its schema is asynchronous', async () => {
     const schema = { '~standard': { version: 1, vendor: 'test', validate: async () => ({}) } }
     const node = await startNode({ channels: [defineChannel({ name: 'notes', value: schema })] })
-    await expect(node.set('notes', 'a', 1)).rejects.toThrow(refusal(/must not be asynchronous/))
+    await expect(node.set('notes', 'a', 1)).rejects.toThrow(
+      invalidArgumentError(/must not be asynchronous/),
+    )
   })
 })
 
@@ -291,7 +303,7 @@ describe('a virtual cluster', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     await cluster.add(2)
     expect(() => cluster.hub.partition(['server1'], ['b'])).toThrow(
-      refusal(/no server b: the servers are server1, server2/),
+      invalidArgumentError(/no server b: the servers are server1, server2/),
     )
   })
 })

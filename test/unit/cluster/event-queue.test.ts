@@ -7,7 +7,7 @@ const fail = (): never => {
   throw failure
 }
 
-function* stepsOf(...steps: (() => void)[]): Work {
+function* createWork(...steps: (() => void)[]): Work {
   for (const step of steps) {
     step()
     yield true
@@ -15,58 +15,60 @@ function* stepsOf(...steps: (() => void)[]): Work {
 }
 
 /** Each event is a function, which the handler calls. */
-function newQueue() {
+function createQueue() {
   const clock = new VirtualClock()
   const onError = vi.fn()
   const queue = new EventQueue<() => void>(clock, { onEvent: (event) => event(), onError })
-  return { clock, queue, onError, later: vi.fn() }
+  return { clock, queue, onError, laterTask: vi.fn() }
 }
 
 describe('the event queue', () => {
   test('reports an event that throws, and handles the next one', () => {
-    const { queue, onError, later } = newQueue()
+    const { queue, onError, laterTask } = createQueue()
     queue.emit(fail)
-    queue.emit(later)
+    queue.emit(laterTask)
     queue.flush()
 
     expect(onError).toHaveBeenCalledExactlyOnceWith(failure)
-    expect(later).toHaveBeenCalledOnce()
+    expect(laterTask).toHaveBeenCalledOnce()
   })
 
   test('reports work that throws, and runs the next one', () => {
-    const { queue, onError, later } = newQueue()
-    queue.run(stepsOf(fail))
-    queue.run(stepsOf(later))
+    const { queue, onError, laterTask } = createQueue()
+    queue.run(createWork(fail))
+    queue.run(createWork(laterTask))
     queue.flush()
 
     expect(onError).toHaveBeenCalledExactlyOnceWith(failure)
-    expect(later).toHaveBeenCalledOnce()
+    expect(laterTask).toHaveBeenCalledOnce()
   })
 
   test('gives the error of awaited work only to its caller', async () => {
-    const { queue, onError } = newQueue()
-    await expect(queue.finish(stepsOf(fail))).rejects.toBe(failure)
+    const { queue, onError } = createQueue()
+    await expect(queue.runToCompletion(createWork(fail))).rejects.toBe(failure)
     expect(onError).not.toHaveBeenCalled()
   })
 
   test('ends paused work when it stops', async () => {
-    const { clock, queue, later } = newQueue()
-    const finished = queue.finish(stepsOf(() => {}, later))
+    const { clock, queue, laterTask } = createQueue()
+    const finished = queue.runToCompletion(createWork(() => {}, laterTask))
     queue.flush()
     queue.stop()
 
     await expect(finished).rejects.toMatchObject({ code: 'not-running' })
     await clock.advance(100)
-    expect(later).not.toHaveBeenCalled()
+    expect(laterTask).not.toHaveBeenCalled()
   })
 
   test('drops events and work after it has stopped', async () => {
-    const { clock, queue, later } = newQueue()
+    const { clock, queue, laterTask } = createQueue()
     queue.stop()
-    queue.emit(later)
+    queue.emit(laterTask)
 
-    await expect(queue.finish(stepsOf(later))).rejects.toMatchObject({ code: 'not-running' })
+    await expect(queue.runToCompletion(createWork(laterTask))).rejects.toMatchObject({
+      code: 'not-running',
+    })
     await clock.advance(100)
-    expect(later).not.toHaveBeenCalled()
+    expect(laterTask).not.toHaveBeenCalled()
   })
 })

@@ -2,16 +2,16 @@
 import type { Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 async function startTwo(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2, { channels: ['device_state', 'shared_db'] })
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return [cluster, a!, b!]
 }
 
-const lamp = ({ node }: { node: Node }) => node.get('device_state', 'Custom:job')
+const jobStateOn = ({ node }: { node: Node }) => node.get('device_state', 'Custom:job')
 
 describe('a state with a signal', () => {
   test('is withdrawn only by the signal of its last write', async () => {
@@ -21,10 +21,10 @@ describe('a state with a signal', () => {
     await a.node.set('device_state', 'Custom:job', 'BUSY', { signal: second.signal })
     first.abort()
     await cluster.pass(100)
-    expect(lamp(b)).toBe('BUSY')
+    expect(jobStateOn(b)).toBe('BUSY')
     second.abort()
     await cluster.pass(100)
-    expect(lamp(b)).toBeUndefined()
+    expect(jobStateOn(b)).toBeUndefined()
     await expect(
       a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal }),
     ).rejects.toMatchObject({ code: 'aborted' })
@@ -37,7 +37,7 @@ describe('a state with a signal', () => {
     })
     a.kill()
     await a.start()
-    expect(lamp(a)).toBeUndefined()
+    expect(jobStateOn(a)).toBeUndefined()
   })
 })
 
@@ -47,10 +47,10 @@ describe('a state with a time to live', () => {
     for (let round = 0; round < 3; round++) {
       await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
       await cluster.pass(29_000)
-      expect(lamp(b)).toBe('INUSE')
+      expect(jobStateOn(b)).toBe('INUSE')
     }
     await cluster.pass(1100)
-    expect([lamp(a), lamp(b)]).toEqual([undefined, undefined])
+    expect([jobStateOn(a), jobStateOn(b)]).toEqual([undefined, undefined])
   })
 
   test('no longer expires once it is set without one', async () => {
@@ -60,7 +60,7 @@ describe('a state with a time to live', () => {
     a.kill()
     await a.start()
     await cluster.pass(10_000)
-    expect(lamp(b)).toBe('BUSY')
+    expect(jobStateOn(b)).toBe('BUSY')
   })
 
   test('keeps its expiry time across restarts, even if the clock is set back', async () => {
@@ -73,12 +73,12 @@ describe('a state with a time to live', () => {
     }
     await restart(10_000)
     await cluster.pass(19_000)
-    expect(lamp(b)).toBe('INUSE')
+    expect(jobStateOn(b)).toBe('INUSE')
     await cluster.pass(2000)
-    expect(lamp(b)).toBeUndefined()
+    expect(jobStateOn(b)).toBeUndefined()
 
     await restart(31_000)
-    expect(lamp(a)).toBeUndefined()
+    expect(jobStateOn(a)).toBeUndefined()
     expect([...a.disk.keys()].filter((name) => name.includes('Custom:job'))).toEqual([])
 
     a.clockOffsetMs = 86_400_000
@@ -87,7 +87,7 @@ describe('a state with a time to live', () => {
     a.clockOffsetMs = 0
     await a.start()
     await cluster.pass(31_000)
-    expect(lamp(b)).toBeUndefined()
+    expect(jobStateOn(b)).toBeUndefined()
   })
 
   test('expires without deleting a later lasting value of another server', async () => {
@@ -109,7 +109,7 @@ describe('a state with a time to live', () => {
     await expect(
       a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs }),
     ).rejects.toMatchObject({ code: 'invalid-argument' })
-    expect(lamp(a)).toBeUndefined()
+    expect(jobStateOn(a)).toBeUndefined()
   })
 })
 
@@ -123,14 +123,14 @@ describe('a standby pair with one entity ID', () => {
     await b.stop()
     await a.node.set('device_state', 'Custom:job', 'INUSE')
     await cluster.pass(5000)
-    const seen: unknown[] = []
-    other.node.addEventListener('change', ({ detail }) => seen.push(detail.after))
-    other.node.addEventListener('alarm', ({ detail }) => seen.push(detail.kind))
+    const events: unknown[] = []
+    other.node.addEventListener('change', ({ detail }) => events.push(detail.after))
+    other.node.addEventListener('alarm', ({ detail }) => events.push(detail.kind))
     await b.start({ prepare: async () => b.node.standBy(true) })
     await b.node.set('device_state', 'Custom:job', 'BUSY')
     await b.node.set('shared_db', 'desk/1', 'from the standby')
     await cluster.pass(20_000)
-    expect(seen.splice(0)).toEqual(['from the standby'])
+    expect(events.splice(0)).toEqual(['from the standby'])
     for (const [active, idle, state] of [
       [b, a, 'BUSY'],
       [a, b, 'INUSE'],
@@ -139,10 +139,10 @@ describe('a standby pair with one entity ID', () => {
       await cluster.pass(3500)
       idle.node.standBy(true)
       await cluster.pass(20_000)
-      expect(seen.splice(0)).toEqual([state])
+      expect(events.splice(0)).toEqual([state])
     }
     b.node.standBy(false)
     await cluster.pass(20_000)
-    expect(seen).toEqual(['BUSY', 'entity-conflict'])
+    expect(events).toEqual(['BUSY', 'entity-conflict'])
   })
 })

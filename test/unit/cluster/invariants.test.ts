@@ -1,27 +1,32 @@
 import { defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { forge, garble, uncompressed } from '../../support/hostile-member.ts'
-import { allAlive, within } from '../../support/virtual-wait.ts'
+import {
+  forgeUpdate,
+  corruptRelayedUpdates,
+  withoutCompression,
+} from '../../support/hostile-member.ts'
+import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
-const lamp = 'PJSIP/alice'
-const stateOf = ({ node }: VirtualServer, device = lamp): string | undefined =>
+const defaultDevice = 'PJSIP/alice'
+const stateOf = ({ node }: VirtualServer, device = defaultDevice): string | undefined =>
   node.get('device_state', device)
 
 /** Everything that a server shows of a device from now on. */
-function recordOf({ node }: VirtualServer, device = lamp): (string | undefined)[] {
-  const record: (string | undefined)[] = []
+function recordStates({ node }: VirtualServer, device = defaultDevice): (string | undefined)[] {
+  const observedStates: (string | undefined)[] = []
   node.addEventListener(
     'change',
-    ({ detail }) => void (detail.key === device && record.push(detail.after as string | undefined)),
+    ({ detail }) =>
+      void (detail.key === device && observedStates.push(detail.after as string | undefined)),
   )
-  return record
+  return observedStates
 }
 
 async function createCluster(size: number): Promise<[VirtualCluster, ...VirtualServer[]]> {
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(size, { latestDevices: ['Custom:night'] })
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return [cluster, ...cluster.servers]
 }
 
@@ -30,12 +35,16 @@ describe('invariant 1: convergence', () => {
     const [cluster, a, b, c] = await createCluster(3)
     cluster.hub.partition(['server1'])
     await cluster.pass(15_000)
-    void a!.node.set('device_state', lamp, 'RINGING')
-    void b!.node.set('device_state', lamp, 'INUSE')
+    void a!.node.set('device_state', defaultDevice, 'RINGING')
+    void b!.node.set('device_state', defaultDevice, 'INUSE')
     await cluster.pass(1000)
     expect([a, b, c].map((server) => stateOf(server!))).toEqual(['RINGING', 'INUSE', 'INUSE'])
     cluster.hub.heal()
-    await within(cluster, () => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000)
+    await waitUntil(
+      cluster,
+      () => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'),
+      2000,
+    )
   })
 })
 
@@ -50,7 +59,7 @@ describe('invariant 2: independence of order', () => {
     for (const order of [reports, reports.toReversed()]) {
       const [cluster, ...servers] = await createCluster(3)
       for (const [index, state, time] of order) {
-        for (const device of [lamp, 'Custom:night']) {
+        for (const device of [defaultDevice, 'Custom:night']) {
           void servers[index]!.node.set('device_state', device, state, { time })
         }
         await cluster.pass(100)
@@ -64,14 +73,14 @@ describe('invariant 2: independence of order', () => {
 describe('invariant 3: the last write wins', () => {
   test('after a lost disk, with a clock that is a day behind', async () => {
     const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', lamp, 'INUSE')
+    void a!.node.set('device_state', defaultDevice, 'INUSE')
     await cluster.pass(100)
     a!.kill()
     a!.disk.clear()
     a!.clockOffsetMs = -86_400_000
     await a!.start()
-    void a!.node.set('device_state', lamp, 'NOT_INUSE')
-    await within(cluster, () => stateOf(b!) === 'NOT_INUSE', 2000)
+    void a!.node.set('device_state', defaultDevice, 'NOT_INUSE')
+    await waitUntil(cluster, () => stateOf(b!) === 'NOT_INUSE', 2000)
   })
 
   test('when servers with different clocks toggle one switch', async () => {
@@ -81,7 +90,11 @@ describe('invariant 3: the last write wins', () => {
       for (const state of ['INUSE', 'NOT_INUSE'] as const) {
         void server.node.set('device_state', 'Custom:night', state)
         await cluster.pass(100)
-        expect(servers.map((each) => stateOf(each, 'Custom:night'))).toEqual([state, state, state])
+        expect(servers.map((viewer) => stateOf(viewer, 'Custom:night'))).toEqual([
+          state,
+          state,
+          state,
+        ])
       }
     }
   })
@@ -90,30 +103,30 @@ describe('invariant 3: the last write wins', () => {
 describe('invariant 4: old values never return', () => {
   test('when a partition heals', async () => {
     const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', lamp, 'RINGING')
+    void a!.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(100)
     cluster.hub.partition(['server1'])
     await cluster.pass(10_000)
-    const record = recordOf(b!)
-    void a!.node.set('device_state', lamp, 'INUSE')
+    const observedStates = recordStates(b!)
+    void a!.node.set('device_state', defaultDevice, 'INUSE')
     cluster.hub.heal()
     await cluster.pass(5000)
-    expect(record).toEqual(['INUSE'])
+    expect(observedStates).toEqual(['INUSE'])
   })
 
   test('when a server stops soon after a restart', async () => {
     const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', lamp, 'RINGING')
+    void a!.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(1000)
     // The other node misses the end of the former life.
     a!.kill({ power: true })
     await a!.start()
-    void a!.node.set('device_state', lamp, 'INUSE')
-    await within(cluster, () => stateOf(b!) === 'INUSE', 1000)
-    const record = recordOf(b!)
+    void a!.node.set('device_state', defaultDevice, 'INUSE')
+    await waitUntil(cluster, () => stateOf(b!) === 'INUSE', 1000)
+    const observedStates = recordStates(b!)
     await a!.stop()
     await cluster.pass(5000)
-    expect(record).toEqual([undefined])
+    expect(observedStates).toEqual([undefined])
   })
 })
 
@@ -123,13 +136,13 @@ describe('invariant 5: the entries of a dead server disappear', () => {
     for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'INUSE')
     await cluster.pass(100)
     a!.kill()
-    await within(cluster, () => stateOf(c!, 'server1') === undefined, 2000)
+    await waitUntil(cluster, () => stateOf(c!, 'server1') === undefined, 2000)
     b!.kill({ power: true })
-    await within(cluster, () => stateOf(c!, 'server2') === undefined, 5000)
+    await waitUntil(cluster, () => stateOf(c!, 'server2') === undefined, 5000)
   })
 
   test('on a slow server that is still catching up', async () => {
-    for (let endMs = 0; endMs < 1000; endMs += 100) {
+    for (let stopAfterMs = 0; stopAfterMs < 1000; stopAfterMs += 100) {
       const [cluster, a, b] = await createCluster(2)
       const devices = Array.from({ length: 300 }, (_, device) => `PJSIP/${device}`)
       for (const device of devices) void a!.node.set('device_state', device, 'INUSE')
@@ -139,11 +152,11 @@ describe('invariant 5: the entries of a dead server disappear', () => {
       for (const device of devices) void a!.node.unset('device_state', device)
       await cluster.pass(20)
       cluster.hub.loss = 0
-      void a!.node.set('device_state', lamp, 'INUSE')
-      await cluster.pass(endMs)
+      void a!.node.set('device_state', defaultDevice, 'INUSE')
+      await cluster.pass(stopAfterMs)
       await a!.stop()
       await cluster.pass(5000)
-      expect(b!.node.list('device_state').length, `after ${endMs} ms`).toBe(0)
+      expect(b!.node.list('device_state').length, `after ${stopAfterMs} ms`).toBe(0)
     }
   })
 })
@@ -151,25 +164,25 @@ describe('invariant 5: the entries of a dead server disappear', () => {
 describe('invariant 6: only the author changes its entries', () => {
   test('a forged message is ignored', async () => {
     const [cluster, victim, attacker, c] = await createCluster(3)
-    void victim!.node.set('device_state', lamp, 'RINGING')
+    void victim!.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(100)
-    const record = recordOf(c!)
-    await cluster.letRun(forge(attacker!, victim!, lamp))
+    const observedStates = recordStates(c!)
+    await cluster.letRun(forgeUpdate(attacker!, victim!, defaultDevice))
     await cluster.pass(2000)
-    expect(record).toEqual([])
+    expect(observedStates).toEqual([])
   })
 
   test('values that a relay has altered are ignored', async () => {
     const [cluster, a, b] = await createCluster(2)
     for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'RINGING')
     await cluster.pass(100)
-    garble(b!)
+    corruptRelayedUpdates(b!)
     cluster.hub.cut('server1', 'server3')
     const [c] = await cluster.add(1)
     await cluster.pass(5000)
     expect([stateOf(c!, 'server1'), stateOf(c!, 'server2')]).toEqual([undefined, 'RINGING'])
     cluster.hub.heal()
-    await within(cluster, () => stateOf(c!, 'server1') === 'RINGING', 12_000)
+    await waitUntil(cluster, () => stateOf(c!, 'server1') === 'RINGING', 12_000)
   })
 })
 
@@ -211,7 +224,7 @@ describe('invariant 8: an acknowledged write arrives', () => {
     for (let device = 0; device < 500; device += 1) {
       void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
     }
-    const record = recordOf(b!)
+    const observedStates = recordStates(b!)
     // These are enough changes for several compactions. With one time, each value is equal to an
     // earlier one.
     const states = Array.from({ length: 3000 }, (_, change) =>
@@ -219,17 +232,17 @@ describe('invariant 8: an acknowledged write arrives', () => {
     )
     for (const state of states) {
       void (state === undefined
-        ? a!.node.unset('device_state', lamp)
-        : a!.node.set('device_state', lamp, state, { time: 1 }))
+        ? a!.node.unset('device_state', defaultDevice)
+        : a!.node.set('device_state', defaultDevice, state, { time: 1 }))
       await cluster.pass(20)
     }
-    expect(record.length).toBe(states.length)
+    expect(observedStates.length).toBe(states.length)
   })
 
   test('on slow servers that join during a compaction', async () => {
     const [cluster, a] = await createCluster(1)
     let change = 0
-    const work = async (rounds: number): Promise<void> => {
+    const writeChanges = async (rounds: number): Promise<void> => {
       for (let round = 0; round < rounds; round += 1) {
         for (let count = 0; count < 5; count += 1) {
           void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
@@ -244,7 +257,7 @@ describe('invariant 8: an acknowledged write arrives', () => {
     for (let start = 0; start < 30; start += 1) {
       const [b] = await cluster.add(1)
       b!.workMs = 0.1
-      await work(53)
+      await writeChanges(53)
       expect(b!.node.list('device_state').length).toBe(1000)
       await b!.stop()
     }
@@ -261,14 +274,14 @@ describe('invariant 8: an acknowledged write arrives', () => {
       void a!.node.set(notes, `${number}`, '語'.repeat(4094))
     }
     void a!.node.set(notes, 'last', 'arrived')
-    await within(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
+    await waitUntil(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
     // Libp2p accepts parts of up to 4 MiB.
     const { onRequest } = a!.network.handlers!
     const sizes: number[] = []
     a!.network.handlers = {
       ...a!.network.handlers!,
-      *onRequest(peer, question) {
-        for (const part of onRequest(peer, uncompressed(question))) {
+      *onRequest(peer, request) {
+        for (const part of onRequest(peer, withoutCompression(request))) {
           sizes.push(part.length)
           yield part
         }
@@ -276,7 +289,7 @@ describe('invariant 8: an acknowledged write arrives', () => {
     }
     cluster.hub.cut('server2', 'server3')
     const [c] = await cluster.add(1, { channels: [notes] })
-    await within(cluster, () => c!.node.list(notes).length === 1001, 10_000, 100)
+    await waitUntil(cluster, () => c!.node.list(notes).length === 1001, 10_000, 100)
     expect(Math.max(...sizes)).toBeLessThan(1024 * 1024)
   })
 
@@ -287,42 +300,46 @@ describe('invariant 8: an acknowledged write arrives', () => {
     await cluster.pass(3000)
     expect(stateOf(b!, 'Custom:door')).toBeUndefined()
     await a!.start()
-    await within(cluster, () => stateOf(b!, 'Custom:door') === 'INUSE', 1000)
+    await waitUntil(cluster, () => stateOf(b!, 'Custom:door') === 'INUSE', 1000)
   })
 
   test('in order, without a direct connection', async () => {
     const [cluster, a, , c] = await createCluster(3)
     cluster.hub.cut('server1', 'server3')
     await cluster.pass(10_000)
-    const record = recordOf(c!)
+    const observedStates = recordStates(c!)
     const states = ['RINGING', 'INUSE', 'ONHOLD', 'NOT_INUSE'] as const
-    for (const state of states) void a!.node.set('device_state', lamp, state)
+    for (const state of states) void a!.node.set('device_state', defaultDevice, state)
     await cluster.pass(500)
-    expect(record).toEqual(states)
+    expect(observedStates).toEqual(states)
   })
 })
 
 describe('invariant 9: a stall causes no false verdict', () => {
   test('a suspended or overloaded server declares no healthy one dead', async () => {
     const [cluster, a, b, c] = await createCluster(3)
-    const accused: string[] = []
+    const declaredDead: string[] = []
     for (const { node } of [a!, b!, c!]) {
       node.addEventListener(
         'member',
-        ({ detail }) => void (detail.to === 'dead' && accused.push(detail.name)),
+        ({ detail }) => void (detail.to === 'dead' && declaredDead.push(detail.name)),
       )
     }
     // At this moment it waits for a sign of life of another one.
     cluster.hub.pause('server2')
-    await within(cluster, () => a!.node.members().some(({ status }) => status === 'suspect'), 5000)
+    await waitUntil(
+      cluster,
+      () => a!.node.members().some(({ status }) => status === 'suspect'),
+      5000,
+    )
     cluster.hub.pause('server1')
     cluster.hub.resume('server2')
     await cluster.pass(300_000)
-    expect(accused.splice(0)).toEqual(['server1', 'server1'])
+    expect(declaredDead.splice(0)).toEqual(['server1', 'server1'])
     cluster.hub.resume('server1')
     a!.workMs = 5
     await cluster.pass(10_000)
-    expect(accused).toEqual([])
+    expect(declaredDead).toEqual([])
     expect(a!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
   })
 })
@@ -330,18 +347,18 @@ describe('invariant 9: a stall causes no false verdict', () => {
 describe('invariant 10: no flicker', () => {
   test('a planned restart changes no state on other servers', async () => {
     const [cluster, a, b] = await createCluster(2)
-    const report = async (): Promise<void> => {
+    const publishStates = async (): Promise<void> => {
       for (let device = 0; device < 3000; device += 1) {
         void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
       }
     }
-    await report()
+    await publishStates()
     await cluster.pass(1000)
     let changes = 0
     b!.node.addEventListener('change', () => void (changes += 1))
     await a!.stop({ returnMs: 5000 })
     await cluster.pass(3000)
-    await a!.start({ prepare: report })
+    await a!.start({ prepare: publishStates })
     await cluster.pass(10_000)
     expect(changes).toBe(0)
     expect(b!.node.list('device_state')).toHaveLength(3000)

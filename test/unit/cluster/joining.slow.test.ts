@@ -2,17 +2,17 @@
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { cases, run } from '../../simulation/everyday/comparison.ts'
-import { cutOffSync } from '../../support/sync-faults.ts'
+import { cases, runCase } from '../../simulation/everyday/comparison.ts'
+import { interruptSync } from '../../support/sync-faults.ts'
 
 const db = 'shared_db'
 const channels = [db]
-type Two = [VirtualServer, VirtualServer]
+type TwoServers = [VirtualServer, VirtualServer]
 
 /** server1 has `night` in its feed. server2 has replaced it, written more values, and is gone. */
 async function startOffice(moreValues = 0): Promise<VirtualCluster> {
   const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = (await cluster.add(2, { channels })) as Two
+  const [a, b] = (await cluster.add(2, { channels })) as TwoServers
   await a.node.set(db, 'site/mode', 'night')
   await cluster.pass(2000)
   await b.node.set(db, 'site/mode', 'day')
@@ -25,7 +25,7 @@ async function startOffice(moreValues = 0): Promise<VirtualCluster> {
   return cluster
 }
 
-function modesShownBy({ node }: VirtualServer): unknown[] {
+function recordModes({ node }: VirtualServer): unknown[] {
   const modes: unknown[] = []
   node.addEventListener('change', ({ detail: { key, after } }) => {
     if (key === 'site/mode') modes.push(after)
@@ -41,7 +41,7 @@ describe('invariant 12: a replaced value is never shown', () => {
       ...(await cluster.add(1, { channels, peers: ['server1'] })),
       ...(await cluster.add(1, { channels })),
     ]
-    const modes = branch.map(modesShownBy)
+    const modes = branch.map(recordModes)
 
     await cluster.pass(30_000)
     expect(modes).toEqual([['day'], ['day']])
@@ -49,14 +49,14 @@ describe('invariant 12: a replaced value is never shown', () => {
 
   test.for([1, 2, 3, 4])('when an outage cuts the first sync off after %i parts', async (parts) => {
     const cluster = await startOffice(10)
-    const line = cluster.hub.line(['server3'])
+    const wanLink = cluster.hub.line(['server3'])
     const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
-    const modes = modesShownBy(branch!)
-    cutOffSync(branch!, parts, () => void (line.isOut = true))
+    const modes = recordModes(branch!)
+    interruptSync(branch!, parts, () => void (wanLink.isOut = true))
 
-    await cluster.waitFor(() => line.isOut)
+    await cluster.waitFor(() => wanLink.isOut)
     await cluster.pass(20_000)
-    line.isOut = false
+    wanLink.isOut = false
     await cluster.pass(30_000)
     expect(modes).toEqual(['day'])
   })
@@ -106,14 +106,14 @@ describe('invariant 19: servers of a branch that restart with their disks', () =
     'are neither ready nor readable without newer values, after %s',
     async (before) => {
       const cluster = await startOffice(1)
-      const line = cluster.hub.line(['server3', 'server4'], { roundTripMs: 200, nat: true })
+      const wanLink = cluster.hub.line(['server3', 'server4'], { roundTripMs: 200, nat: true })
       const branch = await cluster.add(2, { channels, peers: ['server1'] })
       await cluster.pass(15_000)
-      line.isOut = before === 'an outage'
+      wanLink.isOut = before === 'an outage'
       await cluster.pass(60_000)
       for (const server of branch) await server.stop()
 
-      line.isOut = false
+      wanLink.isOut = false
       await cluster.servers[0]!.node.set(db, 'desk/new', 'Ann')
       for (const server of branch) await server.start()
       await cluster.waitFor(() => branch[0]!.node.readiness.isReadable)
@@ -125,20 +125,20 @@ describe('invariant 19: servers of a branch that restart with their disks', () =
 describe('invariant 19: a server that restarts with its disk', () => {
   async function stopBranch() {
     const cluster = await startOffice()
-    const line = cluster.hub.line(['server3'], { roundTripMs: 80, nat: true })
+    const wanLink = cluster.hub.line(['server3'], { roundTripMs: 80, nat: true })
     const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
     await cluster.pass(5000)
     // Without a far server in its last run, only the configured peer makes the branch wait.
-    line.isOut = true
+    wanLink.isOut = true
     await cluster.pass(60_000)
     await branch!.stop()
     await cluster.servers[0]!.node.set(db, 'site/mode', 'holiday')
-    return { cluster, line, branch: branch! }
+    return { cluster, line: wanLink, branch: branch! }
   }
 
   test('waits for a network that comes up 4 s later', async () => {
-    const { cluster, line, branch } = await stopBranch()
-    cluster.clock.after(4000, () => (line.isOut = false))
+    const { cluster, line: wanLink, branch } = await stopBranch()
+    cluster.clock.after(4000, () => (wanLink.isOut = false))
     await branch.start()
     await cluster.waitFor(() => branch.node.readiness.isReadable)
     expect(branch.node.get(db, 'site/mode')).toBe('holiday')
@@ -159,9 +159,9 @@ describe('invariant 19: a server that restarts with its disk', () => {
   })
 
   test('waits for a handshake on a WAN link that is delayed by 2 s', async () => {
-    const { cluster, line, branch } = await stopBranch()
-    line.isOut = false
-    line.delayMs = 2000
+    const { cluster, line: wanLink, branch } = await stopBranch()
+    wanLink.isOut = false
+    wanLink.delayMs = 2000
     await branch.start()
     await cluster.waitFor(() => branch.node.readiness.isReadable, 60_000)
     expect(branch.node.get(db, 'site/mode')).toBe('holiday')
@@ -206,8 +206,8 @@ describe('all servers start at once', () => {
     ['restart-all mesh-80ms idle complete', 4500],
     ['start-new mesh-300ms busy complete', 25_000],
   ] as const)('in the case "%s" they are ready within %i ms', async ([name, limitMs]) => {
-    const { readyMs } = await run(
-      cases.find((each) => each.name === name)!,
+    const { readyMs } = await runCase(
+      cases.find((joinCase) => joinCase.name === name)!,
       createNode,
     )
     expect(readyMs).toBeLessThan(limitMs)
@@ -218,13 +218,13 @@ describe('a seed that never responds', () => {
   test.for([
     ['a running cluster', 1, 1000],
     ['another new server', 0, 2500],
-  ] as const)('delays a node that meets %s only briefly', async ([, running, limitMs]) => {
+  ] as const)('delays a node that meets %s only briefly', async ([, runningCount, limitMs]) => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['gone']).isOut = true
-    await cluster.add(running)
+    await cluster.add(runningCount)
     await cluster.pass(5000)
 
-    const added = await cluster.add(2 - running, { peers: ['gone'] })
+    const added = await cluster.add(2 - runningCount, { peers: ['gone'] })
     await cluster.waitFor(() => added.every(({ node }) => node.hasJoined()), limitMs)
   })
 })
@@ -252,14 +252,14 @@ describe('servers that start together', () => {
 
 describe('settled()', () => {
   test('resolves when a new version accepts one more value, and reports the difference', async () => {
-    const accepting = (...colours: string[]) =>
+    const channelAccepting = (...colours: string[]) =>
       defineChannel({
         name: 'colours',
         value: (value): value is string => colours.includes(value as string),
       })
     const cluster = new VirtualCluster({ seed: 1 })
-    await cluster.add(1, { channels: [accepting('red')] })
-    const [upgraded] = await cluster.add(1, { channels: [accepting('red', 'blue')] })
+    await cluster.add(1, { channels: [channelAccepting('red')] })
+    const [upgraded] = await cluster.add(1, { channels: [channelAccepting('red', 'blue')] })
     await upgraded!.node.set('colours', 'door', 'blue')
 
     const { members } = await cluster.letRun(upgraded!.node.settled())

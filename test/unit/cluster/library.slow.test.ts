@@ -12,7 +12,7 @@ import {
 } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive, within } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
 interface User {
   readonly name: string | null
@@ -29,7 +29,7 @@ const numbers = defineChannel({
   reducer: latestReducer<number>(),
 })
 
-async function first(
+async function startFirstServer(
   options: NodeOptions = { channels: [users, numbers] },
 ): Promise<{ cluster: VirtualCluster; a: VirtualServer }> {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -39,7 +39,7 @@ async function first(
 
 describe('a server without a data directory', () => {
   test('can restart repeatedly without filling the entry limit', async () => {
-    const { cluster, a } = await first({ channels: [numbers], entriesMax: 100 })
+    const { cluster, a } = await startFirstServer({ channels: [numbers], entriesMax: 100 })
     for (let start = 1; start <= 10; start += 1) {
       // Each start is a new server.
       const [b] = await cluster.add(1, {
@@ -48,21 +48,21 @@ describe('a server without a data directory', () => {
         storage: undefined,
       })
       for (let key = 0; key < 30; key += 1) await b!.node.set(numbers, `${key}`, start)
-      await within(cluster, () => a.node.get(numbers, '29') === start, 5000)
+      await waitUntil(cluster, () => a.node.get(numbers, '29') === start, 5000)
       if (start % 2 === 0) await b!.stop()
       else b!.kill()
     }
   })
 
   test('is removed from the member list a minute after it has gone', async () => {
-    const { cluster, a } = await first({ channels: [numbers] })
+    const { cluster, a } = await startFirstServer({ channels: [numbers] })
     const [b, c] = await cluster.add(2, {
       channels: [numbers],
       entityId: undefined,
       storage: undefined,
     })
     const [d] = await cluster.add(1, { channels: [numbers] })
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     b!.kill()
     await c!.stop()
     await d!.stop()
@@ -77,17 +77,18 @@ describe('a server without a data directory', () => {
   })
 })
 
-const names = (count: number): string[] => Array.from({ length: count }, (_, index) => `${index}`)
+const numberedKeys = (count: number): string[] =>
+  Array.from({ length: count }, (_, index) => `${index}`)
 
 describe('a node', () => {
   test('reports a server that exceeds the entry limit from its start', async () => {
-    const { cluster, a } = await first({ channels: [numbers], entriesMax: 10 })
+    const { cluster, a } = await startFirstServer({ channels: [numbers], entriesMax: 10 })
     const [b] = await cluster.add(1, { channels: [numbers] })
     await b!.stop()
     await cluster.letRun(
       b!.start({
         prepare: async () =>
-          void (await Promise.all(names(20).map((key) => b!.node.set(numbers, key, 1)))),
+          void (await Promise.all(numberedKeys(20).map((key) => b!.node.set(numbers, key, 1)))),
       }),
     )
     await cluster.pass(3000)
@@ -95,7 +96,7 @@ describe('a node', () => {
   })
 
   test('obeys the last of overlapping start and stop calls', async () => {
-    const { cluster, a } = await first()
+    const { cluster, a } = await startFirstServer()
     const { node } = a
     const statusAfter = async (...calls: ('start' | 'stop')[]): Promise<string> => {
       await cluster.letRun(Promise.all(calls.map((call) => node[call]())))
@@ -115,9 +116,9 @@ describe('a node', () => {
   })
 
   test('emits changes in order, including those that a listener causes', async () => {
-    const { a } = await first()
+    const { a } = await startFirstServer()
     const changes = a.node.watch('*', { channel: numbers })
-    const shown: unknown[] = []
+    const observedValues: unknown[] = []
     a.node.addEventListener(
       'change',
       ({ detail }) => void (detail.after === 1 && a.node.set(numbers, 'x', 2)),
@@ -126,14 +127,14 @@ describe('a node', () => {
       'entry',
       ({ detail }) => void (detail.value === 2 && a.node.set(numbers, 'x', 3)),
     )
-    a.node.addEventListener('change', ({ detail }) => void shown.push(detail.after))
+    a.node.addEventListener('change', ({ detail }) => void observedValues.push(detail.after))
     await a.node.set(numbers, 'x', 1)
-    expect(shown).toEqual([1, 2, 3])
+    expect(observedValues).toEqual([1, 2, 3])
     expect((await changes.next()).value?.after).toBe(3)
   })
 
   test('removes its abort listener when a watch ends', async () => {
-    const { a } = await first()
+    const { a } = await startFirstServer()
     const { signal } = new AbortController()
     for (let round = 0; round < 3; round += 1) {
       await a.node.set(numbers, 'x', round)
@@ -152,7 +153,7 @@ describe('a node', () => {
   })
 
   test('accepts unset during and after its stop', async () => {
-    const { a } = await first()
+    const { a } = await startFirstServer()
     await expect(createNode().unset('device_state', 'x')).rejects.toMatchObject({
       code: 'not-running',
     })
@@ -164,12 +165,12 @@ describe('a node', () => {
   })
 
   test('resolves settled once it has the states of the others, while they keep writing', async () => {
-    const { cluster, a } = await first({ channels: [numbers] })
+    const { cluster, a } = await startFirstServer({ channels: [numbers] })
     expect((await cluster.letRun(a.node.settled())).members).toEqual([])
     expect(cluster.clock.now()).toBeGreaterThan(3000)
     await cluster.add(1, { channels: [numbers] })
-    await allAlive(cluster)
-    for (const key of names(20_000)) void a.node.set(numbers, key, 1)
+    await waitUntilAllAlive(cluster)
+    for (const key of numberedKeys(20_000)) void a.node.set(numbers, key, 1)
     await cluster.pass(5000)
     const [c] = await cluster.add(1, { channels: [numbers] })
     expect(c!.node.list(numbers)).toHaveLength(0)
@@ -195,14 +196,14 @@ describe('a node', () => {
           ? name
           : [],
       )
-    const seen = new Set<string>()
-    const lead = async (name: string | undefined, ms: number): Promise<void> => {
+    const seenLeaders = new Set<string>()
+    const expectLeaderDuring = async (name: string | undefined, ms: number): Promise<void> => {
       for (
         const endMs = cluster.clock.now() + ms;
         cluster.clock.now() < endMs;
         await cluster.pass(10)
       ) {
-        seen.add(leaders().join())
+        seenLeaders.add(leaders().join())
         expect(leaders().length).toBeLessThan(2)
       }
       expect(leaders()[0]).toBe(name)
@@ -210,16 +211,16 @@ describe('a node', () => {
     // Another program in the cluster does not lead.
     await cluster.add(1, { channels: ['device_state'] })
     await cluster.add(1, { channels: [numbers] })
-    await lead(undefined, 10_000)
+    await expectLeaderDuring(undefined, 10_000)
     await cluster.add(2, { channels: [numbers] })
-    await lead('server2', 5000)
+    await expectLeaderDuring('server2', 5000)
     const [, b, c, d] = cluster.servers
     expect(d!.node.leader(numbers)).toMatchObject({ name: 'server2', status: 'alive' })
     b!.kill()
     await b!.node.stop().catch(() => {})
-    await lead('server3', 5000)
+    await expectLeaderDuring('server3', 5000)
     await b!.start()
-    await lead('server3', 5000)
+    await expectLeaderDuring('server3', 5000)
     cluster.hub.partition(['server3'], ['server1', 'server2', 'server4'])
     await cluster.pass(5000)
     expect(c!.node.leader(numbers, { servers: 3 })).toBeUndefined()
@@ -230,23 +231,30 @@ describe('a node', () => {
 describe('a channel of the application', () => {
   test.each(['check', 'reducer'])(
     'hides only the remote value for which its %s throws, with an alarm',
-    async (part) => {
-      const lengthOf = (value: unknown): number => (value as { name: string }).name.length
+    async (throwingFunction) => {
+      const nameLengthOf = (value: unknown): number => (value as { name: string }).name.length
       const strict = defineChannel({
         name: 'users',
-        value: (value: unknown): value is User => part === 'reducer' || lengthOf(value) > 0,
+        value: (value: unknown): value is User =>
+          throwingFunction === 'reducer' || nameLengthOf(value) > 0,
         reducer: {
           name: 'latest',
-          reduce: (entries) => entries.reduce((sum, { value }) => sum + lengthOf(value), 0),
+          reduce: (entries) => entries.reduce((sum, { value }) => sum + nameLengthOf(value), 0),
         },
       })
-      const { cluster, a } = await first()
-      const names = Array.from({ length: 100 }, (_, key) => `${key}`)
-      for (const key of names) await a.node.set(users, key, { name: key === '4' ? null : 'ann' })
+      const { cluster, a } = await startFirstServer()
+      const numberedKeys = Array.from({ length: 100 }, (_, key) => `${key}`)
+      for (const key of numberedKeys) {
+        await a.node.set(users, key, { name: key === '4' ? null : 'ann' })
+      }
       const [b] = await cluster.add(1, { channels: [strict] })
       const alarms: AlarmEvent[] = []
       b!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
-      await within(cluster, () => b!.node.list(strict).length === 99 && alarms.length > 0, 10_000)
+      await waitUntil(
+        cluster,
+        () => b!.node.list(strict).length === 99 && alarms.length > 0,
+        10_000,
+      )
       expect(b!.node.get(strict, '4')).toBeUndefined()
       expect(b!.node.snapshot(strict).has('4')).toBe(false)
       expect(alarms[0]!.entity).toBe(a.node.entity)
@@ -260,7 +268,7 @@ describe('a channel of the application', () => {
       await b!.node.set(strict, '4', { name: 'bob' })
       expect(b!.node.get(strict, '4')).toBe(3)
       await a.node.set(users, '4', { name: 'ann' })
-      await within(
+      await waitUntil(
         cluster,
         () => b!.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over',
         5000,
@@ -269,11 +277,11 @@ describe('a channel of the application', () => {
   )
 
   test('copies values, so that the caller cannot change the state', async () => {
-    const { cluster, a } = await first()
+    const { cluster, a } = await startFirstServer()
     const [b] = await cluster.add(1, { channels: [users, numbers] })
-    await allAlive(cluster)
-    const shown: unknown[] = []
-    b!.node.addEventListener('change', ({ detail }) => void shown.push(detail.after))
+    await waitUntilAllAlive(cluster)
+    const observedValues: unknown[] = []
+    b!.node.addEventListener('change', ({ detail }) => void observedValues.push(detail.after))
     a.node.addEventListener('change', ({ detail }) =>
       Object.assign(detail.after as object, { name: 'changed' }),
     )
@@ -296,17 +304,17 @@ describe('a channel of the application', () => {
     await cluster.pass(100)
     await a.node.set(users, 'x', user)
     await cluster.pass(100)
-    expect(shown).toEqual([{ name: 'ann' }, { name: 'bob' }])
+    expect(observedValues).toEqual([{ name: 'ann' }, { name: 'bob' }])
   })
 
   test('refuses a value that would not survive encoding, with the path of the field', async () => {
-    const { a } = await first()
-    const loop: Record<string, unknown> = {}
-    loop['self'] = loop
+    const { a } = await startFirstServer()
+    const circular: Record<string, unknown> = {}
+    circular['self'] = circular
     const refused: readonly (readonly [unknown, string])[] = [
       [{ name: 'ann', seen: new Date(0) }, 'value.seen is a Date'],
       [{ name: 'ann', rooms: [{ size: 1n }] }, 'value.rooms[0].size is a BigInt'],
-      [loop, 'value.self is an object that contains itself'],
+      [circular, 'value.self is an object that contains itself'],
       [[1, undefined], 'value[1] is undefined'],
       [{ size: Number.NaN }, 'value.size is NaN'],
       [new Map(), 'value is a Map'],
@@ -330,7 +338,7 @@ describe('a channel of the application', () => {
       reducer: latestReducer(),
     })
     const plain = defineChannel({ name: 'plain', value: isFiniteNumber })
-    const { a } = await first({ channels: [inferred, plain, 'device_state'] })
+    const { a } = await startFirstServer({ channels: [inferred, plain, 'device_state'] })
     // @ts-expect-error A text is no value of this channel.
     await expect(a.node.set(inferred, 'x', 'text')).rejects.toMatchObject({
       code: 'invalid-argument',
@@ -344,13 +352,13 @@ describe('a channel of the application', () => {
       reducer: sumReducer,
     })
     const sums: number[] = []
-    const add = ({
+    const recordSum = ({
       detail,
     }: {
       detail: { before: number | undefined; after: number | undefined }
     }): void => void sums.push((detail.before ?? 0) + (detail.after ?? 0))
-    a.node.addEventListener('change', add, { channel: inferred })
-    a.node.addEventListener('change', add, { channel: plain, once: true })
+    a.node.addEventListener('change', recordSum, { channel: inferred })
+    a.node.addEventListener('change', recordSum, { channel: plain, once: true })
     a.node.addEventListener('entry', ({ detail }) => void sums.push(detail.value?.valueOf() ?? 0), {
       channel: plain,
     })
@@ -359,31 +367,35 @@ describe('a channel of the application', () => {
     await a.node.set(inferred, 'x', 2)
     await a.node.set(plain, 'x', 10)
     await a.node.set(plain, 'x', 20)
-    a.node.removeEventListener('change', add)
+    a.node.removeEventListener('change', recordSum)
     await a.node.set(inferred, 'x', 5)
     expect(sums).toEqual([1, 3, 10, 10, 20])
   })
 
   test('warns if it is persistent and the node has no data directory', async () => {
-    const kept = defineChannel({ name: 'kept', value: isFiniteNumber, persistent: true })
+    const persistentChannel = defineChannel({
+      name: 'kept',
+      value: isFiniteNumber,
+      persistent: true,
+    })
     const warnings: string[] = []
-    const hear = ({ message }: Error): void => void warnings.push(message)
-    process.on('warning', hear)
-    createNode({ channels: [kept, 'device_state'] })
-    createNode({ channels: [kept], dataDirectory: '/nowhere' })
+    const onWarning = ({ message }: Error): void => void warnings.push(message)
+    process.on('warning', onWarning)
+    createNode({ channels: [persistentChannel, 'device_state'] })
+    createNode({ channels: [persistentChannel], dataDirectory: '/nowhere' })
     await new Promise((resolve) => setImmediate(resolve))
-    process.off('warning', hear)
+    process.off('warning', onWarning)
     expect(warnings).toEqual([expect.stringMatching(/saved.*dataDirectory/)])
   })
 
   test('takes a Standard Schema as the validator of a union', async () => {
-    const isText = (value: unknown): value is string => typeof value === 'string'
+    const isString = (value: unknown): value is string => typeof value === 'string'
     const schema = {
       '~standard': {
         version: 1,
         vendor: 'test',
         validate: (value: unknown) =>
-          Array.isArray(value) && value.every(isText)
+          Array.isArray(value) && value.every(isString)
             ? { value }
             : { issues: [{ path: [0, { key: 'name' }], message: 'no text' }] },
         types: undefined as { readonly input: string[]; readonly output: string[] } | undefined,
@@ -395,7 +407,7 @@ describe('a channel of the application', () => {
     await a!.node.set(rooms, 'lobby', ['ann', 'bob'])
     await b!.node.set(rooms, 'lobby', ['bob', 'eve'])
     const people = (): string[] | undefined => a!.node.get(rooms, 'lobby')
-    await within(cluster, () => people()?.join() === 'ann,bob,eve', 5000)
+    await waitUntil(cluster, () => people()?.join() === 'ann,bob,eve', 5000)
     // @ts-expect-error The schema wants texts.
     const refused = a!.node.set(rooms, 'lobby', [1])
     await expect(refused).rejects.toMatchObject({

@@ -1,9 +1,9 @@
 /** Calls that overlap with the start or the stop of a node. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
-const never = (): Promise<void> => new Promise(() => {})
+const neverResolve = (): Promise<void> => new Promise(() => {})
 const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
   call.then(
     () => 'resolved',
@@ -13,7 +13,7 @@ const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
 async function startPair(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2, { latestDevices: ['*'] })
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return [cluster, a!, b!]
 }
 
@@ -80,7 +80,7 @@ describe('a node that starts', () => {
       const [cluster, server] = await startPair()
       await server.stop()
       const [{ node }, abort, outcomes] = [server, new AbortController(), [] as unknown[]]
-      void outcomeOf(node.start({ signal: abort.signal, prepare: never })).then((outcome) =>
+      void outcomeOf(node.start({ signal: abort.signal, prepare: neverResolve })).then((outcome) =>
         outcomes.push(outcome),
       )
       await cluster.pass(100)
@@ -94,11 +94,13 @@ describe('a node that starts', () => {
   )
 
   test('joins although its logger throws', async () => {
-    const full = (): never => {
+    const throwDiskFull = (): never => {
       throw new Error('ENOSPC')
     }
     const cluster = new VirtualCluster({ seed: 1 })
-    await cluster.add(2, { log: { error: full, warn: full, info: full, debug: full } })
-    await allAlive(cluster)
+    await cluster.add(2, {
+      log: { error: throwDiskFull, warn: throwDiskFull, info: throwDiskFull, debug: throwDiskFull },
+    })
+    await waitUntilAllAlive(cluster)
   })
 })

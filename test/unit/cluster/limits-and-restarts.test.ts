@@ -1,9 +1,9 @@
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { pause } from '../../../src/cluster/environment.ts'
+import { sleep } from '../../../src/cluster/environment.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import type { Storage } from '../../../src/cluster/storage/storage.ts'
-import { allAlive, within } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
 describe('a restart', () => {
   test('of the head office keeps the states that it relays between branches', async () => {
@@ -12,36 +12,38 @@ describe('a restart', () => {
     for (const { name } of sites) {
       for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
     }
-    await allAlive(cluster, 30_000)
+    await waitUntilAllAlive(cluster, 30_000)
     for (const { node, name } of sites) void node.set('device_state', `PJSIP/${name}`, 'INUSE')
     await cluster.pass(10_000)
-    const lost: unknown[] = []
-    for (const { node } of sites) node.addEventListener('change', ({ detail }) => lost.push(detail))
+    const changes: unknown[] = []
+    for (const { node } of sites) {
+      node.addEventListener('change', ({ detail }) => changes.push(detail))
+    }
     await cluster.letRun(office!.stop({ returnMs: 10_000 }))
     await cluster.pass(1000)
     await office!.start()
     await cluster.pass(10_000)
-    expect(lost).toEqual([])
+    expect(changes).toEqual([])
     for (const { node } of sites) expect(node.list('device_state')).toHaveLength(sites.length)
   })
 
   test('does not bring old states back when the next run stops after a lost message', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
-    await allAlive(cluster)
-    const record: unknown[] = []
-    b!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
+    await waitUntilAllAlive(cluster)
+    const observedStates: unknown[] = []
+    b!.node.addEventListener('change', ({ detail }) => observedStates.push(detail.after))
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
     a!.kill({ power: true })
     await a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
-    await within(cluster, () => record.length === 2, 2000)
+    await waitUntil(cluster, () => observedStates.length === 2, 2000)
     vi.spyOn(a!.network, 'publish').mockImplementationOnce(() => {})
     void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(50)
     await a!.stop()
     await cluster.pass(10_000)
-    expect(record).toEqual(['INUSE', 'NOT_INUSE', undefined])
+    expect(observedStates).toEqual(['INUSE', 'NOT_INUSE', undefined])
   })
 })
 
@@ -49,17 +51,19 @@ describe('an entity ID', () => {
   test('that two servers use is reported everywhere within 5 s, without flicker', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, , c] = await cluster.add(3)
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
-    const record: unknown[] = []
-    c!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
-    const [copy] = await cluster.add(1, { entityId: entityIdOf(1) })
-    void copy!.node.set('device_state', 'PJSIP/alice', 'RINGING')
+    const observedStates: unknown[] = []
+    c!.node.addEventListener('change', ({ detail }) => observedStates.push(detail.after))
+    const [clone] = await cluster.add(1, { entityId: entityIdOf(1) })
+    void clone!.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(5000)
     for (const { node } of cluster.servers) {
-      const report = await cluster.letRun(node.check())
-      expect(report.alarms.join()).toMatch(/server4.* and server1.* Only the states of server4/)
+      const publishDevices = await cluster.letRun(node.check())
+      expect(publishDevices.alarms.join()).toMatch(
+        /server4.* and server1.* Only the states of server4/,
+      )
       expect(
         node
           .members()
@@ -69,13 +73,13 @@ describe('an entity ID', () => {
       ).toEqual(['server1', 'server4'])
     }
     await cluster.pass(60_000)
-    expect(record).toEqual(['RINGING'])
+    expect(observedStates).toEqual(['RINGING'])
   })
 
   test('that changes takes the entries of its server along', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
     const entries: unknown[] = []
@@ -96,7 +100,7 @@ describe('an entity ID', () => {
     const write = async (name: string, value: unknown): Promise<void> => {
       refused.set(name, value)
       if (isFull) throw new Error('no space left on device')
-      for (const each of refused) disk.set(...each)
+      for (const pendingWrite of refused) disk.set(...pendingWrite)
       refused.clear()
     }
     const storage = async (): Promise<Storage> => ({
@@ -121,7 +125,7 @@ describe('the entry limit', () => {
   test('refuses only new keys of the server with the most entries', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2, { entriesMax: 50 })
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     let refused = 0
     for (let call = 0; call < 80; call += 1) {
       await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
@@ -148,8 +152,8 @@ describe('the entry limit', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a] = await cluster.add(1)
     const [b] = await cluster.add(1, { entriesMax: 50 })
-    await allAlive(cluster)
-    const report = (count: number): void => {
+    await waitUntilAllAlive(cluster)
+    const publishDevices = (count: number): void => {
       for (let device = 0; device < 80; device += 1) {
         if (device < count) void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
         else void a!.node.unset('device_state', `PJSIP/${device}`)
@@ -160,7 +164,7 @@ describe('the entry limit', () => {
       [80, 0],
       [20, 20],
     ] as const) {
-      report(count)
+      publishDevices(count)
       await cluster.pass(3000)
       expect(b!.node.list('device_state')).toHaveLength(shown)
       expect(b!.node.stats()['alarms']).toBe(shown === 0 ? 1 : 0)
@@ -170,8 +174,8 @@ describe('the entry limit', () => {
   test('keeps the states of a server that fills its share or returns from a partition with more', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
-    await allAlive(cluster)
-    const fill = async ({ name, node }: VirtualServer): Promise<void> => {
+    await waitUntilAllAlive(cluster)
+    const fillEntryLimit = async ({ name, node }: VirtualServer): Promise<void> => {
       for (let device = 0; device < 200; device += 1) {
         await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
       }
@@ -179,12 +183,12 @@ describe('the entry limit', () => {
     }
     const shown = (): number[] =>
       [a!, b!].map(({ name }) => c!.node.list('device_state', `PJSIP/${name}-*`).length)
-    await fill(a!)
-    await fill(b!)
+    await fillEntryLimit(a!)
+    await fillEntryLimit(b!)
     expect(shown()).toEqual([90, 30])
     cluster.hub.partition(['server2'])
     await cluster.pass(10_000)
-    await fill(b!)
+    await fillEntryLimit(b!)
     cluster.hub.heal()
     await cluster.pass(5000)
     expect(shown()).toEqual([90, 90])
@@ -200,7 +204,7 @@ describe('the entry limit', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [small, ...large] = await cluster.add(6)
     const [reader] = await cluster.add(1, { entriesMax: 50 })
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     for (const { name, node } of large) {
       for (let device = 0; device < 50; device += 1) {
         void node.set('device_state', `${name}/${device}`, 'INUSE')
@@ -219,7 +223,7 @@ describe('a wrong clock', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     a!.clockOffsetMs = 600_000
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     await cluster.pass(10_000)
     const { alarms } = await cluster.letRun(b!.node.check())
     expect(alarms.join()).toMatch(
@@ -232,7 +236,7 @@ describe('a wrong clock', () => {
   test('raises its alarm while states change continuously', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     await cluster.pass(1000)
     const alarms: string[] = []
     a!.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
@@ -249,7 +253,7 @@ describe('a machine restored from a memory snapshot', () => {
   test('replicates again at once', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     for (let change = 0; change < 200; change += 1) {
       void a!.node.set(
         'device_state',
@@ -264,9 +268,9 @@ describe('a machine restored from a memory snapshot', () => {
     a!.isSetBack = true
     await a!.start()
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-    const isRight = ({ node }: VirtualServer): boolean =>
+    const hasRestoredState = ({ node }: VirtualServer): boolean =>
       node.list('device_state').length === 1 && node.get('device_state', 'PJSIP/alice') === 'INUSE'
-    await within(cluster, () => [b!, c!].every(isRight), 3000)
+    await waitUntil(cluster, () => [b!, c!].every(hasRestoredState), 3000)
     void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(100)
     expect([b!, c!].map(({ node }) => node.get('device_state', 'PJSIP/alice'))).toEqual([
@@ -281,7 +285,7 @@ describe('a machine restored from a memory snapshot', () => {
     async (when) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [a, b] = await cluster.add(2)
-      await allAlive(cluster)
+      await waitUntilAllAlive(cluster)
       for (let change = 0; change < 200; change += 1) {
         void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
         await cluster.pass(100)
@@ -292,16 +296,16 @@ describe('a machine restored from a memory snapshot', () => {
       cluster.hub.cut(a!.name, b!.name)
       a!.kill({ power: true })
       a!.isSetBack = true
-      const setBack = (): Promise<void> =>
+      const restoreSnapshot = (): Promise<void> =>
         a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
       const [c] = await cluster.add(1)
       const shown: unknown[] = []
       c!.node.addEventListener('change', ({ detail }) => shown.push(detail.after))
-      if (when === 'after') await setBack()
+      if (when === 'after') await restoreSnapshot()
       await cluster.pass(3000)
       cluster.hub.resume(b!.name)
       await cluster.pass(10_000)
-      if (when === 'before') await setBack()
+      if (when === 'before') await restoreSnapshot()
       await cluster.pass(10_000)
       expect(shown).toEqual(['NOT_INUSE'])
       expect(b!.node.get('device_state', 'PJSIP/alice')).toBe('NOT_INUSE')
@@ -313,7 +317,7 @@ describe('a machine restored from a memory snapshot', () => {
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [a, , c] = await cluster.add(3)
-      await allAlive(cluster)
+      await waitUntilAllAlive(cluster)
       const change = async (from: number, to: number): Promise<void> => {
         for (let device = from; device < to; device += 1) {
           void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
@@ -351,14 +355,14 @@ describe('a partition', () => {
       this: VirtualNetwork,
       ...args
     ) {
-      return (await dial.apply(this, args)) ?? pause(this.lan.clock, 3000).then(() => undefined)
+      return (await dial.apply(this, args)) ?? sleep(this.lan.clock, 3000).then(() => undefined)
     })
     const cluster = new VirtualCluster({ seed: 1 })
-    const off = await cluster.add(2)
-    await allAlive(cluster)
+    const poweredOff = await cluster.add(2)
+    await waitUntilAllAlive(cluster)
     const others = await cluster.add(2)
-    await allAlive(cluster)
-    for (const server of off) server.kill({ power: true })
+    await waitUntilAllAlive(cluster)
+    for (const server of poweredOff) server.kill({ power: true })
     const areConnected = (): boolean =>
       others.every(({ node }) => node.stats()['connections'] === 1)
     for (let round = 0; round < 5; round += 1) {
@@ -366,7 +370,7 @@ describe('a partition', () => {
       await cluster.pass(7000)
       expect(areConnected()).toBe(false)
       cluster.hub.heal()
-      await within(cluster, areConnected, 4000, 10)
+      await waitUntil(cluster, areConnected, 4000, 10)
     }
   })
 
@@ -394,11 +398,11 @@ describe('a partition', () => {
     async (seconds) => {
       const cluster = new VirtualCluster({ seed: 1 })
       await cluster.add(2)
-      await allAlive(cluster)
+      await waitUntilAllAlive(cluster)
       cluster.hub.partition(['server1'])
       await cluster.pass(1000 * seconds)
       cluster.hub.heal()
-      await allAlive(cluster, 1500)
+      await waitUntilAllAlive(cluster, 1500)
     },
   )
 })

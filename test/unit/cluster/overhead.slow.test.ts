@@ -5,21 +5,21 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
-import { allAlive } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 afterEach(() => void vi.restoreAllMocks())
 
-async function restingPair() {
+async function startIdlePair() {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2)
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   await cluster.pass(5300)
   return { cluster, writer: a!.node, reader: b!.node, published: vi.spyOn(a!.network, 'publish') }
 }
 
 describe('publishing', () => {
   test('sends each of the three changes of a call at once, 2 ms apart', async () => {
-    const { cluster, writer, published } = await restingPair()
+    const { cluster, writer, published } = await startIdlePair()
     for (const [index, device] of ['PJSIP/caller', 'PJSIP/callee', 'Queue:support'].entries()) {
       void writer.set('device_state', device, 'INUSE')
       await cluster.pass(0)
@@ -29,7 +29,7 @@ describe('publishing', () => {
   })
 
   test('batches 1,000 changes a second into few messages, within 35 ms', async () => {
-    const { cluster, writer, reader, published } = await restingPair()
+    const { cluster, writer, reader, published } = await startIdlePair()
     for (let ms = 0; ms < 1000; ms += 1) {
       void writer.set('device_state', `PJSIP/${ms}`, 'INUSE')
       await cluster.pass(1)
@@ -39,7 +39,7 @@ describe('publishing', () => {
   })
 
   test('sends a burst that spans several event-loop turns in full messages', async () => {
-    const { cluster, writer, reader, published } = await restingPair()
+    const { cluster, writer, reader, published } = await startIdlePair()
     const write = (first: number): void => {
       if (first < 2800) cluster.clock.after(0, () => write(first + 200))
       for (let key = first; key < first + 200; key += 1) {
@@ -55,7 +55,7 @@ describe('publishing', () => {
 
 describe('an idle node', () => {
   test('sleeps between heartbeats after its last peer has stopped', async () => {
-    const { cluster } = await restingPair()
+    const { cluster } = await startIdlePair()
     await cluster.servers[1]!.stop()
     await cluster.pass(120_000)
     const timers = vi.spyOn(cluster.clock, 'after')
@@ -76,6 +76,6 @@ describe('the dialler', () => {
     await cluster.add(2)
     expect(await cluster.settle(5000)).toBeUndefined()
     isArriving = false
-    await allAlive(cluster, 1000)
+    await waitUntilAllAlive(cluster, 1000)
   })
 })

@@ -2,19 +2,19 @@
 import type { MemberView, Node, NodeEvents } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 
 async function startServers(count: number, options = {}) {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = (await cluster.add(count, options)) as Servers
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return { cluster, servers }
 }
 
-function record<Name extends keyof NodeEvents>({ node }: VirtualServer, name: Name) {
-  const details: NodeEvents[Name][] = []
+function recordEvents<TName extends keyof NodeEvents>({ node }: VirtualServer, name: TName) {
+  const details: NodeEvents[TName][] = []
   node.addEventListener(name, ({ detail }) => details.push(detail))
   return details
 }
@@ -51,7 +51,7 @@ describe('the facts of a server', () => {
 
 describe('the first member event of a server', () => {
   const facts = { page: 'http://pbx2' }
-  const introduced = { facts, standby: true }
+  const expectedView = { facts, standby: true }
 
   function introduce(node: Node): void {
     node.introduce(() => facts)
@@ -76,8 +76,8 @@ describe('the first member event of a server', () => {
 
     if (when === 'in prepare') await joiner.start({ prepare: async () => introduce(joiner.node) })
     else await joiner.start({}, introduce)
-    await allAlive(cluster)
-    expect(arrivals).toMatchObject([introduced])
+    await waitUntilAllAlive(cluster)
+    expect(arrivals).toMatchObject([expectedView])
   })
 
   test('shows metadata that changed in prepare, even if the feed arrives in parts', async () => {
@@ -96,7 +96,7 @@ describe('the first member event of a server', () => {
       page = facts.page
     }
     await joiner.start({ prepare })
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     expect(arrivals).toMatchObject([{ facts }])
   })
 
@@ -109,8 +109,8 @@ describe('the first member event of a server', () => {
 
     let arrivals: unknown[] = []
     await viewer.start({}, (node) => void (arrivals = recordArrivals(node)))
-    await allAlive(cluster)
-    expect(arrivals).toMatchObject([introduced])
+    await waitUntilAllAlive(cluster)
+    expect(arrivals).toMatchObject([expectedView])
   })
 })
 
@@ -134,7 +134,7 @@ describe('a node', () => {
 
   test('raises an alarm once, although a number in its message keeps changing', async () => {
     const { cluster, servers } = await startServers(1, { entriesMax: 100 })
-    const alarms = record(servers[0], 'alarm')
+    const alarms = recordEvents(servers[0], 'alarm')
     const [large] = await cluster.add(1)
     for (let number = 0; number < 260; number += 1) {
       void large!.node.set('device_state', `PJSIP/${number}`, 'INUSE')
@@ -148,7 +148,7 @@ describe('a node', () => {
     const { cluster, servers } = await startServers(2)
     await servers[0].node.set('mwi', '100@default', { newMessages: 1, oldMessages: 2 })
     await cluster.pass(100)
-    const changes = servers.map((server) => record(server, 'change'))
+    const changes = servers.map((server) => recordEvents(server, 'change'))
 
     await servers[0].node.set('mwi', '100@default', { oldMessages: 2, newMessages: 1 })
     await cluster.pass(100)
@@ -176,21 +176,21 @@ describe('a node', () => {
     expect(office.node.members()).toHaveLength(1)
 
     await branch.start({}, (node) => node.usePeers(['server1']))
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     expect(office.node.members()[1]).toMatchObject({ name: 'server2', status: 'alive' })
   })
 
   test.for([
     [{ power: false }, /port is closed/],
     [{ power: true }, /timed out/],
-  ] as const)('reports why a member is dead: %o', async ([how, reason]) => {
+  ] as const)('reports why a member is dead: %o', async ([killOptions, reason]) => {
     // Across a line the virtual network always tells that a port is closed.
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1 })
     const servers = (await cluster.add(2, { peers: ['server1'] })) as Servers
     await cluster.pass(5000)
-    const events = record(servers[0], 'member')
-    servers[1].kill(how)
+    const events = recordEvents(servers[0], 'member')
+    servers[1].kill(killOptions)
     await cluster.pass(5000)
 
     const dead = { name: 'server2', reason: expect.stringMatching(reason) }

@@ -4,30 +4,30 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive, within } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
 const options = { latestDevices: ['Custom:night'] }
-const statuses = ({ node }: VirtualServer): string[] =>
+const memberStatusesOn = ({ node }: VirtualServer): string[] =>
   [...new Set(node.members().map(({ status }) => status))].sort()
 
-const runs = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1])] as [
+const cases = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1])] as [
   count: number,
   seed: number,
 ][]
 
 describe('a rolling update without persistent disks', () => {
-  test.each(runs)(
+  test.each(cases)(
     'loses no value in 30 rounds over %i servers on a lossy network (seed %i)',
     async (count, seed) => {
       const cluster = new VirtualCluster({ seed })
       const servers = await cluster.add(count, options)
-      await allAlive(cluster)
+      await waitUntilAllAlive(cluster)
       await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
       for (let step = 1; step <= 30 * count; step += 1) {
-        const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
-        servers.push(fresh!)
-        await within(cluster, () => fresh!.node.hasJoined(), 30_000, 5)
-        expect(fresh!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
+        const [old, [replacement]] = [servers.shift()!, await cluster.add(1, options)]
+        servers.push(replacement!)
+        await waitUntil(cluster, () => replacement!.node.hasJoined(), 30_000, 5)
+        expect(replacement!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
         cluster.hub.loss = 0.3
         await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
         await old.stop({ handOverMs: 5000 })
@@ -50,19 +50,19 @@ describe('a server that leaves', () => {
       VirtualServer,
       VirtualServer,
     ]
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     cluster.hub.partition([leaving.name, witness.name], [absent.name])
-    await within(cluster, () => statuses(absent).join() === 'dead,self', 30_000, 100)
+    await waitUntil(cluster, () => memberStatusesOn(absent).join() === 'dead,self', 30_000, 100)
     await leaving.stop()
     cluster.hub.heal()
     await cluster.pass(40_000)
-    expect(statuses(absent)).toEqual(['alive', 'left', 'self'])
+    expect(memberStatusesOn(absent)).toEqual(['alive', 'left', 'self'])
   })
 
   test('waits no longer than handOverMs for a silent neighbour', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [leaving, silent] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     silent.kill({ power: true })
     void leaving.node.stop({ handOverMs: 500 })
     expect(

@@ -1,12 +1,12 @@
 /** A node that gets changes faster than it can apply them. */
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { allAlive, within } from '../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
-async function restingNodes(count: number) {
+async function startIdleNodes(count: number) {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = await cluster.add(count)
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   await cluster.pass(5300)
   return [cluster, ...servers] as const
 }
@@ -19,12 +19,12 @@ const phones = (count: number, first = 0): string[] =>
 
 describe('a node with a backlog', () => {
   test('yields to other work between messages', async () => {
-    const [cluster, writer, reader] = await restingNodes(2)
-    const held = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
+    const [cluster, writer, reader] = await startIdleNodes(2)
+    const publishSpy = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
     for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
     await cluster.pass(1)
     // A socket hands over all that it has in one turn.
-    for (const [data] of held.mock.calls) {
+    for (const [data] of publishSpy.mock.calls) {
       reader!.network.handlers!.onMessage(data, writer!.network.peer)
     }
     expect(reader!.node.list('device_state').length).toBeLessThanOrEqual(2000)
@@ -33,27 +33,27 @@ describe('a node with a backlog', () => {
   })
 
   test('applies a burst in order without fetching it again', async () => {
-    const [cluster, writer, quick, slow] = await restingNodes(3)
+    const [cluster, writer, quick, slow] = await startIdleNodes(3)
     const bytesIn = (): number[] => [quick!, slow!].map(({ node }) => node.stats()['bytes_in']!)
     const before = bytesIn()
     const reported: string[] = []
     slow!.node.addEventListener('change', ({ detail }) => void reported.push(detail.key))
     slow!.workMs = stepMs
     for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
-    await within(cluster, () => reported.length >= 20_000, 5000)
+    await waitUntil(cluster, () => reported.length >= 20_000, 5000)
     expect(reported).toEqual(phones(20_000))
     const [quickBytes, slowBytes] = bytesIn().map((bytes, index) => bytes - before[index]!)
     expect(slowBytes! / quickBytes!).toBeLessThan(1.1)
   })
 
   test('fetches what overflowed its inbox', async () => {
-    const [cluster, writer, slow] = await restingNodes(2)
-    const held = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
+    const [cluster, writer, slow] = await startIdleNodes(2)
+    const publishSpy = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
     for (const phone of phones(100)) {
       void writer!.node.set('device_state', phone, 'INUSE')
       await cluster.pass(10)
     }
-    const messages = held.mock.calls.map(([data]) => data)
+    const messages = publishSpy.mock.calls.map(([data]) => data)
     expect(messages).toHaveLength(100)
     const requests = vi.spyOn(slow!.network, 'request')
     for (const [index, data] of messages.entries()) {
@@ -61,12 +61,12 @@ describe('a node with a backlog', () => {
       slow!.workMs = index === 0 ? stepMs : 0
       slow!.network.handlers!.onMessage(data, writer!.network.peer)
     }
-    await within(cluster, () => slow!.node.list('device_state').length === 100, 500)
+    await waitUntil(cluster, () => slow!.node.list('device_state').length === 100, 500)
     expect(requests).toHaveBeenCalled()
   })
 
   test('keeps the lasting values that a server set just before it stopped', async () => {
-    const [cluster, writer, slow] = await restingNodes(2)
+    const [cluster, writer, slow] = await startIdleNodes(2)
     slow!.workMs = stepMs
     for (const phone of phones(5000)) void writer!.node.set('device_state', phone, 'INUSE')
     void writer!.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })

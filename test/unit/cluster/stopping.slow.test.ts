@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createNode, type Node } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { watchdogMs } from '../../../src/cli/daemon/systemd.ts'
+import { watchdogIntervalMs } from '../../../src/cli/daemon/systemd.ts'
 import { silentLog, systemClock } from '../../../src/cluster/environment.ts'
 
 const db = 'shared_db'
@@ -76,6 +76,6 @@ describe('a duration that is too long for a timer', () => {
   test('in WatchdogSec of systemd is clamped', () => {
     vi.stubEnv('WATCHDOG_USEC', String(365 * 86_400 * 1e6))
     onTestFinished(() => void vi.unstubAllEnvs())
-    expect(watchdogMs()).toBe(2 ** 31 - 1)
+    expect(watchdogIntervalMs()).toBe(2 ** 31 - 1)
   })
 })

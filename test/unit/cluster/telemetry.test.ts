@@ -3,14 +3,19 @@ import type { NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { GossipMessage } from '../../../src/cluster/feed/messages.ts'
-import { forge } from '../../support/hostile-member.ts'
-import { cutOffSync } from '../../support/sync-faults.ts'
+import { forgeUpdate } from '../../support/hostile-member.ts'
+import { interruptSync } from '../../support/sync-faults.ts'
 
 /** Three servers, of which the first one has these options, and logs into `lines`. */
-async function startLogged(options: NodeOptions = {}) {
+async function startWithLogCapture(options: NodeOptions = {}) {
   const lines: string[] = []
-  const at = (level: string) => (line: string) => void lines.push(`${level} ${line}`)
-  const log = { error: at('error'), warn: at('warn'), info: at('info'), debug: at('debug') }
+  const logAt = (level: string) => (line: string) => void lines.push(`${level} ${line}`)
+  const log = {
+    error: logAt('error'),
+    warn: logAt('warn'),
+    info: logAt('info'),
+    debug: logAt('debug'),
+  }
 
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(1, { log, ...options })
@@ -22,14 +27,14 @@ async function startLogged(options: NodeOptions = {}) {
 
 describe('the log', () => {
   test('tells of a join, a partition and its healing at the level debug', async () => {
-    const { cluster, lines } = await startLogged()
+    const { cluster, lines } = await startWithLogCapture()
     cluster.hub.partition(['server1'])
     await cluster.pass(8000)
     cluster.hub.heal()
     await cluster.pass(3000)
 
     const sync = /sync with server2#\S+ \(new connection\): \d+ bytes in \d+ ms/
-    const story = [
+    const expectedLines = [
       /connected with/,
       sync,
       /this node is ready after/,
@@ -38,18 +43,20 @@ describe('the log', () => {
       /connected with server2/,
       sync,
     ]
-    expect(lines.join('\n')).toMatch(new RegExp(story.map(({ source }) => source).join('[^]*')))
+    expect(lines.join('\n')).toMatch(
+      new RegExp(expectedLines.map(({ source }) => source).join('[^]*')),
+    )
   })
 
   test('of a healthy cluster has only debug lines', async () => {
-    const { cluster, lines } = await startLogged()
+    const { cluster, lines } = await startWithLogCapture()
     lines.length = 0
     await cluster.pass(60_000)
     expect(lines.filter((line) => !line.startsWith('debug'))).toEqual([])
   })
 
   test('cannot be filled by a peer', async () => {
-    const { cluster, lines, a, b } = await startLogged()
+    const { cluster, lines, a, b } = await startWithLogCapture()
     for (let count = 0; count < 1000; count += 1) b.network.publish(Uint8Array.of(255))
     await cluster.pass(100)
 
@@ -60,8 +67,8 @@ describe('the log', () => {
 
 describe('a failed sync', () => {
   test('is counted, and logged with its peer and cause', async () => {
-    const { cluster, lines, a } = await startLogged()
-    cutOffSync(a, 1)
+    const { cluster, lines, a } = await startWithLogCapture()
+    interruptSync(a, 1)
     await cluster.pass(5000)
 
     expect(a.node.stats()).toMatchObject({ syncs_failed: 1, internal_errors: 0 })
@@ -71,8 +78,8 @@ describe('a failed sync', () => {
   })
 
   test('fails the simulation with its stack if a bug is the cause', async () => {
-    const { cluster, lines, a } = await startLogged()
-    cutOffSync(a, 1, () => {
+    const { cluster, lines, a } = await startWithLogCapture()
+    interruptSync(a, 1, () => {
       throw new TypeError('a bug')
     })
 
@@ -85,20 +92,20 @@ describe('a failed sync', () => {
 
 describe('stats()', () => {
   test('counts dials by their result', async () => {
-    const { a } = await startLogged({ peers: ['server2', 'gone'] })
+    const { a } = await startWithLogCapture({ peers: ['server2', 'gone'] })
     expect(a.node.stats()['dials_connected']).toBeGreaterThan(0)
     expect(a.node.stats()['dials_failed']).toBeGreaterThan(0)
   })
 
   test('counts a message with a forged signature', async () => {
-    const { cluster, a, b, c } = await startLogged()
-    await cluster.letRun(forge(b, c, 'PJSIP/100'))
+    const { cluster, a, b, c } = await startWithLogCapture()
+    await cluster.letRun(forgeUpdate(b, c, 'PJSIP/100'))
     await cluster.pass(100)
     expect(a.node.stats()['dropped_signature']).toBe(1)
   })
 
   test('counts a message whose updates have another hash', async () => {
-    const { cluster, a, b } = await startLogged()
+    const { cluster, a, b } = await startWithLogCapture()
     await cluster.pass(100)
     const publish = b.network.publish.bind(b.network)
     b.network.publish = (data) =>
@@ -112,7 +119,7 @@ describe('stats()', () => {
   })
 
   test('counts the messages of a server with too many entries', async () => {
-    const { cluster, a, b } = await startLogged({ entriesMax: 2 })
+    const { cluster, a, b } = await startWithLogCapture({ entriesMax: 2 })
     for (const number of [1, 2, 3]) await b.node.set('device_state', `PJSIP/${number}`, 'INUSE')
     await cluster.pass(100)
     expect(a.node.stats()['dropped_limit']).toBeGreaterThan(0)

@@ -1,7 +1,7 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { ClusterState } from '../../../src/model/cluster-state.ts'
-import { within } from '../../support/virtual-wait.ts'
+import { waitUntil } from '../../support/virtual-wait.ts'
 
 describe('watches of exact keys', () => {
   test('open without a scan of the channel, and each gets only its key', async () => {
@@ -9,7 +9,7 @@ describe('watches of exact keys', () => {
     const [a, b] = await cluster.add(2)
     const keys = Array.from({ length: 200 }, (_, index) => `PJSIP/${index}`)
     for (const key of keys) await a!.node.set('device_state', key, 'INUSE')
-    await within(cluster, () => b!.node.list('device_state').length === keys.length, 10_000, 10)
+    await waitUntil(cluster, () => b!.node.list('device_state').length === keys.length, 10_000, 10)
     const scan = vi.spyOn(ClusterState.prototype, 'keys')
     onTestFinished(() => scan.mockRestore())
 

@@ -6,26 +6,26 @@ import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { systemClock, type Clock } from '../../../src/cluster/environment.ts'
-import { ControlClient, socketPath } from '../../../src/control/client/client.ts'
-import { has } from '../../support/machine.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { ApiClient, controlSocketPath } from '../../../src/control/client/client.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-let alpha: ServedNode
-let beta: ServedNode
+let alpha: NodeWithApi
+let beta: NodeWithApi
 beforeAll(async () => {
-  alpha = await ServedNode.start('alpha', [], { asterisk: () => ({ problems: [] }) })
-  beta = await ServedNode.start('beta', [alpha])
+  alpha = await NodeWithApi.start('alpha', [], { asterisk: () => ({ problems: [] }) })
+  beta = await NodeWithApi.start('beta', [alpha])
 })
 afterAll(async () => {
   await beta[Symbol.asyncDispose]()
   await alpha[Symbol.asyncDispose]()
 })
 
-const api = (path: string, init?: RequestInit): Promise<Response> =>
+const fetchApi = (path: string, init?: RequestInit): Promise<Response> =>
   fetch(`${alpha.url}/api/v1${path}`, init)
 
 /** `fetch` does not send the headers Host and Origin. */
-const statusWith = (headers: Record<string, string>, path = '/api/v1/node'): Promise<number> =>
+const fetchStatus = (headers: Record<string, string>, path = '/api/v1/node'): Promise<number> =>
   new Promise((resolve) =>
     request(alpha.url + path, { headers }, (response) =>
       resolve(response.resume().statusCode!),
@@ -33,29 +33,29 @@ const statusWith = (headers: Record<string, string>, path = '/api/v1/node'): Pro
   )
 
 /** Reads server-sent events until one contains the text. */
-async function eventsUntil(
+async function readEventsUntil(
   text: string,
   path: string,
   headers: Record<string, string> = {},
 ): Promise<string> {
-  const end = new AbortController()
-  const { body } = await api(path, { headers, signal: end.signal })
-  let read = ''
+  const controller = new AbortController()
+  const { body } = await fetchApi(path, { headers, signal: controller.signal })
+  let received = ''
   for await (const part of body!) {
-    read += Buffer.from(part).toString()
-    if (read.includes(text)) break
+    received += Buffer.from(part).toString()
+    if (received.includes(text)) break
   }
-  end.abort()
-  return read
+  controller.abort()
+  return received
 }
 
 describe('the HTTP API', () => {
   test("shares states in the shapes of Asterisk's REST interface", async () => {
     expect(
-      (await api('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status,
+      (await fetchApi('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status,
     ).toBe(204)
     const body = new URLSearchParams({ oldMessages: '1', newMessages: '2' })
-    expect((await api('/mailboxes/100@default', { method: 'PUT', body })).status).toBe(204)
+    expect((await fetchApi('/mailboxes/100@default', { method: 'PUT', body })).status).toBe(204)
     await beta.node.until((node) => node.get('mwi', '100@default'))
     expect(await beta.client.deviceState('PJSIP/alice')).toEqual({
       name: 'PJSIP/alice',
@@ -77,13 +77,13 @@ describe('the HTTP API', () => {
     await beta.node.set('device_state', 'PJSIP/300', 'INUSE')
     await alpha.node.set('device_state', 'PJSIP/300', 'UNAVAILABLE')
     await expect.poll(() => where('PJSIP/300')).toBe('beta')
-    await using site = await ServedNode.start('Site 3, "new"', [alpha, beta])
+    await using site = await NodeWithApi.start('Site 3, "new"', [alpha, beta])
     await site.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
     await expect.poll(() => where('PJSIP%2F300')).toBe('Site_3___new_,beta')
     await alpha.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
     expect(await where('PJSIP/300')).toBe('alpha,Site_3___new_,beta')
-    const places = (await (await api('/where/PJSIP%2F300')).json()) as unknown[]
-    expect(places[1]).toEqual({
+    const locations = (await (await fetchApi('/where/PJSIP%2F300')).json()) as unknown[]
+    expect(locations[1]).toEqual({
       entity: site.node.entity,
       name: 'Site 3, "new"',
       state: 'NOT_INUSE',
@@ -95,18 +95,18 @@ describe('the HTTP API', () => {
   test('has the current facts of other servers', async () => {
     let asterisk = 'connected'
     beta.node.introduce(() => ({ page: 'https://beta.example/', asterisk }))
-    const factsOfBeta = (): unknown =>
+    const metadataOfBeta = (): unknown =>
       alpha.node.members().find(({ name }) => name === 'beta')?.facts
-    await expect.poll(factsOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
+    await expect.poll(metadataOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
     asterisk = 'silent'
-    await expect.poll(factsOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
+    await expect.poll(metadataOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
   })
 
   test('answers each GET as its OpenAPI description says', async () => {
     await alpha.node.set('device_state', 'Custom:door', 'RINGING')
     await alpha.node.set('mwi', '7@default', { newMessages: 0, oldMessages: 0 })
     await alpha.node.set('shared_db', 'desk/7', '5001')
-    const { paths } = (await (await api('/openapi.json')).json()) as {
+    const { paths } = (await (await fetchApi('/openapi.json')).json()) as {
       paths: Record<string, Record<string, any>>
     }
     expect(Object.keys(paths)).toContain('/api/v1/deviceStates/{name}')
@@ -127,13 +127,13 @@ describe('the HTTP API', () => {
       const response = await fetch(alpha.url + path.replace('{name}', name))
       expect(response.status, path).toBe(200)
       const [type = ''] = response.headers.get('content-type')!.split(';')
-      const answer = type.endsWith('json') ? await response.json() : await response.text()
-      expect(Check(get.responses[200].content[type].schema, answer), path).toBe(true)
+      const responseBody = type.endsWith('json') ? await response.json() : await response.text()
+      expect(Check(get.responses[200].content[type].schema, responseBody), path).toBe(true)
     }
   })
 
   test('accepts the request body of its OpenAPI description, for a mailbox without context', async () => {
-    const { paths } = (await (await api('/openapi.json')).json()) as {
+    const { paths } = (await (await fetchApi('/openapi.json')).json()) as {
       paths: Record<string, Record<string, any>>
     }
     const { requestBody } = paths['/api/v1/mailboxes/{name}']!['put']!
@@ -143,7 +143,7 @@ describe('the HTTP API', () => {
     const body = JSON.stringify(value)
     expect(
       (
-        await api('/mailboxes/777', {
+        await fetchApi('/mailboxes/777', {
           method: 'PUT',
           body,
           headers: { 'content-type': 'application/json' },
@@ -152,21 +152,21 @@ describe('the HTTP API', () => {
     ).toBe(204)
     expect(alpha.node.get('mwi', '777@default')).toEqual(value)
     expect(alpha.node.get('mwi', '777')).toBe(undefined)
-    expect(await (await api('/mailboxes/777')).json()).toEqual({
+    expect(await (await fetchApi('/mailboxes/777')).json()).toEqual({
       name: '777@default',
       old_messages: 1,
       new_messages: 4,
     })
-    expect(await (await api('/explain/777?channel=mwi')).json()).toMatchObject({
+    expect(await (await fetchApi('/explain/777?channel=mwi')).json()).toMatchObject({
       key: '777@default',
       value,
     })
-    expect((await api('/mailboxes/777', { method: 'DELETE' })).status).toBe(204)
+    expect((await fetchApi('/mailboxes/777', { method: 'DELETE' })).status).toBe(204)
   })
 
   test('keeps the history of a device after its server has left', async () => {
     const before = new Date()
-    const gamma = await ServedNode.start('gamma', [alpha, beta])
+    const gamma = await NodeWithApi.start('gamma', [alpha, beta])
     await gamma.node.set('device_state', 'PJSIP/bob', 'INUSE')
     await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob'))
     await gamma[Symbol.asyncDispose]()
@@ -187,24 +187,24 @@ describe('the HTTP API', () => {
 
 describe('an event stream', () => {
   test('resumes from Last-Event-ID, or else sends all states', async () => {
-    const reading = eventsUntil('"after":"BUSY"', '/events?pattern=Custom:*')
+    const reading = readEventsUntil('"after":"BUSY"', '/events?pattern=Custom:*')
     await expect.poll(async () => (await alpha.client.stats())['event_streams']).toBe(1)
     await alpha.node.set('device_state', 'Custom:one', 'BUSY')
     const lastEventId = /id: (\S+)\nevent: change/.exec(await reading)![1]!
     await alpha.node.set('device_state', 'Custom:one', 'ONHOLD')
     await alpha.node.set('device_state', 'Custom:one', 'INUSE')
-    const missed = await eventsUntil('"after":"INUSE"', '/events?pattern=Custom:*', {
+    const missed = await readEventsUntil('"after":"INUSE"', '/events?pattern=Custom:*', {
       'last-event-id': lastEventId,
     })
     expect(missed.match(/"after":"\w+"/g)).toEqual(['"after":"ONHOLD"', '"after":"INUSE"'])
 
-    const reset = await eventsUntil('"key":"Custom:one","value":"INUSE"', '/events', {
+    const reset = await readEventsUntil('"key":"Custom:one","value":"INUSE"', '/events', {
       'last-event-id': 'another-run-7',
     })
     expect(reset).toContain('event: reset')
 
     // A reader that breaks off before it has all states has no ID, so it gets them when it returns.
-    const [beginning] = (await eventsUntil('event: snapshot', '/events?snapshot=true')).split(
+    const [beginning] = (await readEventsUntil('event: snapshot', '/events?snapshot=true')).split(
       'event: snapshot',
     )
     expect(beginning).not.toContain('id: ')
@@ -216,26 +216,26 @@ describe('an event stream', () => {
       now: () => 50 * performance.now(),
       after: (ms, task) => systemClock.after(ms / 50, task),
     }
-    await using busy = await ServedNode.start('busy', [alpha, beta], { clock })
+    await using busy = await NodeWithApi.start('busy', [alpha, beta], { clock })
     let count = 0
     const change = (): void => void busy.node.set('device_state', `Custom:busy${count++}`, 'INUSE')
     const changes = setInterval(change, 50)
     t.onTestFinished(() => clearInterval(changes))
 
     const { body } = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
-    let read = ''
+    let received = ''
     for await (const part of body!) {
-      read += Buffer.from(part).toString()
-      if (read.split('\n\n').length > 4) break
+      received += Buffer.from(part).toString()
+      if (received.split('\n\n').length > 4) break
     }
     clearInterval(changes)
 
     // Lines without an event keep proxies from closing the connection.
-    expect(read).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
+    expect(received).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
   })
 
   test('ends with the event `end` when the node stops', async () => {
-    const delta = await ServedNode.start('delta', [alpha, beta])
+    const delta = await NodeWithApi.start('delta', [alpha, beta])
     const types: string[] = []
     const events = await delta.client.events({ snapshot: true })
     const reading = (async () => {
@@ -251,89 +251,93 @@ describe('an event stream', () => {
 
 describe('the control server', () => {
   test('opens its HTTP port no later than its unix socket', async () => {
-    await using served = await ServedNode.start('gamma')
+    await using served = await NodeWithApi.start('gamma')
     await served.server.stop()
     const started = served.server.start({ host: '127.0.0.1', port: 0 })
-    while (!existsSync(socketPath(served.directory))) await setImmediate()
+    while (!existsSync(controlSocketPath(served.directory))) await setImmediate()
     expect(served.server.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/)
     await started
   })
 
   test('answers a wrong request with its status and remedy', async () => {
-    const wrong = async (path: string, method = 'GET', body?: string): Promise<unknown> =>
-      (await api(path, { method, ...(body && { body }) })).json()
-    expect(await wrong('/deviceStates/PJSIP/a?deviceState=green', 'PUT')).toMatchObject({
+    const fetchError = async (path: string, method = 'GET', body?: string): Promise<unknown> =>
+      (await fetchApi(path, { method, ...(body && { body }) })).json()
+    expect(await fetchError('/deviceStates/PJSIP/a?deviceState=green', 'PUT')).toMatchObject({
       status: 400,
       detail: expect.stringContaining('use one of UNKNOWN'),
     })
-    expect(await wrong('/logLevel?level=loud', 'PUT')).toMatchObject({
+    expect(await fetchError('/logLevel?level=loud', 'PUT')).toMatchObject({
       status: 400,
       detail: expect.stringContaining('error, warn, info, debug'),
     })
-    expect(await wrong('/events?channel=presence')).toMatchObject({
+    expect(await fetchError('/events?channel=presence')).toMatchObject({
       status: 409,
       code: 'channel-closed',
     })
-    expect(await wrong('/history/PJSIP/a?channel=presence')).toMatchObject({
+    expect(await fetchError('/history/PJSIP/a?channel=presence')).toMatchObject({
       status: 409,
       code: 'channel-closed',
     })
-    expect(await wrong('/nothing')).toMatchObject({ status: 404, code: 'not-found' })
-    expect(await wrong('/deviceStates/100%')).toMatchObject({
+    expect(await fetchError('/nothing')).toMatchObject({ status: 404, code: 'not-found' })
+    expect(await fetchError('/deviceStates/100%')).toMatchObject({
       status: 400,
       code: 'invalid-argument',
     })
-    expect(await wrong(`/deviceStates/${'x'.repeat(600)}?deviceState=INUSE`, 'PUT')).toMatchObject({
+    expect(
+      await fetchError(`/deviceStates/${'x'.repeat(600)}?deviceState=INUSE`, 'PUT'),
+    ).toMatchObject({
       status: 400,
     })
-    expect(await wrong('/deviceStates/a', 'PUT', 'x'.repeat(20_000))).toMatchObject({ status: 413 })
-    await expect(new ControlClient('/nowhere').node()).rejects.toMatchObject({
+    expect(await fetchError('/deviceStates/a', 'PUT', 'x'.repeat(20_000))).toMatchObject({
+      status: 413,
+    })
+    await expect(new ApiClient('/nowhere').node()).rejects.toMatchObject({
       code: 'not-running',
     })
   })
 
   test('refuses requests from other origins', async () => {
-    expect(await statusWith({ host: 'evil.example' })).toBe(403)
-    expect(await statusWith({ origin: 'http://evil.example' })).toBe(403)
-    expect(await statusWith({ origin: alpha.url })).toBe(200)
+    expect(await fetchStatus({ host: 'evil.example' })).toBe(403)
+    expect(await fetchStatus({ origin: 'http://evil.example' })).toBe(403)
+    expect(await fetchStatus({ origin: alpha.url })).toBe(200)
   })
 
   test('needs a private token file to listen beyond loopback', async () => {
-    await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0 })).rejects.toMatchObject({
+    await expect(alpha.server.configureHttp({ host: '0.0.0.0', port: 0 })).rejects.toMatchObject({
       code: 'invalid-argument',
     })
     const tokenFile = join(alpha.directory, 'token')
     writeFileSync(tokenFile, 'a-secret-of-enough-characters\n', { mode: 0o644 })
     await expect(
-      alpha.server.useHttp({ host: '0.0.0.0', port: 0, tokenFile }),
+      alpha.server.configureHttp({ host: '0.0.0.0', port: 0, tokenFile }),
     ).rejects.toMatchObject({ code: 'file-invalid' })
-    expect(await statusWith({})).toBe(200)
+    expect(await fetchStatus({})).toBe(200)
   })
 
   test('requires its token on all routes but the health check', async () => {
     writeFileSync(join(alpha.directory, 'private'), 'a-secret-of-enough-characters\n', {
       mode: 0o600,
     })
-    await alpha.server.useHttp({
+    await alpha.server.configureHttp({
       host: '127.0.0.1',
       port: 0,
       tokenFile: join(alpha.directory, 'private'),
     })
-    expect(await statusWith({})).toBe(401)
-    expect(await statusWith({ authorization: 'Bearer wrong' })).toBe(401)
-    expect(await statusWith({}, '/healthz')).toBe(200)
-    expect(await statusWith({ authorization: 'Bearer a-secret-of-enough-characters' })).toBe(200)
+    expect(await fetchStatus({})).toBe(401)
+    expect(await fetchStatus({ authorization: 'Bearer wrong' })).toBe(401)
+    expect(await fetchStatus({}, '/healthz')).toBe(200)
+    expect(await fetchStatus({ authorization: 'Bearer a-secret-of-enough-characters' })).toBe(200)
     expect(
-      await statusWith({ authorization: `Basic ${btoa('anyone:a-secret-of-enough-characters')}` }),
+      await fetchStatus({ authorization: `Basic ${btoa('anyone:a-secret-of-enough-characters')}` }),
     ).toBe(200)
-    await alpha.server.useHttp({ host: '127.0.0.1', port: 0 })
+    await alpha.server.configureHttp({ host: '127.0.0.1', port: 0 })
   })
 })
 
 describe('the history', () => {
   test('drops its oldest events when full, and reports since when it is complete', async () => {
     let wallMs = Date.UTC(2030, 0, 1)
-    await using busy = await ServedNode.start('busy', [], {
+    await using busy = await NodeWithApi.start('busy', [], {
       clock: { ...systemClock, wallMs: () => wallMs },
     })
     await busy.node.set('device_state', 'PJSIP/old', 'INUSE')
@@ -377,28 +381,28 @@ describe('the metrics', () => {
   test('have a histogram of replication delay for each server', async () => {
     let aheadMs = 0
     const clock: Clock = { ...systemClock, wallMs: () => Date.now() + aheadMs }
-    await using here = await ServedNode.start('here', [], { clock })
-    await using there = await ServedNode.start('the "other" \\', [here])
-    await here.node.until((node) => node.stats()['members_alive'] === 2)
+    await using local = await NodeWithApi.start('here', [], { clock })
+    await using remote = await NodeWithApi.start('the "other" \\', [local])
+    await local.node.until((node) => node.stats()['members_alive'] === 2)
     const time = Date.now() + 100_000
     for (const delayMs of [-50_000, 20_000, 30_000, 70_000]) {
       aheadMs = time - Date.now() + delayMs
-      await there.node.set('device_state', `PJSIP/${delayMs}`, 'INUSE', { time })
-      await here.node.until((node) => node.get('device_state', `PJSIP/${delayMs}`))
+      await remote.node.set('device_state', `PJSIP/${delayMs}`, 'INUSE', { time })
+      await local.node.until((node) => node.get('device_state', `PJSIP/${delayMs}`))
     }
-    const metrics = await (await fetch(`${here.url}/metrics`)).text()
-    const labels = `member="the \\"other\\" \\\\",entity="${there.node.entity}"`
-    const valueOf = (series: string): number =>
+    const metrics = await (await fetch(`${local.url}/metrics`)).text()
+    const labels = `member="the \\"other\\" \\\\",entity="${remote.node.entity}"`
+    const metricValue = (series: string): number =>
       Number(metrics.split(`\nlampfield_change_seconds_${series}${labels}} `)[1]?.split('\n')[0])
     expect(
-      ['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(valueOf),
+      ['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(metricValue),
     ).toEqual([1, 1, 3, 3])
-    expect(valueOf('sum{')).toBeGreaterThanOrEqual(50)
-    expect(valueOf('sum{')).toBeLessThan(70)
+    expect(metricValue('sum{')).toBeGreaterThanOrEqual(50)
+    expect(metricValue('sum{')).toBeLessThan(70)
   })
 
   test('pass promtool', async (t) => {
-    if (!has('promtool')) return t.skip()
+    if (!hasPrerequisites('promtool')) return t.skip()
     const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
     expect(metrics).toMatch(/^lampfield_messages_in_total [1-9]/m)
     // It fails with its complaints as the message.

@@ -4,28 +4,29 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { example, root } from '../../support/manual-pages.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-const served = await ServedNode.start('alpha')
+const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())
 
-const post = (key: string, value: string): Promise<Response> =>
+const postValue = (key: string, value: string): Promise<Response> =>
   fetch(`${served.url}/db/${key}`, { method: 'POST', body: new URLSearchParams({ value }) })
-const text = async (key: string): Promise<string> => (await fetch(`${served.url}/db/${key}`)).text()
+const getValue = async (key: string): Promise<string> =>
+  (await fetch(`${served.url}/db/${key}`)).text()
 
 describe('shared values over HTTP', () => {
   test('are written, read and deleted by a dialplan, with any characters', async () => {
     for (const value of ['5001', '007', 'Zoë & "Jo" <b> ${SHELL(ls)} 100%;=,']) {
-      expect(await (await post('AMPUSER/104/name', value)).text()).toBe('ok')
-      expect(await text('AMPUSER/104/name')).toBe(value)
+      expect(await (await postValue('AMPUSER/104/name', value)).text()).toBe('ok')
+      expect(await getValue('AMPUSER/104/name')).toBe(value)
     }
     await served.client.putValue('AMPUSERS/1', '')
     expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual([
       'AMPUSER/104/name',
     ])
     expect(await served.client.value('AMPUSERS/1')).toEqual({ key: 'AMPUSERS/1', value: '' })
-    await post('AMPUSER/104/name', '')
-    expect(await text('AMPUSER/104/name')).toBe('')
+    await postValue('AMPUSER/104/name', '')
+    expect(await getValue('AMPUSER/104/name')).toBe('')
     expect(await served.client.deleteValue('AMPUSER/104/name')).toBe(false)
   })
 
@@ -36,20 +37,20 @@ describe('shared values over HTTP', () => {
     ['desk/1', 'x'.repeat(1001), 'at most 1000 characters'],
     ['CF/104', '0900123', 'set them in Asterisk'],
   ])('refuse an invalid key or value: %s (%#)', async (key, value, reason) => {
-    const response = await post(key, value)
+    const response = await postValue(key, value)
     expect([response.status, await response.text()]).toEqual([400, ''])
     await expect(served.client.putValue(key, value)).rejects.toThrow(reason)
-    expect(await text(key)).toBe('')
+    expect(await getValue(key)).toBe('')
   })
 
   test('expire after ttlMs, as states do', async () => {
     const { client, node } = served
-    const seen: unknown[] = []
-    node.addEventListener('change', ({ detail }) => seen.push(detail.after))
+    const observedValues: unknown[] = []
+    node.addEventListener('change', ({ detail }) => observedValues.push(detail.after))
     await client.setDeviceState('Custom:job', 'INUSE', 50)
-    await expect.poll(() => seen).toEqual(['INUSE', undefined])
+    await expect.poll(() => observedValues).toEqual(['INUSE', undefined])
     await client.putValue('job/1', 'running', 50)
-    await expect.poll(() => seen).toEqual(['INUSE', undefined, 'running', undefined])
+    await expect.poll(() => observedValues).toEqual(['INUSE', undefined, 'running', undefined])
   })
 })
 

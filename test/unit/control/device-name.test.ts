@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { deviceName } from '../../../src/model/device-name.ts'
+import { normalizeDeviceName } from '../../../src/model/device-name.ts'
 import { parseHint } from '../../../src/model/hint.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
 describe('a device name', () => {
   test('is the same in any case of its technology prefix', async () => {
     const hints = new Map([['1234@default', parseHint('custom:night&pjsip/Alice')]])
-    await using served = await ServedNode.start('names', [], { hints: () => hints })
+    await using served = await NodeWithApi.start('names', [], { hints: () => hints })
     const { client, node } = served
     await client.setDeviceState('custom:night', 'INUSE')
     await client.setDeviceState('pjsip/Alice', 'BUSY')
@@ -44,7 +44,7 @@ describe('a device name', () => {
       '100',
       'park:701@default',
     ]) {
-      expect(deviceName(name)).toBe(name)
+      expect(normalizeDeviceName(name)).toBe(name)
     }
   })
 })

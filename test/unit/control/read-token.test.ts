@@ -1,17 +1,17 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { ControlClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/control/client/client.ts'
 import { parseRemoteNode } from '../../../src/control/client/remote.ts'
-import { cli, startNode, type StartedNode } from '../../support/cli.ts'
-import { makeDirectory } from '../../support/machine.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const tokenFile = join(directory, 'token')
 const readTokenFile = join(directory, 'read-token')
 const headers = { authorization: 'Bearer the-token-that-only-reads' }
-let node: StartedNode
+let node: DaemonProcess
 let url: string
 
 beforeAll(async () => {
@@ -26,14 +26,15 @@ beforeAll(async () => {
 })
 afterAll(() => node.stop())
 
-const clientWith = (file: string): ControlClient =>
-  new ControlClient('', parseRemoteNode(url, file))
+const clientWithToken = (file: string): ApiClient => new ApiClient('', parseRemoteNode(url, file))
 
 describe('the read-only token', () => {
   test('reads values and metrics', async () => {
-    await clientWith(tokenFile).putValue('desk/100', '5001')
+    await clientWithToken(tokenFile).putValue('desk/100', '5001')
 
-    expect(await clientWith(readTokenFile).values()).toEqual([{ key: 'desk/100', value: '5001' }])
+    expect(await clientWithToken(readTokenFile).values()).toEqual([
+      { key: 'desk/100', value: '5001' },
+    ])
     expect((await fetch(`${url}/metrics`, { headers })).status).toBe(200)
   })
 
@@ -57,14 +58,14 @@ describe('the read-only token', () => {
       value: 'x'.repeat(900),
     }))
 
-    await expect(clientWith(readTokenFile).importValues(values)).rejects.toThrow(
+    await expect(clientWithToken(readTokenFile).importValues(values)).rejects.toThrow(
       'token is read-only',
     )
   })
 
   test('is required even if it is the only token', async () => {
-    await using served = await ServedNode.start('alone')
-    await served.server.useHttp({ host: '127.0.0.1', port: 0, readTokenFile })
+    await using served = await NodeWithApi.start('alone')
+    await served.server.configureHttp({ host: '127.0.0.1', port: 0, readTokenFile })
 
     expect((await fetch(`${served.url}/api/v1/db/desk/1?value=1`, { method: 'PUT' })).status).toBe(
       401,
@@ -72,10 +73,12 @@ describe('the read-only token', () => {
   })
 
   test('must differ from the token that writes', async () => {
-    await using served = await ServedNode.start('alone')
+    await using served = await NodeWithApi.start('alone')
     const options = { host: '127.0.0.1', port: 0, tokenFile, readTokenFile: tokenFile }
 
-    await expect(served.server.useHttp(options)).rejects.toMatchObject({ code: 'file-invalid' })
+    await expect(served.server.configureHttp(options)).rejects.toMatchObject({
+      code: 'file-invalid',
+    })
   })
 
   test('is reported by config check if its file is unreadable', async () => {

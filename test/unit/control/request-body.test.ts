@@ -1,15 +1,15 @@
 /** Requests as common HTTP clients send them: nothing is stored as something else. */
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-const served = await ServedNode.start('alpha')
+const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())
 beforeEach(async () => void (await served.node.unset('shared_db', 'a/b')))
 
 const json = 'application/json'
 const form = 'application/x-www-form-urlencoded'
 const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1')
-const stored = (): unknown => served.node.get('shared_db', 'a/b')
+const storedValue = (): unknown => served.node.get('shared_db', 'a/b')
 
 async function send(route: string, body: string | Buffer, type = json) {
   const [method, path] = route.split(' ') as [string, string]
@@ -18,7 +18,7 @@ async function send(route: string, body: string | Buffer, type = json) {
   return { status: response.status, text: await response.text() }
 }
 const put = (body: string | Buffer, type?: string) => send('PUT /api/v1/db/a/b', body, type)
-const refusal = (remedy: string) => ({ status: 400, text: expect.stringContaining(remedy) })
+const badRequest = (remedy: string) => ({ status: 400, text: expect.stringContaining(remedy) })
 
 describe('the charset of a request', () => {
   test.for([
@@ -32,21 +32,21 @@ describe('the charset of a request', () => {
     [`${form}; charset=windows-1252`, 'value=Zo%EB+%80'],
   ] as const)('a body of the type %s is read in its charset (%#)', async ([type, body]) => {
     await put(body, type)
-    expect(stored()).toBe('Zoë €')
+    expect(storedValue()).toBe('Zoë €')
   })
 
   test.for(['iso-8859-1', 'us-ascii', 'utf8mb4'])(
     'UTF-8 that is declared as %s is still read as UTF-8',
     async (charset) => {
       await put('{"value":"Zoë"}', `${json}; charset=${charset}`)
-      expect(stored()).toBe('Zoë')
+      expect(storedValue()).toBe('Zoë')
     },
   )
 
   test('an import is read in its charset', async () => {
     const body = latin1('{"values":[{"key":"a/b","value":"Zoë"}]}')
     await send('POST /api/v1/db', body, `${json}; charset=iso-8859-1`)
-    expect(stored()).toBe('Zoë')
+    expect(storedValue()).toBe('Zoë')
   })
 
   test.for([
@@ -55,12 +55,14 @@ describe('the charset of a request', () => {
     ['POST /api/v1/db', '{"values":[{"key":"a/b","value":"Zoë"}]}', json],
     ['POST /db/a/b', 'value=Zo%EB', form],
   ] as const)('%s refuses undeclared Latin-1 with the remedy (%#)', async ([route, body, type]) => {
-    expect(await send(route, latin1(body), type)).toEqual(refusal('charset=iso-8859-1'))
-    expect(stored()).toBeUndefined()
+    expect(await send(route, latin1(body), type)).toEqual(badRequest('charset=iso-8859-1'))
+    expect(storedValue()).toBeUndefined()
   })
 
   test('Latin-1 in the query is refused', async () => {
-    expect(await send('PUT /api/v1/db/a/b?value=Zo%EB', '')).toEqual(refusal('encode it as UTF-8'))
+    expect(await send('PUT /api/v1/db/a/b?value=Zo%EB', '')).toEqual(
+      badRequest('encode it as UTF-8'),
+    )
   })
 })
 
@@ -70,9 +72,9 @@ describe('the value in a request', () => {
     async (value) => {
       const values = `{"values":[{"key":"a/b","value":${value}}]}`
 
-      expect(await put(`{"value":${value}}`)).toEqual(refusal('send it as a string'))
-      expect(await send('POST /api/v1/db', values)).toEqual(refusal('send it as a string'))
-      expect(stored()).toBeUndefined()
+      expect(await put(`{"value":${value}}`)).toEqual(badRequest('send it as a string'))
+      expect(await send('POST /api/v1/db', values)).toEqual(badRequest('send it as a string'))
+      expect(storedValue()).toBeUndefined()
     },
   )
 
@@ -80,27 +82,27 @@ describe('the value in a request', () => {
     'the value %s is stored as it is',
     async (value) => {
       await put(`{"value":${value}}`)
-      expect(stored()).toBe(value)
+      expect(storedValue()).toBe(value)
     },
   )
 
   test('the route of the dialplan refuses a long number', async () => {
-    const answer = await send('POST /db/a/b', '{"value":12345678901234567890}')
-    expect(answer).toEqual(refusal('send it as a string'))
+    const result = await send('POST /db/a/b', '{"value":12345678901234567890}')
+    expect(result).toEqual(badRequest('send it as a string'))
   })
 
   test('the route of the dialplan deletes a key for null, as for an empty value', async () => {
     await served.node.set('shared_db', 'a/b', 'x')
     await send('POST /db/a/b', '{"value":null}')
-    expect(stored()).toBeUndefined()
+    expect(storedValue()).toBeUndefined()
   })
 
   test('an empty body is the same as none', async () => {
     await send('PUT /api/v1/db/a/b?value=100%', '')
-    expect(stored()).toBe('100%')
+    expect(storedValue()).toBe('100%')
 
     await send('DELETE /api/v1/db/a/b', '')
-    expect(stored()).toBeUndefined()
+    expect(storedValue()).toBeUndefined()
   })
 
   test('null for ttlMs is no expiry', async () => {
@@ -109,8 +111,8 @@ describe('the value in a request', () => {
   })
 
   test('null for a message count is missing, and not 0', async () => {
-    const answer = await send('PUT /api/v1/mailboxes/100', '{"oldMessages":null,"newMessages":1}')
-    expect(answer).toEqual(refusal('oldMessages'))
+    const result = await send('PUT /api/v1/mailboxes/100', '{"oldMessages":null,"newMessages":1}')
+    expect(result).toEqual(badRequest('oldMessages'))
   })
 
   test.for(['{"value":', '{"value":"x","__proto__":{}}'])(
@@ -122,15 +124,15 @@ describe('the value in a request', () => {
 })
 
 describe('an unknown field', () => {
-  const extra = { name: '100@default', api_key: 'user:secret' }
+  const unknownFields = { name: '100@default', api_key: 'user:secret' }
   const counts = { oldMessages: 1, newMessages: 2 }
-  const values = [{ key: 'a/b', value: 'x', ...extra }]
+  const values = [{ key: 'a/b', value: 'x', ...unknownFields }]
 
-  describe.for(['query', 'body'])('in the %s is ignored', (place) => {
+  describe.for(['query', 'body'])('in the %s is ignored', (location) => {
     const write = (route: string, fields: object) =>
-      place === 'query'
-        ? send(`${route}?${new URLSearchParams(extra).toString()}`, JSON.stringify(fields))
-        : send(route, JSON.stringify({ ...fields, ...extra }))
+      location === 'query'
+        ? send(`${route}?${new URLSearchParams(unknownFields).toString()}`, JSON.stringify(fields))
+        : send(route, JSON.stringify({ ...fields, ...unknownFields }))
 
     test.for([
       ['PUT /api/v1/mailboxes/100@default', counts, 'mwi', '100@default', counts],

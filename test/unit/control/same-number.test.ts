@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { EntryView } from '../../../src/cluster/views.ts'
-import { sameNumberNote } from '../../../src/control/inspection/same-number.ts'
+import { findDuplicatePhonesNote } from '../../../src/control/inspection/same-number.ts'
 
 const entry = (name: string, key: string, value: string, counted = true): EntryView => ({
   key,
@@ -15,7 +15,7 @@ const entry = (name: string, key: string, value: string, counted = true): EntryV
 describe('the note about duplicate extensions', () => {
   test('lists a phone that is registered on two servers', () => {
     expect(
-      sameNumberNote([
+      findDuplicatePhonesNote([
         entry('pbx2', 'PJSIP/100', 'NOT_INUSE'),
         entry('pbx1', 'PJSIP/100', 'INUSE'),
       ]),
@@ -26,7 +26,9 @@ describe('the note about duplicate extensions', () => {
     const many = [1, 2, 3, 4, 5, 6, 7].flatMap((number) =>
       ['pbx1', 'pbx2'].map((name) => entry(name, `PJSIP/${number}`, 'BUSY')),
     )
-    expect(sameNumberNote(many)).toContain('PJSIP/1, PJSIP/2, PJSIP/3, PJSIP/4, PJSIP/5 and 2 more')
+    expect(findDuplicatePhonesNote(many)).toContain(
+      'PJSIP/1, PJSIP/2, PJSIP/3, PJSIP/4, PJSIP/5 and 2 more',
+    )
   })
 
   test.each([
@@ -35,7 +37,10 @@ describe('the note about duplicate extensions', () => {
     ['it is a lamp', 'Custom:door', 'INUSE', true],
   ])('is absent if %s', (_, key, value, counted) => {
     expect(
-      sameNumberNote([entry('pbx1', key, 'NOT_INUSE'), entry('pbx2', key, value, counted)]),
+      findDuplicatePhonesNote([
+        entry('pbx1', key, 'NOT_INUSE'),
+        entry('pbx2', key, value, counted),
+      ]),
     ).toBeUndefined()
   })
 
@@ -44,8 +49,8 @@ describe('the note about duplicate extensions', () => {
       entry(name, 'PJSIP/pbx3', 'NOT_INUSE'),
       entry(name, 'PJSIP/100', 'NOT_INUSE'),
     ])
-    expect(sameNumberNote(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }])).toMatch(
-      /^PJSIP\/100 can be reached/,
-    )
+    expect(
+      findDuplicatePhonesNote(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }]),
+    ).toMatch(/^PJSIP\/100 can be reached/)
   })
 })

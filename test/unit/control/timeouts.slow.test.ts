@@ -5,9 +5,9 @@ import { pipeline } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { cli } from '../../support/cli.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
-const connectTo = ({ url }: ServedNode): Socket => connect(Number(new URL(url).port), '127.0.0.1')
+const connectTo = ({ url }: NodeWithApi): Socket => connect(Number(new URL(url).port), '127.0.0.1')
 
 async function listen(t: TestContext, onSocket: (socket: Socket) => void): Promise<string> {
   const server = createServer(onSocket).listen(0, '127.0.0.1')
@@ -16,7 +16,7 @@ async function listen(t: TestContext, onSocket: (socket: Socket) => void): Promi
   return `127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-async function* atOneMegabit(parts: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+async function* throttleToOneMegabit(parts: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   for await (const part of parts) {
     await setTimeout(part.length / 125)
     yield part
@@ -25,27 +25,34 @@ async function* atOneMegabit(parts: AsyncIterable<Buffer>): AsyncGenerator<Buffe
 
 describe('HTTP', () => {
   test('imports and exports 40,000 values at 1 Mbit/s', async (t) => {
-    await using served = await ServedNode.start('pbx1')
-    const link = await listen(t, (client) => {
+    await using served = await NodeWithApi.start('pbx1')
+    const proxyAddress = await listen(t, (client) => {
       const node = connectTo(served)
       // The commands report a connection that breaks.
-      pipeline(client, atOneMegabit, node, () => {})
-      pipeline(node, atOneMegabit, client, () => {})
+      pipeline(client, throttleToOneMegabit, node, () => {})
+      pipeline(node, throttleToOneMegabit, client, () => {})
     })
-    const rows = Array.from({ length: 40_000 }, (_, at) => `cidname/${100_000 + at},Jo Smith,\n`)
+    const rows = Array.from(
+      { length: 40_000 },
+      (_, index) => `cidname/${100_000 + index},Jo Smith,\n`,
+    )
     const csv = `key,value,expires\n${rows.join('')}`
 
-    expect(await cli(['db', 'import', '-', '--node', link], csv)).toMatchObject({
+    expect(await cli(['db', 'import', '-', '--node', proxyAddress], csv)).toMatchObject({
       out: 'imported 40,000 values\n',
     })
-    expect(await cli(['db', 'export', '--node', link])).toEqual({ code: 0, out: csv, err: '' })
+    expect(await cli(['db', 'export', '--node', proxyAddress])).toEqual({
+      code: 0,
+      out: csv,
+      err: '',
+    })
   })
 
   test.concurrent.for([
     ['stalls', 'localhost', 1, 408],
     ['is forbidden and never ends', 'pbx1.example.com', 100_000, 403],
   ] as const)('closes an upload that %s', async ([, host, bytes, status]) => {
-    await using served = await ServedNode.start('pbx1')
+    await using served = await NodeWithApi.start('pbx1')
     const socket = connectTo(served)
     const closed = once(socket, 'close')
     socket.write(

@@ -3,12 +3,12 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { cli } from '../../support/cli.ts'
-import { ServedNode } from '../../support/served-node.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 
 describe('the routes for the dialplan', () => {
   test('list only the servers where a phone rings, for a call pickup', async () => {
-    await using alpha = await ServedNode.start('alpha')
-    await using beta = await ServedNode.start('beta', [alpha])
+    await using alpha = await NodeWithApi.start('alpha')
+    await using beta = await NodeWithApi.start('beta', [alpha])
     const where = async (query: string): Promise<string> =>
       (await fetch(`${alpha.url}/where/PJSIP/101${query}`)).text()
     await alpha.node.set('device_state', 'PJSIP/101', 'NOT_INUSE')
@@ -19,13 +19,13 @@ describe('the routes for the dialplan', () => {
   })
 
   test('answer an error with an empty body, unless JSON is accepted', async () => {
-    await using alpha = await ServedNode.start('alpha')
+    await using alpha = await NodeWithApi.start('alpha')
     const [tokenFile, token] = [join(alpha.directory, 'token'), 'a-token-that-is-long-enough']
     writeFileSync(tokenFile, token, { mode: 0o600 })
-    await alpha.server.useHttp({ host: '127.0.0.1', port: 0, tokenFile })
-    const ask = async (path: string, given: string, accept = '*/*'): Promise<unknown[]> => {
+    await alpha.server.configureHttp({ host: '127.0.0.1', port: 0, tokenFile })
+    const ask = async (path: string, bearerToken: string, accept = '*/*'): Promise<unknown[]> => {
       const response = await fetch(alpha.url + path, {
-        headers: { authorization: `Bearer ${given}`, accept },
+        headers: { authorization: `Bearer ${bearerToken}`, accept },
       })
       return [response.status, await response.text()]
     }
@@ -53,8 +53,8 @@ describe('the routes for the dialplan', () => {
 
 describe('explain', () => {
   test('shows an empty value as empty, without the note for phones', async () => {
-    await using alpha = await ServedNode.start('alpha')
-    await using beta = await ServedNode.start('beta', [alpha])
+    await using alpha = await NodeWithApi.start('alpha')
+    await using beta = await NodeWithApi.start('beta', [alpha])
     await beta.node.set('shared_db', 'CF/104', '0301')
     await alpha.node.until((node) => node.get('shared_db', 'CF/104'))
     await alpha.node.set('shared_db', 'CF/104', '')
@@ -64,8 +64,8 @@ describe('explain', () => {
   })
 
   test('prints the commands that clear the leftovers of a deleted extension, as check does', async () => {
-    await using alpha = await ServedNode.start('alpha')
-    await using beta = await ServedNode.start('beta', [alpha])
+    await using alpha = await NodeWithApi.start('alpha')
+    await using beta = await NodeWithApi.start('beta', [alpha])
     const ask = async (...args: string[]): Promise<string> =>
       (await cli([...args, '--data-dir', alpha.directory])).out
     await beta.node.set('mwi', '103@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
@@ -76,24 +76,24 @@ describe('explain', () => {
     await expect.poll(() => ask('check')).toContain('different numbers')
     expect(await ask('check')).not.toContain('deleted')
     await alpha.node.unset('device_state', 'PJSIP/103')
-    const [lamp, mailbox] = [
+    const [clearLampCommand, clearMailboxCommand] = [
       'asterisk -rx "database del DND 103"; asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"',
       'lampfield mwi set 103@default 0 0',
     ]
     expect((await ask('check')).match(/(?<=deleted on alpha, run there: ).*/g)).toEqual([
-      lamp,
-      mailbox,
+      clearLampCommand,
+      clearMailboxCommand,
     ])
     expect([await ask('explain', 'Custom:DND103'), await ask('explain', '103@default')]).toEqual(
-      [lamp, mailbox].map((command) => expect.stringContaining(command)),
+      [clearLampCommand, clearMailboxCommand].map((command) => expect.stringContaining(command)),
     )
-    await ask(...mailbox.split(' ').slice(1))
+    await ask(...clearMailboxCommand.split(' ').slice(1))
     await alpha.node.set('device_state', 'Custom:DND103', 'UNAVAILABLE')
     expect(await ask('check')).not.toContain('deleted')
   })
 
   test('finds a mailbox by its listed name', async () => {
-    await using alpha = await ServedNode.start('alpha')
+    await using alpha = await NodeWithApi.start('alpha')
     await alpha.node.set('mwi', '104@default', { newMessages: 3, oldMessages: 0 })
     expect((await cli(['explain', '104@default', '--data-dir', alpha.directory])).out).toContain(
       '104@default is 3 new, 0 old.',

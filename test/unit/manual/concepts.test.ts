@@ -3,31 +3,34 @@ import { defineChannel, deviceStates, isFiniteNumber, type DeviceState } from 'l
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { combineDeviceStates } from '../../../src/model/device-state.ts'
-import { read, tableOf } from '../../support/manual-pages.ts'
-import { allAlive } from '../../support/virtual-wait.ts'
+import { read, readTable } from '../../support/manual-pages.ts'
+import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 const page = 'src/manual/concepts.md'
 
 describe('the concepts', () => {
   test('give the result of every combination of device states', () => {
-    const order = tableOf(page, 'Device states').map(([state]) => state as DeviceState)
+    const order = readTable(page, 'Device states').map(([state]) => state as DeviceState)
     const [ringing, ...inUse] = /^1\. .*/m.exec(read(page))![0].match(/[A-Z]{2,}/g) as DeviceState[]
-    const both = inUse.pop()
+    const combinedState = inUse.pop()
     expect(order.toSorted()).toEqual(deviceStates.toSorted())
 
     for (let mask = 1; mask < 2 ** order.length; mask += 1) {
       const reported = order.filter((_, index) => (mask >> index) & 1)
-      const isBoth = reported.includes(ringing!) && inUse.some((each) => reported.includes(each))
-      expect(combineDeviceStates(reported), reported.join()).toBe(isBoth ? both : reported[0])
+      const isRingingAndInUse =
+        reported.includes(ringing!) && inUse.some((inUseState) => reported.includes(inUseState))
+      expect(combineDeviceStates(reported), reported.join()).toBe(
+        isRingingAndInUse ? combinedState : reported[0],
+      )
     }
   })
 
   test('agree with the example in README', () => {
-    const states = tableOf('README.md', 'How it works').map(([, , state]) => state as DeviceState)
+    const states = readTable('README.md', 'How it works').map(([, , state]) => state as DeviceState)
     expect(combineDeviceStates(states.slice(0, -1))).toBe(states.at(-1))
   })
 
-  test.for(tableOf(page, 'What survives'))(
+  test.for(readTable(page, 'What survives'))(
     'say what survives of a value that is %s',
     async ([kind = '', , ...expected]) => {
       const channel = defineChannel({
@@ -40,33 +43,33 @@ describe('the concepts', () => {
       const servers = await cluster.add(2, { channels: [channel] })
       const [writer, reader] = [servers[0]!, servers[1]!]
       const write = async (): Promise<void> => {
-        await allAlive(cluster)
+        await waitUntilAllAlive(cluster)
         await writer.node.set(channel, 'key', 1, { kept: !kind.includes('kept: false') })
         await cluster.pass(2000)
       }
-      const seen: string[] = []
-      const look = async (): Promise<void> => {
+      const observed: string[] = []
+      const recordVisibility = async (): Promise<void> => {
         await cluster.pass(5000)
-        seen.push(reader.node.get(channel, 'key') === 1 ? 'shown' : 'gone')
+        observed.push(reader.node.get(channel, 'key') === 1 ? 'shown' : 'gone')
       }
 
       await write()
       await cluster.letRun(writer.node.stop({ returnMs: 15_000 }))
-      await look()
+      await recordVisibility()
       await writer.start()
 
       await write()
       writer.kill()
-      await look()
+      await recordVisibility()
       await writer.start()
-      await look()
+      await recordVisibility()
 
       await write()
       for (const server of servers) server.kill()
       for (const server of servers) await server.start()
-      await look()
+      await recordVisibility()
 
-      expect(seen).toEqual(expected)
+      expect(observed).toEqual(expected)
     },
   )
 })

@@ -9,12 +9,22 @@ import { describe, expect, test } from 'vitest'
 import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
 import { commonFlags } from '../../../src/cli/command.ts'
 import { commands } from '../../../src/cli/program.ts'
-import { has, makeDirectory } from '../../support/machine.ts'
-import { blocksOf, example, filesIn, pathOf, read, root } from '../../support/manual-pages.ts'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import {
+  codeBlocksOf,
+  example,
+  filesIn,
+  pagePathOf,
+  read,
+  root,
+} from '../../support/manual-pages.ts'
 
-const directory = makeDirectory()
-const manual = filesIn('src/manual', '.md')
-const written = ['README.md', ...manual.filter((path) => !path.includes('/reference/'))]
+const directory = makeTempDirectory()
+const manualPages = filesIn('src/manual', '.md')
+const handwrittenPages = [
+  'README.md',
+  ...manualPages.filter((path) => !path.includes('/reference/')),
+]
 const documents = [
   'README.md',
   ...['src', 'test', 'bench'].flatMap((folder) => filesIn(folder, '.md')),
@@ -70,7 +80,7 @@ describe('the documentation', () => {
   test('the index links to every page', () => {
     const index = 'src/manual/README.md'
     const linked = [index, ...linksOf(index).map(({ target }) => target)]
-    expect(manual.filter((path) => !linked.includes(path))).toEqual([])
+    expect(manualPages.filter((path) => !linked.includes(path))).toEqual([])
   })
 
   test('lines have at most 120 characters, tables aside', () => {
@@ -79,11 +89,11 @@ describe('the documentation', () => {
   })
 
   test('every command and flag on a page exists', () => {
-    const unknown = written.flatMap((path) => {
+    const unknown = handwrittenPages.flatMap((path) => {
       const spans = [...proseOf(path).matchAll(/`(lampfield\s[^`]+)`/g)].map(([, span]) =>
         span!.replaceAll(/\s+/g, ' '),
       )
-      const scripts = blocksOf(path).filter(({ language }) => language === 'sh')
+      const scripts = codeBlocksOf(path).filter(({ language }) => language === 'sh')
       const lines = scripts.flatMap(
         ({ text }) => text.match(/(?<=^|npx |[&|] )lampfield [^\n#&|>]+/gm) ?? [],
       )
@@ -107,13 +117,13 @@ describe('the documentation', () => {
 
   test('every example of lampfield.conf is accepted', () => {
     const config = join(directory, 'lampfield.conf')
-    const findings = written.flatMap((path) =>
-      blocksOf(path)
+    const findings = handwrittenPages.flatMap((path) =>
+      codeBlocksOf(path)
         .filter(({ language }) => language === 'ini')
         .flatMap(({ text }) => {
           writeFileSync(config, text)
-          const { faults, warnings } = readConfiguration({ config }, {})
-          return [...faults, ...warnings].map(({ sentence }) => `${path}: ${sentence}`)
+          const { errors, warnings } = readConfiguration({ config }, {})
+          return [...errors, ...warnings].map(({ sentence }) => `${path}: ${sentence}`)
         }),
     )
     expect(findings).toEqual([])
@@ -123,13 +133,15 @@ describe('the documentation', () => {
     const calls = filesIn('test', '.ts').flatMap((path) => [
       ...read(path).matchAll(/\bexample\(\s*'([^']+)',\s*'([^']+)',?\s*\)/g),
     ])
-    const taken = calls.map(([, page, words]) => `${pathOf(page!)}\n${example(page!, words!)}`)
-    const blocks = written.flatMap((path) =>
-      blocksOf(path)
+    const testedExamples = calls.map(
+      ([, page, marker]) => `${pagePathOf(page!)}\n${example(page!, marker!)}`,
+    )
+    const blocks = handwrittenPages.flatMap((path) =>
+      codeBlocksOf(path)
         .filter(({ language }) => !['ini', 'text', 'mermaid'].includes(language))
         .map(({ text }) => `${path}\n${text}`),
     )
-    expect(blocks.filter((block) => !taken.includes(block))).toEqual([])
+    expect(blocks.filter((block) => !testedExamples.includes(block))).toEqual([])
   })
 
   test('the presence example is the program that is tested on three servers', () => {
@@ -137,7 +149,7 @@ describe('the documentation', () => {
   })
 
   test('the alert rules fire in Prometheus, on metrics that exist', (t) => {
-    if (!has('promtool')) return t.skip()
+    if (!hasPrerequisites('promtool')) return t.skip()
     const rules = example('monitoring.md', 'alert:')
     for (const name of rules.match(/lampfield_\w+/g)!) {
       expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)

@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { startNode } from '../../support/cli.ts'
-import { freePort, makeDirectory } from '../../support/machine.ts'
+import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 import { root } from '../../support/manual-pages.ts'
 import {
@@ -18,7 +18,7 @@ import {
   settingsPage,
 } from './reference.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 const expectPage = (name: string, text: string): Promise<void> =>
   expect(text, 'this page is out of date: run "npm run manual"').toMatchFileSnapshot(
     join(root, 'src/manual/reference', name),

@@ -5,17 +5,17 @@
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { problemKinds } from '../../../src/asterisk/problems.ts'
-import { rows } from '../../../src/cli/configuration/configuration.ts'
+import { allSettings } from '../../../src/cli/configuration/configuration.ts'
 import { commonFlags } from '../../../src/cli/command.ts'
 import { commands } from '../../../src/cli/program.ts'
 import { conditionKinds, severities } from '../../../src/model/condition.ts'
 import { read } from '../../support/manual-pages.ts'
 
-const page = (title: string, ...parts: string[]): string =>
-  `${[`# ${title}`, '<!-- "npm run manual" writes this page from the source. -->', ...parts].filter((part) => part !== '').join('\n\n')}\n`
+const formatPage = (title: string, ...blocks: string[]): string =>
+  `${[`# ${title}`, '<!-- "npm run manual" writes this page from the source. -->', ...blocks].filter((part) => part !== '').join('\n\n')}\n`
 
-const wrap = (text: string, first = '', indent = ' '.repeat(first.length)): string =>
-  first +
+const wrap = (text: string, prefix = '', indent = ' '.repeat(prefix.length)): string =>
+  prefix +
   text
     .replaceAll(/\s+/g, ' ')
     .trim()
@@ -27,33 +27,34 @@ const wrap = (text: string, first = '', indent = ' '.repeat(first.length)): stri
     .trimEnd()
 
 /** Text of a help, in which no sign is markup. */
-const plain = (text = ''): string =>
-  text.replaceAll(/`[^`]*`|[*<]/g, (found) => (found.length > 1 ? found : `\\${found}`))
-const code = (text: string): string => (text.includes('`') ? `\`\` ${text} \`\`` : `\`${text}\``)
+const escapeMarkdown = (text = ''): string =>
+  text.replaceAll(/`[^`]*`|[*<]/g, (match) => (match.length > 1 ? match : `\\${match}`))
+const inlineCode = (text: string): string =>
+  text.includes('`') ? `\`\` ${text} \`\`` : `\`${text}\``
 
-const table = (head: string[], body: string[][]): string =>
+const formatTable = (head: string[], body: string[][]): string =>
   body.length === 0
     ? ''
     : [head, head.map(() => '---'), ...body]
         .map((cells) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`)
         .join('\n')
 
-const flagTable = (flags: Readonly<Record<string, string>>): string =>
-  table(
+const formatFlagTable = (flags: Readonly<Record<string, string>>): string =>
+  formatTable(
     ['flag', 'meaning'],
-    Object.entries(flags).map(([flag, meaning]) => [code(flag), plain(meaning)]),
+    Object.entries(flags).map(([flag, meaning]) => [inlineCode(flag), escapeMarkdown(meaning)]),
   )
 
 export function commandsPage(): string {
-  return page(
+  return formatPage(
     'Commands',
     wrap(`Most commands query the node that runs on this machine, and must run as root or as its user. The exit code is 0, 1 if there is
       a problem, or 2 for a usage error. Every command takes these flags:`),
-    flagTable(commonFlags),
+    formatFlagTable(commonFlags),
     ...commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
-      `## ${code(usage)}`,
-      wrap(plain(help)),
-      flagTable(options),
+      `## ${inlineCode(usage)}`,
+      wrap(escapeMarkdown(help)),
+      formatFlagTable(options),
       examples.length === 0
         ? ''
         : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
@@ -62,35 +63,35 @@ export function commandsPage(): string {
 }
 
 export function alarmsPage(): string {
-  return page(
+  return formatPage(
     'Alarms',
     wrap(`A node keeps one list of its conditions. \`lampfield status\`, \`lampfield check\`, the web UI, the metric
       \`lampfield_condition\`, the hook \`on_alarm\` and the log all present that list.`),
-    table(
+    formatTable(
       ['kind', 'severity', 'meaning', 'remedy'],
       Object.entries(conditionKinds).map(([kind, { severity, meaning, remedy }]) => [
-        code(kind),
+        inlineCode(kind),
         severity,
-        plain(meaning),
+        escapeMarkdown(meaning),
         kind === 'asterisk'
           ? 'See [Problems with Asterisk](#problems-with-asterisk).'
-          : plain(remedy),
+          : escapeMarkdown(remedy),
       ]),
     ),
     '## Problems with Asterisk',
     wrap(
       `The alarm \`asterisk\` is one of these. \`lampfield status\` prints its message and remedy, and \`--json\` also its subject.`,
     ),
-    table(
+    formatTable(
       ['subject', 'meaning', 'remedy'],
       Object.entries(problemKinds).map(([subject, { meaning, remedy }]) => [
-        code(subject),
-        plain(meaning),
-        plain(remedy),
+        inlineCode(subject),
+        escapeMarkdown(meaning),
+        escapeMarkdown(remedy),
       ]),
     ),
     '## Severities',
-    table(
+    formatTable(
       ['severity', 'meaning', '`status` exits with', '`check` exits with'],
       Object.entries(severities).map(([name, { meaning, failsCheck }]) => [
         name,
@@ -106,23 +107,23 @@ export function alarmsPage(): string {
 }
 
 export function settingsPage(): string {
-  return page(
+  return formatPage(
     'Settings',
     wrap(`Settings are in \`/etc/lampfield/lampfield.conf\`, as \`name = value\` below their section. A comment begins with \`;\`. An
       environment variable overrides the file. A setting of \`[general]\` is also a flag of \`lampfield start\`, which overrides both: \`key_file\`
       is \`--key-file\`. A list can span several lines. A path is relative to the directory of the file.`),
-    ...[...new Set(rows.map(({ section }) => section))].flatMap((section) => [
+    ...[...new Set(allSettings.map(({ section }) => section))].flatMap((section) => [
       `## [${section}]`,
-      table(
+      formatTable(
         ['setting', 'default', 'meaning', 'takes effect at', 'variable'],
-        rows
+        allSettings
           .filter((row) => row.section === section)
-          .map(({ key, placeholder, isList, usual, help, isReloadable, variable }) => [
-            code(`${key} = ${placeholder}`) + (isList ? ' (list)' : ''),
-            code(usual),
-            plain(help),
+          .map(({ key, placeholder, isList, defaultText, help, isReloadable, envVariable }) => [
+            inlineCode(`${key} = ${placeholder}`) + (isList ? ' (list)' : ''),
+            inlineCode(defaultText),
+            escapeMarkdown(help),
             isReloadable ? 'reload' : 'restart',
-            code(variable),
+            inlineCode(envVariable),
           ]),
       ),
     ]),
@@ -132,18 +133,18 @@ export function settingsPage(): string {
 export function httpPage({ paths }: any): string {
   const routes = Object.entries<any>(paths).flatMap(([path, methods]) =>
     Object.entries<any>(methods).map(([method, { summary, parameters = [] }]) => [
-      code(`${method.toUpperCase()} ${path}`),
-      plain(summary),
+      inlineCode(`${method.toUpperCase()} ${path}`),
+      escapeMarkdown(summary),
       parameters
         .map(({ name, description, schema }: any) => {
-          const usual =
-            schema.default === undefined ? '' : ` (default ${code(String(schema.default))})`
-          return `${code(name)}${usual}${description === undefined ? '' : `: ${plain(description)}`}`
+          const defaultNote =
+            schema.default === undefined ? '' : ` (default ${inlineCode(String(schema.default))})`
+          return `${inlineCode(name)}${defaultNote}${description === undefined ? '' : `: ${escapeMarkdown(description)}`}`
         })
         .join('<br>'),
     ]),
   )
-  return page(
+  return formatPage(
     'HTTP',
     wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-web-ui). Any address but loopback
       needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
@@ -151,7 +152,7 @@ export function httpPage({ paths }: any): string {
     wrap(`A body is JSON or form data, in UTF-8 or in the \`charset\` of its \`Content-Type\`. A body that is declared as Latin-1 but is valid
       UTF-8 is read as UTF-8. An empty body, and \`null\` for an optional parameter, are the same as none. Send a shared value as a string:
       a number that would be rounded is refused.`),
-    table(['route', 'meaning', 'parameters'], routes),
+    formatTable(['route', 'meaning', 'parameters'], routes),
   )
 }
 
@@ -162,27 +163,27 @@ export function metricsPage(exposition: string): string {
       /^# HELP (lampfield_\w+) (?!The same as lampfield_)(.*)\n# TYPE \w+ (\w+)/gm,
     ),
   ]
-  return page(
+  return formatPage(
     'Metrics',
     wrap(`\`/metrics\` has these for Prometheus, and the usual \`process_\` and \`nodejs_\` ones. Those of another server have the labels \`member\`
       and \`entity\`. Those of Asterisk exist while the bridge is on. [Monitoring](../monitoring.md#prometheus) has rules for alerts.`),
-    table(
+    formatTable(
       ['metric', 'type', 'meaning'],
       metrics
-        .map(([, name, help, type]) => [code(name!), type!, plain(help)])
+        .map(([, name, help, type]) => [inlineCode(name!), type!, escapeMarkdown(help)])
         .sort((a, b) => (a[0]! < b[0]! ? -1 : 1)),
     ),
   )
 }
 
 export function libraryPage(): string {
-  return page(
+  return formatPage(
     'Library API reference',
     'All that the package exports. [The library](../library.md) shows how to begin.',
     ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(
       ([name, path]) => [
-        `## ${code(name)}`,
-        ...exportsOf(path).filter(isCallable).flatMap(describe),
+        `## ${inlineCode(name)}`,
+        ...exportsOf(path).filter(isVisibleSignature).flatMap(formatDeclaration),
       ],
     ),
   )
@@ -216,7 +217,7 @@ const hasModifier = (node: ts.Node, kind: ts.SyntaxKind): boolean =>
   ts.getModifiers(node)?.some((modifier) => modifier.kind === kind) === true
 
 /** False for the implementation behind overloads. */
-const isCallable = (
+const isVisibleSignature = (
   node: ts.NamedDeclaration,
   index: number,
   all: readonly ts.NamedDeclaration[],
@@ -240,32 +241,38 @@ const isPublic = (member: ts.NamedDeclaration): boolean =>
   member.name?.getText().startsWith('#') !== true &&
   !ts.getJSDocTags(member).some(({ tagName }) => tagName.text === 'internal')
 
-function describe(declaration: Declaration, index: number, all: readonly Declaration[]): string[] {
-  const title = isOverload(declaration, index, all) ? '' : `### ${code(declaration.name.text)}`
+function formatDeclaration(
+  declaration: Declaration,
+  index: number,
+  all: readonly Declaration[],
+): string[] {
+  const title = isOverload(declaration, index, all)
+    ? ''
+    : `### ${inlineCode(declaration.name.text)}`
   if (!ts.isClassDeclaration(declaration) && !ts.isInterfaceDeclaration(declaration)) {
     return [
       title,
-      wrap(code(signatureOf(declaration))),
+      wrap(inlineCode(signatureOf(declaration))),
       wrap(commentOf(declaration)),
-      alternativesOf(declaration).join('\n'),
+      formatUnionMembers(declaration).join('\n'),
     ]
   }
-  const members = [...declaration.members].filter(isCallable).filter(isPublic)
+  const members = [...declaration.members].filter(isVisibleSignature).filter(isPublic)
   const head = declaration
     .getSourceFile()
     .text.slice(declaration.getStart(), declaration.members.pos - 1)
   return [
     title,
-    wrap(code(tidy(head))),
+    wrap(inlineCode(normalizeSignature(head))),
     wrap(commentOf(declaration)),
     members
-      .map((member) => wrap(`${code(signatureOf(member))} ${commentOf(member)}`, '- '))
+      .map((member) => wrap(`${inlineCode(signatureOf(member))} ${commentOf(member)}`, '- '))
       .join('\n'),
   ]
 }
 
 /** The members of a union that have a comment, as the items of a list. */
-function alternativesOf(declaration: ts.Node): string[] {
+function formatUnionMembers(declaration: ts.Node): string[] {
   if (!ts.isTypeAliasDeclaration(declaration) || !ts.isUnionTypeNode(declaration.type)) return []
 
   const { text } = declaration.getSourceFile()
@@ -274,7 +281,9 @@ function alternativesOf(declaration: ts.Node): string[] {
     // The comment is before the bar, so TypeScript does not attach it to the member.
     const before = text.slice(types[index - 1]?.end ?? pos, member.getStart())
     const comment = /\/\*\*([^]*?)\*\//.exec(before)?.[1]?.replaceAll(/^ *\*/gm, '')
-    return comment === undefined ? [] : wrap(`${code(signatureOf(member))} ${plain(comment)}`, '- ')
+    return comment === undefined
+      ? []
+      : wrap(`${inlineCode(signatureOf(member))} ${escapeMarkdown(comment)}`, '- ')
   })
 }
 
@@ -292,7 +301,7 @@ function signatureOf(node: ts.Node): string {
   const end =
     (body ?? arrow)?.getStart() ??
     (initializer !== undefined && type !== undefined ? type.end : node.end)
-  return tidy(
+  return normalizeSignature(
     node
       .getSourceFile()
       .text.slice(node.getStart(), end)
@@ -300,7 +309,7 @@ function signatureOf(node: ts.Node): string {
   )
 }
 
-const tidy = (source: string): string =>
+const normalizeSignature = (source: string): string =>
   source
     .replaceAll(/\/\*[^]*?\*\/|\/\/ .*|\b(export|readonly(?= \w+\??:)|override|async) /g, '')
     .replaceAll(/(?<=[^\s{(,=|<])\n\s*(?=\w+\??:)/g, '; ')
@@ -309,4 +318,6 @@ const tidy = (source: string): string =>
     .trim()
 
 const commentOf = (node: ts.Node): string =>
-  plain(ts.getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment))
+  escapeMarkdown(
+    ts.getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment),
+  )

@@ -20,7 +20,7 @@ function testExists(cell: string): boolean {
 
   // The title of a parameterised test can be a key in its table of cases.
   const titles = read(join(folder, path)).match(/(?<=^ *(?:test\(|it\()?')[^']+/gm) ?? []
-  return titles.some((each) => each.includes(title))
+  return titles.some((candidate) => candidate.includes(title))
 }
 
 describe('the table of libp2p workarounds', () => {

@@ -10,15 +10,15 @@ import { assertReducerLaws } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { combineDeviceStates } from '../../../src/model/device-state.ts'
 import { parseEntityId } from '../../../src/model/entity-id.ts'
-import { hintState, parseHint } from '../../../src/model/hint.ts'
+import { extensionStateOf, parseHint } from '../../../src/model/hint.ts'
 import { parseMailbox } from '../../../src/model/mailbox.ts'
-import { isCustom, matcher, nameFault } from '../../../src/model/name.ts'
+import { isCustomDevice, createGlobMatcher, nameErrorMessage } from '../../../src/model/name.ts'
 import { deviceStateReducer, mailboxReducer } from '../../../src/model/reducer.ts'
 
 /**
  * What Asterisk's own aggregation gives for each pair of states, in the order of `deviceStates`.
  */
-const pairs = `
+const expectedAggregates = `
   UNKNOWN     NOT_INUSE  INUSE     BUSY      UNKNOWN     UNAVAILABLE RINGING   RINGINUSE ONHOLD
   NOT_INUSE   NOT_INUSE  INUSE     BUSY      NOT_INUSE   NOT_INUSE   RINGING   RINGINUSE ONHOLD
   INUSE       INUSE      INUSE     BUSY      INUSE       INUSE       RINGINUSE RINGINUSE INUSE
@@ -36,7 +36,11 @@ describe('the aggregation of device states', () => {
   test('equals that of Asterisk, in any order and grouping', () => {
     for (const [row, a] of deviceStates.entries()) {
       for (const [column, b] of deviceStates.entries()) {
-        expect([a, b, combineDeviceStates([a, b])]).toEqual([a, b, pairs[row]![column]])
+        expect([a, b, combineDeviceStates([a, b])]).toEqual([
+          a,
+          b,
+          expectedAggregates[row]![column],
+        ])
         for (const c of deviceStates) {
           expect(combineDeviceStates([combineDeviceStates([a, b]), c])).toBe(
             combineDeviceStates([c, a, b]),
@@ -53,14 +57,14 @@ describe('the aggregation of device states', () => {
 
 describe('reducers', () => {
   test('pass assertReducerLaws', () => {
-    const state = (random: () => number): DeviceState =>
+    const randomState = (random: () => number): DeviceState =>
       deviceStates[Math.floor(random() * deviceStates.length)]!
-    const count = (random: () => number): number => Math.floor(random() * 3)
-    assertReducerLaws(deviceStateReducer, state, { seed: 1 })
-    assertReducerLaws(latestReducer<DeviceState>(), state, { seed: 2 })
+    const randomCount = (random: () => number): number => Math.floor(random() * 3)
+    assertReducerLaws(deviceStateReducer, randomState, { seed: 1 })
+    assertReducerLaws(latestReducer<DeviceState>(), randomState, { seed: 2 })
     assertReducerLaws(
       mailboxReducer,
-      (random) => ({ newMessages: count(random), oldMessages: count(random) }),
+      (random) => ({ newMessages: randomCount(random), oldMessages: randomCount(random) }),
       { seed: 3 },
     )
     for (const reducer of [sumReducer, maxReducer, minReducer]) {
@@ -89,8 +93,11 @@ describe('a hint', () => {
   })
 
   test('combines the states of those devices that have one', () => {
-    expect(hintState(['RINGING', undefined, 'INUSE'])).toEqual({ code: 9, text: 'InUse&Ringing' })
-    expect(hintState([undefined])).toEqual({ code: 4, text: 'Unavailable' })
+    expect(extensionStateOf(['RINGING', undefined, 'INUSE'])).toEqual({
+      code: 9,
+      text: 'InUse&Ringing',
+    })
+    expect(extensionStateOf([undefined])).toEqual({ code: 4, text: 'Unavailable' })
   })
 })
 
@@ -100,49 +107,49 @@ describe('a name', () => {
       expect(parseMailbox(pasted)).toBe('100@default')
     }
     expect(parseMailbox(' front desk@office ')).toBe('front desk@office')
-    for (const wrong of [' ', '100@ ']) {
-      expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+    for (const invalid of [' ', '100@ ']) {
+      expect(() => parseMailbox(invalid)).toThrow('is not a mailbox')
     }
   })
 
   test('of an entity is six bytes, not all zero', () => {
     expect(parseEntityId(' 02:AB:00:00:00:01 ')).toBe('02:ab:00:00:00:01')
-    for (const wrong of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', '']) {
-      expect(() => parseEntityId(wrong)).toThrow(/entity ID/)
+    for (const invalid of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', '']) {
+      expect(() => parseEntityId(invalid)).toThrow(/entity ID/)
     }
   })
 
   test('of a mailbox needs a number, and gets the default context', () => {
     expect(parseMailbox('100')).toBe('100@default')
     expect(parseMailbox('alice@example.com@default')).toBe('alice@example.com@default')
-    for (const wrong of ['', '1@', '@default', 'a\nb', '1'.repeat(80)]) {
-      expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+    for (const invalid of ['', '1@', '@default', 'a\nb', '1'.repeat(80)]) {
+      expect(() => parseMailbox(invalid)).toThrow('is not a mailbox')
     }
   })
 
   test('is refused if it is too long or not printable', () => {
     expect(
       [
-        nameFault('PJSIP/Zoë'),
-        nameFault('a\u2028b'),
-        nameFault('\ud800'),
-        nameFault('x'.repeat(513)),
+        nameErrorMessage('PJSIP/Zoë'),
+        nameErrorMessage('a\u2028b'),
+        nameErrorMessage('\ud800'),
+        nameErrorMessage('x'.repeat(513)),
       ].map(Boolean),
     ).toEqual([false, true, true, true])
   })
 
   test('is that of a custom device if it begins with Custom: in any case', () => {
-    expect([isCustom('custom:door'), isCustom('Custom:'), isCustom('PJSIP/custom:1')]).toEqual([
-      true,
-      false,
-      false,
-    ])
+    expect([
+      isCustomDevice('custom:door'),
+      isCustomDevice('Custom:'),
+      isCustomDevice('PJSIP/custom:1'),
+    ]).toEqual([true, false, false])
   })
 })
 
 describe('a pattern', () => {
   test('matches any characters with *', () => {
-    const matches = matcher('PJSIP/*', '*-door', 'a*b*c')
+    const matches = createGlobMatcher('PJSIP/*', '*-door', 'a*b*c')
     expect(['PJSIP/', 'front-door', 'abc', 'a-b-b-c'].map(matches)).toEqual([
       true,
       true,
@@ -153,6 +160,6 @@ describe('a pattern', () => {
   })
 
   test('with 200 wildcards does not backtrack without end', () => {
-    expect(matcher(`${'*a'.repeat(200)}b`)('a'.repeat(500))).toBe(false)
+    expect(createGlobMatcher(`${'*a'.repeat(200)}b`)('a'.repeat(500))).toBe(false)
   })
 })

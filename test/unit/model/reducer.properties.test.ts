@@ -20,13 +20,13 @@ function stateAfter(reducer: Reducer<any>, entries: readonly Entry[]): unknown {
   const channel = defineChannel({ name: 'any', value: (_): _ is unknown => true, reducer })
   const state = new ClusterState(channel, { emit() {} })
   for (const { entity, ...entry } of entries) {
-    state.refresh('key', [{ entity, isActive: true, get: () => entry }])
+    state.recompute('key', [{ entity, isActive: true, get: () => entry }])
   }
   return state.get('key')
 }
 
 /** The entries of some servers, and the same ones shuffled. Few times make ties frequent. */
-const twoOrders = (value: fc.Arbitrary<unknown>) =>
+const entriesInTwoOrders = (value: fc.Arbitrary<unknown>) =>
   fc
     .array(fc.record({ value, time: fc.nat(2) }), { minLength: 1, maxLength: 8 })
     .map((all) => all.map((entry, index) => ({ ...entry, entity: `02:00:00:00:00:0${index}` })))
@@ -50,7 +50,7 @@ describe('the order in which entries arrive does not matter (invariant 2)', () =
     ['unionReducer', unionReducer, fc.array(fc.nat(5))],
   ])('to %s', ([, reducer, values]) => {
     fc.assert(
-      fc.property(twoOrders(values), ([entries, shuffled]) => {
+      fc.property(entriesInTwoOrders(values), ([entries, shuffled]) => {
         const state = stateAfter(reducer, entries)
 
         expect(state).toBeDefined()

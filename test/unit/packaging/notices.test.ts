@@ -3,10 +3,10 @@ import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 
-const file = join(makeDirectory(), 'notices')
+const file = join(makeTempDirectory(), 'notices')
 execFileSync('npx', ['tsx', 'src/packaging/notices.ts', file], { cwd: root })
 const [, ...notices] = readFileSync(file, 'utf8').split(/^={80}\n/m)
 const nameOf = (notice: string): string => notice.split(/\s/, 1)[0]!

@@ -3,10 +3,10 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { makeDirectory } from '../../support/machine.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
 import { read, root } from '../../support/manual-pages.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
 /** Returns the output of a script, or fails with it. `$1` is the checkout. */
 function shell(script: string): string {

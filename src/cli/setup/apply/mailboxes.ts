@@ -2,9 +2,9 @@
  * After `--undo`, the other servers would retain the message counts of this one, and nothing would
  * correct them. A deletion cannot be rolled back, so it comes after the transaction.
  */
-import type { ControlClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
 import type { EntryView } from '../../../control/schemas.ts'
-import { ifServed, isNodeRunning } from '../inspect/running-node.ts'
+import { undefinedIfUnavailable, isNodeRunning } from '../inspect/running-node.ts'
 import { pollUntil } from '../../wait.ts'
 
 /** Without systemd, the administrator has a minute to start the node. */
@@ -19,18 +19,18 @@ export interface OwnMailbox {
 }
 
 /** The mailboxes that this server has reported last. None if the node is down. */
-export async function readOwnMailboxes(client: ControlClient): Promise<OwnMailbox[]> {
-  const own: OwnMailbox[] = []
-  for (const { name } of (await ifServed(client.mailboxes())) ?? []) {
-    const newest = await newestEntryOf(client, name)
-    if (newest?.status === 'self') own.push({ name, entity: newest.entity })
+export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]> {
+  const ownMailboxes: OwnMailbox[] = []
+  for (const { name } of (await undefinedIfUnavailable(client.mailboxes())) ?? []) {
+    const newest = await fetchNewestEntry(client, name)
+    if (newest?.status === 'self') ownMailboxes.push({ name, entity: newest.entity })
   }
-  return own
+  return ownMailboxes
 }
 
 /** Waits for the restarted node. Returns a note if it does not start. */
 export async function withdrawMailboxes(
-  client: ControlClient,
+  client: ApiClient,
   mailboxes: readonly OwnMailbox[],
 ): Promise<string[]> {
   if (mailboxes.length === 0) return []
@@ -45,14 +45,14 @@ export async function withdrawMailboxes(
   // Another server can have reported a mailbox while the node was down.
   await pollUntil(async () => (await client.node()).joined === true, joinTimeoutMs)
   for (const { name, entity } of mailboxes) {
-    const newest = await newestEntryOf(client, name)
+    const newest = await fetchNewestEntry(client, name)
     if (newest?.entity === entity) await client.unsetMailbox(name)
   }
   return []
 }
 
-async function newestEntryOf(
-  client: ControlClient,
+async function fetchNewestEntry(
+  client: ApiClient,
   mailbox: string,
 ): Promise<EntryView | undefined> {
   const { entries } = await client.explain('mwi', mailbox)

@@ -4,8 +4,8 @@
  */
 import { existsSync } from 'node:fs'
 import { Draft } from '../../files/draft.ts'
-import type { Plan } from '../plan/plan.ts'
-import { consoleTimeoutMs, runConsole } from '../../programs.ts'
+import type { SetupPlan } from '../plan/plan.ts'
+import { consoleTimeoutMs, runAsteriskCommand } from '../../programs.ts'
 import { pollUntil } from '../../wait.ts'
 
 const pjsipModules = [
@@ -14,16 +14,20 @@ const pjsipModules = [
   'res_pjsip_publish_asterisk.so',
 ]
 
-export async function reloadAsterisk({ pbx, draft }: Plan): Promise<void> {
-  const changed = draft.changes.map(({ file }) => file)
+export async function reloadAsterisk({ pbx, draft }: SetupPlan): Promise<void> {
+  const changedFiles = draft.changes.map(({ file }) => file)
 
   const aclFiles = pbx.readConf('acl.conf').files
-  if (aclFiles.some((file) => changed.includes(file))) await reloadModule('acl')
+  if (aclFiles.some((file) => changedFiles.includes(file))) await reloadModule('acl')
 
-  const dialplan = pbx.generatedPathOf('extensions.conf')
-  if (existsSync(dialplan) || changed.includes(dialplan)) await runConsole('dialplan reload')
+  const dialplanFile = pbx.generatedPathOf('extensions.conf')
+  if (existsSync(dialplanFile) || changedFiles.includes(dialplanFile)) {
+    await runAsteriskCommand('dialplan reload')
+  }
 
-  await reloadPjsip(changed.filter((file) => pbx.isInDirectory(file) && !existsSync(file)))
+  await reloadPjsip(
+    changedFiles.filter((file) => pbx.isInConfigDirectory(file) && !existsSync(file)),
+  )
 }
 
 /** Asterisk retains the objects of a deleted file, but not those of an empty one. */
@@ -42,7 +46,7 @@ async function reloadPjsip(deletedFiles: readonly string[]): Promise<void> {
 /** Asterisk does one reload at a time, and refuses a second one. */
 async function reloadModule(module: string): Promise<void> {
   await pollUntil(async () => {
-    const output = await runConsole(`module reload ${module}`)
+    const output = await runAsteriskCommand(`module reload ${module}`)
     return !output.includes('in progress')
   }, consoleTimeoutMs)
 }

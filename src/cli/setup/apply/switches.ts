@@ -5,44 +5,50 @@
 import { nightSwitch } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import { DeviceFilter } from '../../../asterisk/state/device-context.ts'
-import type { ControlClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
 import type { DeviceState } from '../../../control/schemas.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
-import { ifServed } from '../inspect/running-node.ts'
-import { runConsole } from '../../programs.ts'
+import { undefinedIfUnavailable } from '../inspect/running-node.ts'
+import { runAsteriskCommand } from '../../programs.ts'
 
 /** Such as `Custom:DND101`. It must agree with a key in AstDB, whatever the cluster shows. */
-const freepbxLamp = /^Custom:[A-Z]+\d/
+const freepbxLampPattern = /^Custom:[A-Z]+\d/
 
 /** The shared switches that the node shows in Asterisk now. */
 export async function readSharedSwitches(
-  client: ControlClient,
-  node: NodeConf,
+  client: ApiClient,
+  nodeConf: NodeConf,
 ): Promise<DeviceState[]> {
-  const bridge = await ifServed(client.asterisk<BridgeStatus>())
+  const bridge = await undefinedIfUnavailable(client.asterisk<BridgeStatus>())
   if (bridge?.connected !== true) return []
 
-  const filter = new DeviceFilter(node.settings, node.isSharedSwitch)
-  const devices = (await ifServed(client.deviceStates('Custom:*'))) ?? []
-  return devices.filter(({ name }) => filter.isSharedSwitch(name) && filter.isSent(name))
+  const filter = new DeviceFilter(nodeConf.settings, nodeConf.isSharedSwitch)
+  const devices = (await undefinedIfUnavailable(client.deviceStates('Custom:*'))) ?? []
+  return devices.filter(({ name }) => filter.isSharedSwitch(name) && filter.allowsOutbound(name))
 }
 
 /** Asterisk must be disconnected, or it would publish these states as changes. */
-export async function storeSwitches(pbx: Pbx, shared: readonly DeviceState[]): Promise<void> {
+export async function storeSwitchesInAsterisk(
+  pbx: Pbx,
+  sharedSwitches: readonly DeviceState[],
+): Promise<void> {
   const switches = pbx.isFreepbx
-    ? [...shared.filter(({ name }) => !freepbxLamp.test(name)), ...(await readNightSwitches())]
-    : shared
+    ? [
+        ...sharedSwitches.filter(({ name }) => !freepbxLampPattern.test(name)),
+        ...(await readNightSwitches()),
+      ]
+    : sharedSwitches
 
   for (const { name, state } of switches) {
-    await runConsole(`devstate change "${name.replaceAll(/["\\]/g, '\\$&')}" ${state}`)
+    await runAsteriskCommand(`devstate change "${name.replaceAll(/["\\]/g, '\\$&')}" ${state}`)
   }
 }
 
 /** The lamp of each day/night switch, with the state by which FreePBX routes calls. */
 async function readNightSwitches(): Promise<DeviceState[]> {
   const { keyPrefix, lampPrefix, modes } = nightSwitch
-  const listing = await runConsole('database show DAYNIGHT')
+  const listing = await runAsteriskCommand('database show DAYNIGHT')
 
   return [...modes].flatMap(([state, mode]) => {
     const rows = listing.matchAll(new RegExp(`^/${keyPrefix}(\\d+) *: ${mode} *$`, 'gm'))

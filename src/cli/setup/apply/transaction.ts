@@ -2,60 +2,70 @@
  * Applies a plan to Asterisk and its node, verifies the result, and commits or rolls back. Either
  * states flow both ways afterwards, or all files are as before.
  */
-import { addressText } from '../../../asterisk/settings.ts'
-import type { ControlClient } from '../../../control/client/client.ts'
+import { formatAddress } from '../../../asterisk/settings.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 import { CommandError } from '../../command-error.ts'
-import { runConsole } from '../../programs.ts'
+import { runAsteriskCommand } from '../../programs.ts'
 import { controlUnit, type UnitVerb } from '../../systemctl.ts'
 import type { Output } from '../../terminal.ts'
 import { pollUntil } from '../../wait.ts'
 import { checkLoopback } from '../check/loopback.ts'
 import { LogTail } from '../inspect/logs.ts'
 import { isNodeRunning, readBoundAddress } from '../inspect/running-node.ts'
-import type { Plan } from '../plan/plan.ts'
+import type { SetupPlan } from '../plan/plan.ts'
 import { verifyEndpointSections, verifyLoaded } from '../verify/loaded.ts'
-import { verifyRoundTrip, type Timeouts } from '../verify/round-trip.ts'
+import { verifyRoundTrip, type RoundTripTimeouts } from '../verify/round-trip.ts'
 import { reloadAsterisk } from './reload.ts'
 
 /** A restarted node connects within some seconds. After `refusedMs` it has tried three times. */
-const withSystemd: Timeouts = { timeoutMs: 30_000, refusedMs: 12_000 }
+const systemdTimeouts: RoundTripTimeouts = { timeoutMs: 30_000, refusalTimeoutMs: 12_000 }
 /** Until a person has restarted the node, a refusal can be that of the old one. */
-const byHand: Timeouts = { timeoutMs: 60_000, refusedMs: 60_000 }
+const manualRestartTimeouts: RoundTripTimeouts = { timeoutMs: 60_000, refusalTimeoutMs: 60_000 }
 
-const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+const interruptSignals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
 /** Why a transaction was rolled back. Empty if it was committed. */
 type Problems = readonly string[]
 
-export class Transaction {
+export class SetupTransaction {
   /** Who starts and stops the node. The first command shows it. */
-  #manager: 'unknown' | 'systemd' | 'administrator' = 'unknown'
-  readonly #interrupt = new AbortController()
+  #nodeManager: 'unknown' | 'systemd' | 'administrator' = 'unknown'
+  readonly #interruptController = new AbortController()
 
   constructor(
-    private readonly plan: Plan,
-    private readonly client: ControlClient,
+    private readonly plan: SetupPlan,
+    private readonly client: ApiClient,
     private readonly stdout: Output,
   ) {}
 
   /** Applies the plan of `planSetup`. */
   async connect(): Promise<Problems> {
     const { pbx, settings, modules, findings } = this.plan
-    const log = await LogTail.open(pbx)
+    const logTail = await LogTail.open(pbx)
 
     return this.#commitOrRollBack(async () => {
       await this.#releaseOldPort()
       await this.#applyToAsterisk()
 
-      const missing = await verifyLoaded(this.plan)
-      const problems = missing.length > 0 ? missing : await this.#restartNode()
-      const wrongSections = verifyEndpointSections(this.plan, log)
-      if (wrongSections.length > 0) return wrongSections
+      const loadProblems = await verifyLoaded(this.plan)
+      const problems = loadProblems.length > 0 ? loadProblems : await this.#restartNode()
+      const sectionProblems = verifyEndpointSections(this.plan, logTail)
+      if (sectionProblems.length > 0) return sectionProblems
       if (problems.length === 0) return []
 
-      const quotes = log.quote([settings.name, settings.sipListen.host, 'pjsip.conf', ...modules])
-      return [...problems, ...quotes, ...(await checkLoopback(settings)), ...findings.suspects]
+      const logExcerpts = logTail.findExcerpts([
+        settings.name,
+        settings.sipListen.host,
+        'pjsip.conf',
+        ...modules,
+      ])
+      return [
+        ...problems,
+        ...logExcerpts,
+        ...(await checkLoopback(settings)),
+        ...findings.possibleCauses,
+      ]
     })
   }
 
@@ -67,7 +77,7 @@ export class Transaction {
       const hasStopped = await pollUntil(
         async () => !(await isNodeRunning(this.client)),
         this.#timeouts.timeoutMs,
-        this.#interrupt.signal,
+        this.#interruptController.signal,
       )
       if (!hasStopped) return ['The node is still running.']
 
@@ -77,16 +87,16 @@ export class Transaction {
     })
   }
 
-  get #timeouts(): Timeouts {
-    return this.#manager === 'administrator' ? byHand : withSystemd
+  get #timeouts(): RoundTripTimeouts {
+    return this.#nodeManager === 'administrator' ? manualRestartTimeouts : systemdTimeouts
   }
 
   async #controlNode(verb: UnitVerb): Promise<void> {
     // A command that throws has reached systemd, and so must the rollback.
-    this.#manager = 'systemd'
+    this.#nodeManager = 'systemd'
     if (await controlUnit(verb)) return
 
-    this.#manager = 'administrator'
+    this.#nodeManager = 'administrator'
     this.stdout.write(
       `systemd does not run the node. Please ${verb} the node yourself, within a minute.\n`,
     )
@@ -94,20 +104,22 @@ export class Transaction {
 
   /** The node can hold a port that a transport of Asterisk needs. */
   async #releaseOldPort(): Promise<void> {
-    const bound = await readBoundAddress(this.client)
-    const planned = addressText(this.plan.settings.sipListen)
-    if (bound !== undefined && bound !== planned) await this.#controlNode('stop')
+    const boundAddress = await readBoundAddress(this.client)
+    const plannedAddress = formatAddress(this.plan.settings.sipListen)
+    if (boundAddress !== undefined && boundAddress !== plannedAddress) {
+      await this.#controlNode('stop')
+    }
   }
 
   async #applyToAsterisk(): Promise<void> {
     const { draft, modules } = this.plan
     draft.apply()
-    for (const module of modules) await runConsole(`module load ${module}`)
+    for (const module of modules) await runAsteriskCommand(`module load ${module}`)
     await reloadAsterisk(this.plan)
   }
 
   async #restartNode(): Promise<Problems> {
-    const { signal } = this.#interrupt
+    const { signal } = this.#interruptController
     signal.throwIfAborted()
     await this.#controlNode('restart')
     return verifyRoundTrip(this.client, this.plan.settings, this.#timeouts, signal)
@@ -117,15 +129,17 @@ export class Transaction {
   async #commitOrRollBack(steps: () => Promise<Problems>): Promise<Problems> {
     const { draft } = this.plan
     const wasNodeRunning = await isNodeRunning(this.client)
-    const interrupt = (): void => this.#interrupt.abort()
+    const interrupt = (): void => this.#interruptController.abort()
     const restore = (): void => draft.restore()
-    for (const signal of signals) process.on(signal, interrupt)
+    for (const signal of interruptSignals) process.on(signal, interrupt)
     // The program exits at once when its terminal is gone.
     process.on('exit', restore)
 
     try {
       const problems = await steps().catch((error: Error) => [
-        this.#interrupt.signal.aborted ? 'The setup was interrupted.' : describeError(error),
+        this.#interruptController.signal.aborted
+          ? 'The setup was interrupted.'
+          : describeError(error),
       ])
       if (problems.length > 0) return [...problems, ...(await this.#rollBack({ wasNodeRunning }))]
 
@@ -133,20 +147,20 @@ export class Transaction {
       return []
     } finally {
       process.off('exit', restore)
-      for (const signal of signals) process.off(signal, interrupt)
+      for (const signal of interruptSignals) process.off(signal, interrupt)
     }
   }
 
   /** Restores the files even if Asterisk or systemd fail. Returns their failures. */
   async #rollBack({ wasNodeRunning }: { readonly wasNodeRunning: boolean }): Promise<Problems> {
     const failures: string[] = []
-    const record = (error: Error): void => void failures.push(describeError(error))
-    const hasSystemd = this.#manager === 'systemd'
+    const recordFailure = (error: Error): void => void failures.push(describeError(error))
+    const hasSystemd = this.#nodeManager === 'systemd'
 
-    if (hasSystemd) await this.#controlNode('stop').catch(record)
+    if (hasSystemd) await this.#controlNode('stop').catch(recordFailure)
     this.#restoreFiles()
-    await reloadAsterisk(this.plan).catch(record)
-    if (hasSystemd && wasNodeRunning) await this.#controlNode('start').catch(record)
+    await reloadAsterisk(this.plan).catch(recordFailure)
+    if (hasSystemd && wasNodeRunning) await this.#controlNode('start').catch(recordFailure)
     return failures
   }
 

@@ -1,7 +1,12 @@
 /** Whether a pickup can reach another FreePBX server, and what its dialplan would displace. */
-import { sectionsOfType, variableOf, variablesIn, type Section } from '../inspect/asterisk-conf.ts'
-import { DialplanConf, matchesLongerThan, type Step } from '../inspect/dialplan-conf.ts'
-import type { Pickup } from '../inspect/freepbx.ts'
+import {
+  sectionsOfType,
+  findVariable,
+  variablesIn,
+  type Section,
+} from '../inspect/asterisk-conf.ts'
+import { DialplanConf, matchesLongerThan, type DialplanStep } from '../inspect/dialplan-conf.ts'
+import type { PickupFeature } from '../inspect/freepbx.ts'
 import type { Pbx } from '../inspect/pbx.ts'
 
 interface Trunk {
@@ -11,7 +16,7 @@ interface Trunk {
 }
 
 /** Returns notes. A pickup needs a trunk with the context from-internal. */
-export function checkPickup(pbx: Pbx, pickup: Pickup | undefined): string[] {
+export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string[] {
   if (pickup === undefined) {
     return [
       'Pickup across servers is not set up, because the dialplan has no feature code for it: ' +
@@ -19,17 +24,17 @@ export function checkPickup(pbx: Pbx, pickup: Pickup | undefined): string[] {
     ]
   }
 
-  const internal = trunksOf(pbx).filter(({ section }) => isInternal(section))
-  const incoming = pbx.readConf('iax.conf').sections.filter(isIncoming).find(isInternal)
-  if (incoming !== undefined && !internal.some(({ driver }) => driver === 'IAX2')) {
+  const internalTrunks = findTrunks(pbx).filter(({ section }) => isInternal(section))
+  const incomingSection = pbx.readConf('iax.conf').sections.filter(isIncoming).find(isInternal)
+  if (incomingSection !== undefined && !internalTrunks.some(({ driver }) => driver === 'IAX2')) {
     return [
       `Pickup with ${pickup.code} uses no IAX2 trunk, because only the incoming section ` +
-        `[${incoming.name}] has the context from-internal: if it belongs to another server, add ` +
+        `[${incomingSection.name}] has the context from-internal: if it belongs to another server, add ` +
         '"context=from-internal" to the outgoing section (PEER Details) of that trunk.',
     ]
   }
 
-  if (internal.length > 0) return []
+  if (internalTrunks.length > 0) return []
   return [
     `Pickup with ${pickup.code} reaches no other server: give the trunk between two servers the ` +
       'context from-internal on both. IAX2 and chan_sip need it in the outgoing section too.',
@@ -43,12 +48,12 @@ export function checkPickup(pbx: Pbx, pickup: Pickup | undefined): string[] {
 export function findShadowedStep(
   pbx: Pbx,
   context: string,
-  { code, hangupPriority }: Pickup,
-): Step | undefined {
+  { code, hangupPriority }: PickupFeature,
+): DialplanStep | undefined {
   const dialplan = new DialplanConf(pbx.readConf('extensions.conf'))
   // Phones can have another context than from-internal.
-  const later = dialplan.contexts.flatMap((start) => {
-    const order = dialplan.searchOrder(start)
+  const laterContexts = dialplan.contexts.flatMap((startContext) => {
+    const order = dialplan.searchOrder(startContext)
     if (!order.includes(context)) return []
 
     const end = order.includes('app-pickup') ? order.indexOf('app-pickup') + 1 : order.length
@@ -58,22 +63,22 @@ export function findShadowedStep(
   const isCustom = (file: string): boolean =>
     file !== pbx.pathOf('extensions_additional.conf') && !pbx.isGenerated(file)
   const prefixes = Array.from({ length: 10 }, (_, digit) => `${code}${digit}`)
-  return [...new Set(later)]
+  return [...new Set(laterContexts)]
     .flatMap((name) => dialplan.stepsOf(name))
-    .filter(({ priority, place }) => priority === hangupPriority && isCustom(place.file))
+    .filter(({ priority, location }) => priority === hangupPriority && isCustom(location.file))
     .find(({ extension }) => prefixes.some((prefix) => matchesLongerThan(extension, prefix)))
 }
 
-const isIncoming = (section: Section): boolean => variableOf(section, 'type')?.value === 'user'
+const isIncoming = (section: Section): boolean => findVariable(section, 'type')?.value === 'user'
 
 const isInternal = (section: Section): boolean =>
-  variableOf(section, 'context')?.value === 'from-internal'
+  findVariable(section, 'context')?.value === 'from-internal'
 
 /** The global OUT_3 is `IAX2/paris`, or `PJSIP` with `@paris` in OUT_3_SUFFIX. */
-function trunksOf(pbx: Pbx): Trunk[] {
+function findTrunks(pbx: Pbx): Trunk[] {
   const variables = variablesIn(pbx.readConf('extensions.conf'), 'globals')
   const globals = new Map(variables.map(({ name, value }) => [name, value]))
-  const peers = new Map([
+  const sectionsByDriver = new Map([
     ['PJSIP', sectionsOfType(pbx.readConf('pjsip.conf'), 'endpoint')],
     ['IAX2', pbx.readConf('iax.conf').sections],
     ['SIP', pbx.readConf('sip.conf').sections],
@@ -82,7 +87,7 @@ function trunksOf(pbx: Pbx): Trunk[] {
   return [...globals].flatMap(([key, value]) => {
     if (!/^out_\d+$/.test(key)) return []
     const [driver = '', peer = globals.get(`${key}_suffix`)?.slice(1)] = value.split('/')
-    const section = peers.get(driver)?.find(({ name }) => name === peer)
+    const section = sectionsByDriver.get(driver)?.find(({ name }) => name === peer)
     return section === undefined ? [] : [{ driver, section }]
   })
 }

@@ -3,7 +3,7 @@
  * from its own side: what Asterisk publishes comes "in", and what Asterisk accepts goes "out".
  */
 import { decodeText } from '../../../control/text-file.ts'
-import { isTrue, variableOf, type Section } from '../inspect/asterisk-conf.ts'
+import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { publicationEvents, type OldPublications } from '../inspect/publications.ts'
 
 export interface TranslatedFilter {
@@ -28,25 +28,25 @@ export function translateFilters(publications: OldPublications): TranslatedFilte
   const { inbound, outbound, isComplete } = publications
 
   return stateKinds.flatMap(({ kind, option }) => {
-    const published = outbound
-      .filter((section) => variableOf(section, 'event')?.value === publicationEvents[kind])
+    const publishedFilters = outbound
+      .filter((section) => findVariable(section, 'event')?.value === publicationEvents[kind])
       .map((section) => readFilter(section, `@${option}_filter`))
-    const accepted = inbound.map((section) =>
-      isTrue(variableOf(section, option)?.value)
+    const acceptedFilters = inbound.map((section) =>
+      isTrue(findVariable(section, option)?.value)
         ? readFilter(section, `${option}_filter`)
         : matchNone,
     )
 
     return [
-      mergeFilters(`${kind}_in`, published, { isComplete }),
-      mergeFilters(`${kind}_out`, accepted, { isComplete }),
+      mergeFilters(`${kind}_in`, publishedFilters, { isComplete }),
+      mergeFilters(`${kind}_out`, acceptedFilters, { isComplete }),
     ]
   })
 }
 
 /** Asterisk treats an empty filter as no filter. */
 function readFilter(section: Section, option: string): string {
-  const bytes = Buffer.from(variableOf(section, option)?.value ?? '', 'latin1')
+  const bytes = Buffer.from(findVariable(section, option)?.value ?? '', 'latin1')
   return decodeText(bytes).text || matchAll
 }
 
@@ -57,10 +57,12 @@ function mergeFilters(
 ): TranslatedFilter {
   const distinct = [...new Set(filters)]
   const differsByPeer = distinct.length > 1
-  const passing = distinct.filter((filter) => filter !== matchNone)
+  const nonBlockingFilters = distinct.filter((filter) => filter !== matchNone)
 
-  if (passing.includes(matchAll)) return { setting, pattern: undefined, differsByPeer }
-  if (passing.length > 0) return { setting, pattern: escapeValue(passing.join('|')), differsByPeer }
+  if (nonBlockingFilters.includes(matchAll)) return { setting, pattern: undefined, differsByPeer }
+  if (nonBlockingFilters.length > 0) {
+    return { setting, pattern: escapeValue(nonBlockingFilters.join('|')), differsByPeer }
+  }
   // A section that the setup cannot see may share these states, so do not advise blocking them.
   return { setting, pattern: isComplete ? matchNone : undefined, differsByPeer }
 }

@@ -1,7 +1,7 @@
 /** The queue members whose state only Lampfield knows. `--undo` leaves them invalid. */
-import type { ControlClient } from '../../../control/client/client.ts'
-import { ifServed } from '../inspect/running-node.ts'
-import { runConsole } from '../../programs.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
+import { undefinedIfUnavailable } from '../inspect/running-node.ts'
+import { runAsteriskCommand } from '../../programs.ts'
 
 interface QueueMember {
   readonly queue: string
@@ -10,9 +10,11 @@ interface QueueMember {
 }
 
 /** Returns notes. `context` has the hints of the setup. */
-export async function checkQueueMembers(client: ControlClient, context: string): Promise<string[]> {
+export async function checkQueueMembers(client: ApiClient, context: string): Promise<string[]> {
   const notes: string[] = []
-  for (const { queue, member, stateInterface } of parseMembers(await runConsole('queue show'))) {
+  for (const { queue, member, stateInterface } of parseMembers(
+    await runAsteriskCommand('queue show'),
+  )) {
     const isOwnHint = stateInterface.startsWith('hint:') && stateInterface.endsWith(`@${context}`)
     if (isOwnHint || (await isRemotePhone(client, stateInterface))) {
       notes.push(
@@ -36,10 +38,11 @@ function* parseMembers(listing: string): Generator<QueueMember> {
   }
 }
 
-async function isRemotePhone(client: ControlClient, device: string): Promise<boolean> {
+async function isRemotePhone(client: ApiClient, device: string): Promise<boolean> {
   if (!/^\w+\//.test(device)) return false
 
-  const entries = (await ifServed(client.explain('device_state', device)))?.entries ?? []
+  const entries =
+    (await undefinedIfUnavailable(client.explain('device_state', device)))?.entries ?? []
   const isLocal = entries.some(({ status, value }) => status === 'self' && value !== 'INVALID')
   return entries.length > 0 && !isLocal
 }

@@ -8,7 +8,7 @@ import type { Draft } from '../../files/draft.ts'
 
 export type FileReader = Pick<Draft, 'read' | 'list'>
 
-export interface Place {
+export interface SourceLocation {
   readonly file: string
   /** From 1. */
   readonly line: number
@@ -18,17 +18,17 @@ export interface Variable {
   /** In lower case. */
   readonly name: string
   /** The name as it is written. */
-  readonly written: string
+  readonly rawName: string
   readonly value: string
-  readonly place: Place
+  readonly location: SourceLocation
 }
 
 export interface Section {
   readonly name: string
   /** Its header. */
-  readonly place: Place
+  readonly location: SourceLocation
   /** Its last line. */
-  end: Place
+  endLocation: SourceLocation
   /** With those of its templates. */
   readonly variables: Variable[]
 }
@@ -39,19 +39,19 @@ export interface AsteriskConf {
   /** Each file as often as it is read. */
   readonly files: readonly string[]
   /** Why Asterisk rejects all of it. */
-  readonly faults: readonly string[]
+  readonly errors: readonly string[]
   /** False if a program adds sections, with `#exec`. */
   readonly isComplete: boolean
 }
 
-export const placeText = ({ file, line }: Place): string => `${file}:${line}`
+export const formatLocation = ({ file, line }: SourceLocation): string => `${file}:${line}`
 
 /** The last line with a name wins. */
-export const variableOf = ({ variables }: Section, name: string): Variable | undefined =>
+export const findVariable = ({ variables }: Section, name: string): Variable | undefined =>
   variables.findLast((variable) => variable.name === name)
 
 export const sectionsOfType = ({ sections }: AsteriskConf, type: string): Section[] =>
-  sections.filter((section) => variableOf(section, 'type')?.value === type)
+  sections.filter((section) => findVariable(section, 'type')?.value === type)
 
 /** The lines of all sections with this name. */
 export const variablesIn = ({ sections }: AsteriskConf, name: string): Variable[] =>
@@ -59,7 +59,11 @@ export const variablesIn = ({ sections }: AsteriskConf, name: string): Variable[
     .filter((section) => section.name.toLowerCase() === name)
     .flatMap(({ variables }) => variables)
 
-export const settingOf = (conf: AsteriskConf, section: string, name: string): string | undefined =>
+export const findSettingValue = (
+  conf: AsteriskConf,
+  section: string,
+  name: string,
+): string | undefined =>
   variablesIn(conf, section).findLast((variable) => variable.name === name)?.value
 
 export const isTrue = (value = ''): boolean => /^(yes|true|y|t|1|on)$/i.test(value)
@@ -76,7 +80,7 @@ export function readAsteriskConf(
   return parser.result()
 }
 
-const syntax = {
+const linePatterns = {
   header: /^\[([^\]]*)\](?:\(([^)]*)\))?/,
   directive: /^#(\S+)\s+["<]?(.*?)[">]?$/,
   variable: /^([^#[][^=]*?)\s*=>?\s*(.*)$/s,
@@ -90,7 +94,7 @@ class ConfParser {
   readonly #files: string[] = []
   /** The file that is being parsed, and those that include it. */
   readonly #includeStack: string[] = []
-  readonly #faults: string[] = []
+  readonly #errors: string[] = []
   #isComplete = true
 
   constructor(
@@ -102,7 +106,7 @@ class ConfParser {
     return {
       sections: this.#sections.filter((section) => !this.#templates.has(section)),
       files: this.#files,
-      faults: this.#faults,
+      errors: this.#errors,
       isComplete: this.#isComplete,
     }
   }
@@ -112,33 +116,33 @@ class ConfParser {
     this.#includeStack.push(file)
 
     let section = this.#sections.at(-1)
-    for (const [index, line] of withoutComments(this.reader.read(file) ?? '').entries()) {
-      const place = { file, line: index + 1 }
-      if (line.startsWith('[')) section = this.#parseHeader(line, place) ?? section
-      else if (line.startsWith('#')) this.#parseDirective(line, place)
-      else this.#parseVariable(line, place, section)
+    for (const [index, line] of linesWithoutComments(this.reader.read(file) ?? '').entries()) {
+      const location = { file, line: index + 1 }
+      if (line.startsWith('[')) section = this.#parseHeader(line, location) ?? section
+      else if (line.startsWith('#')) this.#parseDirective(line, location)
+      else this.#parseVariable(line, location, section)
     }
     this.#includeStack.pop()
   }
 
   /** Returns the section to which the next lines belong. */
-  #parseHeader(line: string, place: Place): Section | undefined {
-    const [, name, options] = syntax.header.exec(line) ?? []
+  #parseHeader(line: string, location: SourceLocation): Section | undefined {
+    const [, name, options] = linePatterns.header.exec(line) ?? []
     if (name === undefined) {
-      this.#reject(place, 'lacks the "]" after the name of the section: add it')
+      this.#addError(location, 'lacks the "]" after the name of the section: add it')
       return undefined
     }
 
-    const section: Section = { name, place, end: place, variables: [] }
+    const section: Section = { name, location, endLocation: location, variables: [] }
     for (const option of options?.split(',') ?? []) {
       if (option === '!') {
         this.#templates.add(section)
       } else if (option.startsWith('+')) {
         const [, type] = /\btype=\^?([\w-]+)/.exec(option) ?? []
-        const continued = this.#requireSection(place, name, type)
-        if (continued !== undefined) return continued
+        const continuedSection = this.#requireSection(location, name, type)
+        if (continuedSection !== undefined) return continuedSection
       } else {
-        const template = this.#requireSection(place, option)
+        const template = this.#requireSection(location, option)
         section.variables.push(...(template?.variables ?? []))
       }
     }
@@ -148,42 +152,42 @@ class ConfParser {
     return section
   }
 
-  #parseDirective(line: string, place: Place): void {
-    const [, word = '', pattern = ''] = syntax.directive.exec(line) ?? []
-    const directive = word.toLowerCase()
+  #parseDirective(line: string, location: SourceLocation): void {
+    const [, directiveName = '', pattern = ''] = linePatterns.directive.exec(line) ?? []
+    const directive = directiveName.toLowerCase()
     if (directive === 'exec') this.#isComplete = false
     if (directive !== 'include' && directive !== 'tryinclude') return
 
     const files = glob(this.reader, resolve(this.directory, pattern))
     if (files.length === 0 && directive === 'include') {
       const remedy = 'create the file, or remove the line'
-      this.#reject(place, `includes ${pattern}, which does not exist: ${remedy}`)
+      this.#addError(location, `includes ${pattern}, which does not exist: ${remedy}`)
     } else if (files.some((file) => this.#includeStack.includes(file))) {
-      this.#reject(place, 'includes a file that includes it again: remove the line')
+      this.#addError(location, 'includes a file that includes it again: remove the line')
     } else {
       for (const file of files) this.parseFile(file)
     }
   }
 
-  #parseVariable(line: string, place: Place, section: Section | undefined): void {
-    const [, written, value = ''] = syntax.variable.exec(line) ?? []
-    if (written === undefined) return
+  #parseVariable(line: string, location: SourceLocation, section: Section | undefined): void {
+    const [, rawName, value = ''] = linePatterns.variable.exec(line) ?? []
+    if (rawName === undefined) return
 
     if (section !== undefined) {
-      section.variables.push({ name: written.toLowerCase(), written, value, place })
-      section.end = place
+      section.variables.push({ name: rawName.toLowerCase(), rawName, value, location })
+      section.endLocation = location
     } else if (this.#isComplete) {
-      this.#reject(place, 'belongs to no section: write the section above it')
+      this.#addError(location, 'belongs to no section: write the section above it')
     }
   }
 
-  #requireSection(place: Place, name: string, type?: string): Section | undefined {
+  #requireSection(location: SourceLocation, name: string, type?: string): Section | undefined {
     const section = this.#sectionsNamed(name).find(
-      (each) => type === undefined || variableOf(each, 'type')?.value === type,
+      (candidate) => type === undefined || findVariable(candidate, 'type')?.value === type,
     )
     if (section === undefined && this.#isComplete) {
-      this.#reject(
-        place,
+      this.#addError(
+        location,
         `needs a section [${name}] above it: add that section, or remove this one`,
       )
     }
@@ -194,25 +198,25 @@ class ConfParser {
     return this.#sectionsByName.get(name.toLowerCase()) ?? []
   }
 
-  #reject(place: Place, reason: string): void {
-    this.#faults.push(`${placeText(place)} ${reason}.`)
+  #addError(location: SourceLocation, reason: string): void {
+    this.#errors.push(`${formatLocation(location)} ${reason}.`)
   }
 }
 
 /** The lines of a file, trimmed. Block comments nest. */
-function withoutComments(content: string): string[] {
+function linesWithoutComments(content: string): string[] {
   let depth = 0
   return content
     .replace(/^\xef\xbb\xbf/, '')
     .split('\n')
     .map((line) => {
       let text = ''
-      for (const part of line.split(/(\\;|;--(?!-)|--;|;)/)) {
-        if (part === ';--') depth++
-        else if (part === '--;' && depth > 0) depth--
+      for (const token of line.split(/(\\;|;--(?!-)|--;|;)/)) {
+        if (token === ';--') depth++
+        else if (token === '--;' && depth > 0) depth--
         else if (depth > 0) continue
-        else if (part === ';' || part === '--;') break
-        else text += part === '\\;' ? ';' : part
+        else if (token === ';' || token === '--;') break
+        else text += token === '\\;' ? ';' : token
       }
       return text.replaceAll(/^[ \t\r]+|[ \t\r]+$/g, '')
     })
@@ -220,34 +224,34 @@ function withoutComments(content: string): string[] {
 
 /** The files that match a path with wildcards. */
 function glob(reader: FileReader, pattern: string): string[] {
-  const expand = (directory: string, part: string): string[] => {
-    if (!/[*?[{]/.test(part)) return [part]
-    const wildcard = wildcardOf(part)
+  const expandSegment = (directory: string, segment: string): string[] => {
+    if (!/[*?[{]/.test(segment)) return [segment]
+    const wildcard = globToRegExp(segment)
     return reader.list(directory).filter((name) => wildcard.test(name))
   }
 
   let paths = ['/']
-  for (const part of pattern.split('/').slice(1)) {
-    paths = paths.flatMap((path) => expand(path, part).map((name) => join(path, name)))
+  for (const segment of pattern.split('/').slice(1)) {
+    paths = paths.flatMap((path) => expandSegment(path, segment).map((name) => join(path, name)))
   }
   return paths.filter((path) => reader.read(path) !== undefined)
 }
 
-function wildcardOf(pattern: string): RegExp {
-  const escaped = (text: string): string => text.replaceAll(/[^\w,]/g, '\\$&')
-  const source = pattern.replaceAll(/\[!?[\w-]+\]|\{[^}]*\}|./g, (part) => {
-    if (part.length === 1) return { '*': '.*', '?': '.' }[part] ?? escaped(part)
-    return part.startsWith('[')
-      ? withoutEmptyRanges(part).replace('!', '^')
-      : `(${escaped(part.slice(1, -1)).replaceAll(',', '|')})`
+function globToRegExp(pattern: string): RegExp {
+  const escapeRegExp = (text: string): string => text.replaceAll(/[^\w,]/g, '\\$&')
+  const source = pattern.replaceAll(/\[!?[\w-]+\]|\{[^}]*\}|./g, (token) => {
+    if (token.length === 1) return { '*': '.*', '?': '.' }[token] ?? escapeRegExp(token)
+    return token.startsWith('[')
+      ? withoutEmptyRanges(token).replace('!', '^')
+      : `(${escapeRegExp(token.slice(1, -1)).replaceAll(',', '|')})`
   })
   return new RegExp(`^${pattern.startsWith('.') ? '' : '(?!\\.)'}${source}$`)
 }
 
 /** A range such as `z-a` matches nothing in a path, and is an error in a regular expression. */
 function withoutEmptyRanges(bracket: string): string {
-  return bracket.replaceAll(/(\w)-(\w)|-/g, (part, first: string, last: string) => {
-    if (part === '-') return '\\-'
-    return first <= last ? part : ''
+  return bracket.replaceAll(/(\w)-(\w)|-/g, (range, first: string, last: string) => {
+    if (range === '-') return '\\-'
+    return first <= last ? range : ''
   })
 }

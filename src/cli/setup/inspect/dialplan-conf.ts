@@ -1,29 +1,29 @@
 /** The dialplan that Asterisk will have after its next reload, as extensions.conf shows it. */
-import type { AsteriskConf, Place, Variable } from './asterisk-conf.ts'
+import type { AsteriskConf, SourceLocation, Variable } from './asterisk-conf.ts'
 
-export interface Step {
+export interface DialplanStep {
   /** A number or a pattern. */
   readonly extension: string
   readonly priority: number
-  readonly place: Place
+  readonly location: SourceLocation
 }
 
 export class DialplanConf {
   /** The lines of each context. Asterisk merges sections with the same name. */
-  readonly #lines = new Map<string, Variable[]>()
+  readonly #linesByContext = new Map<string, Variable[]>()
 
   constructor({ sections }: AsteriskConf) {
     for (const { name, variables } of sections) {
-      this.#lines.set(name, [...this.#linesOf(name), ...variables])
+      this.#linesByContext.set(name, [...this.#linesOf(name), ...variables])
     }
   }
 
   get contexts(): string[] {
-    return [...this.#lines.keys()]
+    return [...this.#linesByContext.keys()]
   }
 
   /** A context and all that it includes, in the order in which Asterisk searches them. */
-  searchOrder(start: string): string[] {
+  searchOrder(startContext: string): string[] {
     const order = new Set<string>()
     const visit = (context: string): void => {
       if (order.has(context)) return
@@ -35,32 +35,32 @@ export class DialplanConf {
       }
     }
 
-    visit(start)
+    visit(startContext)
     return [...order]
   }
 
   /** The steps of a context, without those of its includes. */
-  stepsOf(context: string): Step[] {
-    const steps: Step[] = []
+  stepsOf(context: string): DialplanStep[] {
+    const steps: DialplanStep[] = []
     let extension = ''
     let priority = 0
 
-    for (const { name, value, place } of this.#linesOf(context)) {
+    for (const { name, value, location } of this.#linesOf(context)) {
       if (name !== 'exten' && name !== 'same') continue
       const fields = value.split(',').map((field) => field.trim())
       // A caller ID can follow the extension.
       if (name === 'exten') extension = fields.shift()!.replace(/\/.*/, '')
 
-      const next = parsePriority(fields[0] ?? '', priority)
-      if (next === undefined) continue
-      priority = next
-      steps.push({ extension, priority, place })
+      const nextPriority = parsePriority(fields[0] ?? '', priority)
+      if (nextPriority === undefined) continue
+      priority = nextPriority
+      steps.push({ extension, priority, location })
     }
     return steps
   }
 
   #linesOf(context: string): Variable[] {
-    return this.#lines.get(context) ?? []
+    return this.#linesByContext.get(context) ?? []
   }
 }
 
@@ -77,11 +77,11 @@ export function matchesLongerThan(extension: string, prefix: string): boolean {
     return number.startsWith(prefix) && number !== prefix
   }
 
-  const parts = extension.slice(1).match(/\[[^\]]*\]|[^-]/g) ?? []
-  for (const [index, part] of parts.entries()) {
+  const tokens = extension.slice(1).match(/\[[^\]]*\]|[^-]/g) ?? []
+  for (const [index, token] of tokens.entries()) {
     const character = prefix[index]
-    if (character === undefined || part === '.' || part === '!') return true
-    if (!matchesCharacter(part, character)) return false
+    if (character === undefined || token === '.' || token === '!') return true
+    if (!matchesCharacter(token, character)) return false
   }
   return false
 }
@@ -89,8 +89,8 @@ export function matchesLongerThan(extension: string, prefix: string): boolean {
 const digitSets: Readonly<Record<string, string>> = { X: '0-9', Z: '1-9', N: '2-9' }
 
 /** `part` is one position of a pattern: `5`, `X` or `[*2-4]`. */
-function matchesCharacter(part: string, character: string): boolean {
-  const set = digitSets[part.toUpperCase()] ?? part.replaceAll(/[[\]]/g, '')
-  const ranges = [...set.matchAll(/(.)(?:-(.))?/g)]
+function matchesCharacter(token: string, character: string): boolean {
+  const characterSet = digitSets[token.toUpperCase()] ?? token.replaceAll(/[[\]]/g, '')
+  const ranges = [...characterSet.matchAll(/(.)(?:-(.))?/g)]
   return ranges.some(([, first = '', last = first]) => first <= character && character <= last)
 }

@@ -1,5 +1,5 @@
 /** The dialplan that Asterisk has loaded. */
-import { runConsole } from '../../programs.ts'
+import { runAsteriskCommand } from '../../programs.ts'
 
 export interface Extension {
   readonly name: string
@@ -23,7 +23,7 @@ export interface FeatureCode {
 
 /** The extensions of a context, without those of its includes. */
 export async function readExtensions(context: string): Promise<Extension[]> {
-  return parseExtensions(await runConsole(`dialplan show ${context}`))
+  return parseExtensions(await runAsteriskCommand(`dialplan show ${context}`))
 }
 
 /**
@@ -31,16 +31,16 @@ export async function readExtensions(context: string): Promise<Extension[]> {
  * dialplan, and monitoring must not poll it.
  */
 export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
-  const listing = await runConsole('dialplan show', timeoutMs)
-  return listing.split(/^\[ Context '/m).flatMap((part) => {
-    const context = part.slice(0, part.indexOf("'"))
-    return parseExtensions(part).flatMap(({ name: extension, hint }) =>
+  const listing = await runAsteriskCommand('dialplan show', timeoutMs)
+  return listing.split(/^\[ Context '/m).flatMap((contextListing) => {
+    const context = contextListing.slice(0, contextListing.indexOf("'"))
+    return parseExtensions(contextListing).flatMap(({ name: extension, hint }) =>
       hint === undefined ? [] : { extension, context, hint },
     )
   })
 }
 
-export function featureCodeOf(extensions: readonly Extension[]): FeatureCode | undefined {
+export function findFeatureCode(extensions: readonly Extension[]): FeatureCode | undefined {
   const [pattern] = extensions
     .filter(({ name, applications }) => /^_[\d*#]+X?\.$/.test(name) && applications.has(1))
     .sort((a, b) => a.name.length - b.name.length)

@@ -1,18 +1,18 @@
 /** The settings of the node, and who has set each: the administrator or the setup. */
 import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
-import { matcher } from '../../../model/name.ts'
-import { featuresNamed } from '../../../model/user-features.ts'
+import { createGlobMatcher } from '../../../model/name.ts'
+import { findFeaturesByName } from '../../../model/user-features.ts'
 import {
-  configurationFile,
-  faultsError,
+  resolveConfigFile,
+  configurationError,
   readConfiguration,
   type Flags,
   type SettingView,
 } from '../../configuration/configuration.ts'
-import { bridgeSettings, path } from '../../configuration/settings.ts'
+import { bridgeSettingsOf, resolvePath } from '../../configuration/settings.ts'
 import { Draft } from '../../files/draft.ts'
-import { createdLine, isMarked } from '../marks.ts'
+import { createdFileMarker, isMarked } from '../marks.ts'
 
 export class NodeConf {
   readonly file: string
@@ -21,29 +21,29 @@ export class NodeConf {
   readonly isOff: boolean
   /** Whether a device has the reducer `latest`. */
   readonly isSharedSwitch: (device: string) => boolean
-  readonly #views: readonly SettingView[]
+  readonly #settingViews: readonly SettingView[]
   readonly #lines: readonly string[]
 
   constructor(flags: Flags, env: NodeJS.ProcessEnv) {
     const configuration = readConfiguration(flags, env)
-    if (configuration.faults.length > 0) throw faultsError(configuration)
-    this.file = configurationFile(flags, env)
-    this.settings = bridgeSettings(configuration.settings)
+    if (configuration.errors.length > 0) throw configurationError(configuration)
+    this.file = resolveConfigFile(flags, env)
+    this.settings = bridgeSettingsOf(configuration.settings)
     this.isOff = configuration.settings.asterisk.mode === 'off'
-    this.isSharedSwitch = matcher(...configuration.settings.reducers.latest)
-    this.#views = configuration.views
-    this.#lines = linesOf(new Draft(), this.file)
+    this.isSharedSwitch = createGlobMatcher(...configuration.settings.reducers.latest)
+    this.#settingViews = configuration.settingViews
+    this.#lines = readConfLines(new Draft(), this.file)
   }
 
   /** The path of the cluster key. */
   get keyFile(): string | undefined {
-    const { value, source } = this.#views.find(({ name }) => name === 'key_file')!
-    return value === 'none' ? undefined : path(value, dirname(source))
+    const { value, source } = this.#settingViews.find(({ name }) => name === 'key_file')!
+    return value === 'none' ? undefined : resolvePath(value, dirname(source))
   }
 
   /** Whether `follow` has a feature that sends calls to a number. */
   get sharesCallTargets(): boolean {
-    return featuresNamed(this.settings.follow).some(({ hasTarget }) => hasTarget)
+    return findFeaturesByName(this.settings.follow).some(({ hasCallTarget }) => hasCallTarget)
   }
 
   /** Whether the setup has run on this server. */
@@ -57,8 +57,8 @@ export class NodeConf {
   }
 
   /** Where the administrator has set a setting of [asterisk]: `FILE:LINE`, or a variable. */
-  chosenAt(key: string): string | undefined {
-    const { source } = this.#views.find(({ name }) => name === `asterisk.${key}`)!
+  manualSourceOf(key: string): string | undefined {
+    const { source } = this.#settingViews.find(({ name }) => name === `asterisk.${key}`)!
     return source === 'default' || (source.startsWith(this.file) && this.isGenerated(key))
       ? undefined
       : source
@@ -66,5 +66,5 @@ export class NodeConf {
 }
 
 /** Only the Debian package brings the file, so the setup may have to create it. */
-export const linesOf = (draft: Draft, file: string): string[] =>
-  draft.readText(file)?.split('\n') ?? [createdLine, '']
+export const readConfLines = (draft: Draft, file: string): string[] =>
+  draft.readText(file)?.split('\n') ?? [createdFileMarker, '']

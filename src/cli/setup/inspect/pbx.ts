@@ -6,7 +6,7 @@ import { basename, join } from 'node:path'
 import {
   isTrue,
   readAsteriskConf,
-  settingOf,
+  findSettingValue,
   type AsteriskConf,
   type FileReader,
 } from './asterisk-conf.ts'
@@ -33,11 +33,11 @@ export class Pbx {
   }
 
   get pollsMailboxes(): boolean {
-    return isTrue(settingOf(this.readConf('voicemail.conf'), 'general', 'pollmailboxes'))
+    return isTrue(findSettingValue(this.readConf('voicemail.conf'), 'general', 'pollmailboxes'))
   }
 
   pathOf(name: string): string {
-    return join(this.running.directory, name)
+    return join(this.running.configDirectory, name)
   }
 
   generatedPathOf(parent: ParentFile): string {
@@ -45,10 +45,10 @@ export class Pbx {
   }
 
   readConf(name: string): AsteriskConf {
-    return readAsteriskConf(this.files, this.running.directory, name)
+    return readAsteriskConf(this.files, this.running.configDirectory, name)
   }
 
-  isInDirectory(file: string): boolean {
+  isInConfigDirectory(file: string): boolean {
     return file.startsWith(this.pathOf('/'))
   }
 

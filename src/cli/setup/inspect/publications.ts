@@ -1,5 +1,5 @@
 /** Finds the sections of pjsip.conf with which Asterisk exchanges states directly with its peers. */
-import { sectionsOfType, variableOf, type Section } from './asterisk-conf.ts'
+import { sectionsOfType, findVariable, type Section } from './asterisk-conf.ts'
 import type { Pbx } from './pbx.ts'
 import { isOnlyInFile } from './sorcery.ts'
 
@@ -26,7 +26,9 @@ export function findOldPublications(pbx: Pbx, ownName: string): OldPublications 
   const ownOutboundNames = publications
     .filter(isOwn)
     .flatMap((section) =>
-      ['devicestate_publish', 'mailboxstate_publish'].map((key) => variableOf(section, key)?.value),
+      ['devicestate_publish', 'mailboxstate_publish'].map(
+        (key) => findVariable(section, key)?.value,
+      ),
     )
   const outbound = sectionsOfType(conf, 'outbound-publish').filter(
     (section) => publishesStates(section) && !ownOutboundNames.includes(section.name),
@@ -44,6 +46,6 @@ export function findOldPublications(pbx: Pbx, ownName: string): OldPublications 
 
 /** Other events, such as `presence`, go to a presence server and are not replaced by Lampfield. */
 function publishesStates(section: Section): boolean {
-  const event = variableOf(section, 'event')?.value
+  const event = findVariable(section, 'event')?.value
   return event === publicationEvents.devices || event === publicationEvents.mailboxes
 }

@@ -1,10 +1,10 @@
 /** What the Asterisk on this machine has loaded, as its console shows it. */
 import { lstatSync, statSync } from 'node:fs'
 import type { Address } from '../../../asterisk/settings.ts'
-import { runConsole } from '../../programs.ts'
+import { runAsteriskCommand } from '../../programs.ts'
 
 /** The console truncates the name of an endpoint here. */
-const nameMaxBytes = 51
+const maxListedNameBytes = 51
 
 export interface Transport extends Address {
   readonly name: string
@@ -12,7 +12,7 @@ export interface Transport extends Address {
 }
 
 /** A section that tells Asterisk which endpoint sends from an address. */
-export interface Identify {
+export interface IdentifySection {
   readonly name: string
   readonly endpoint: string
   /** Such as `10.0.0.0/8` and `!10.0.0.1/32`. */
@@ -23,7 +23,7 @@ export interface RunningAsterisk {
   /** Undefined for a build without a release number, such as `GIT-master-f0c1c1a`. */
   readonly majorVersion: number | undefined
   /** The directory of its configuration. */
-  readonly directory: string
+  readonly configDirectory: string
   readonly moduleDirectory: string
   readonly logDirectory: string
   /** The user and group that it runs as. */
@@ -34,7 +34,7 @@ export interface RunningAsterisk {
   readonly transports: readonly Transport[]
   /** See `listedName`. */
   readonly endpoints: readonly string[]
-  readonly identifies: readonly Identify[]
+  readonly identifies: readonly IdentifySection[]
   /**
    * The ways in which it finds the endpoint of a request, in its order: `ip`, `username`,
    * `anonymous`.
@@ -43,14 +43,14 @@ export interface RunningAsterisk {
 }
 
 /** `firstTimeoutMs` applies to the first command, which needs no work. */
-export async function inspectAsterisk(firstTimeoutMs?: number): Promise<RunningAsterisk> {
-  const settings = await runConsole('core show settings', firstTimeoutMs)
-  const setting = (name: string): string | undefined =>
+export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<RunningAsterisk> {
+  const settings = await runAsteriskCommand('core show settings', firstCommandTimeoutMs)
+  const findSetting = (name: string): string | undefined =>
     new RegExp(`${name}: +(.+)`).exec(settings)?.[1]?.trim()
-  const directory = setting('Configuration directory') ?? '/etc/asterisk'
+  const configDirectory = findSetting('Configuration directory') ?? '/etc/asterisk'
 
   // While Asterisk boots, it has only some of its modules.
-  await runConsole('core waitfullybooted')
+  await runAsteriskCommand('core waitfullybooted')
   const [modules, transports, endpoints, identifies, identifiers] = await Promise.all([
     readTable('module show', /^(\S+\.so) .* \d+ +Running\b/gm),
     readTransports(),
@@ -60,12 +60,12 @@ export async function inspectAsterisk(firstTimeoutMs?: number): Promise<RunningA
   ])
 
   return {
-    majorVersion: parseMajorVersion(setting('Version') ?? ''),
-    directory,
-    moduleDirectory: setting('Module directory') ?? '/usr/lib/asterisk/modules',
-    logDirectory: setting('Log directory') ?? '/var/log/asterisk',
-    user: userOf(setting('PID file') ?? '', directory),
-    hasEntityId: setting('Entity ID') !== '00:00:00:00:00:00',
+    majorVersion: parseMajorVersion(findSetting('Version') ?? ''),
+    configDirectory,
+    moduleDirectory: findSetting('Module directory') ?? '/usr/lib/asterisk/modules',
+    logDirectory: findSetting('Log directory') ?? '/var/log/asterisk',
+    user: findAsteriskUser(findSetting('PID file') ?? '', configDirectory),
+    hasEntityId: findSetting('Entity ID') !== '00:00:00:00:00:00',
     modules: new Set(modules.flat()),
     transports,
     endpoints: endpoints.flat().map((name) => name.trim()),
@@ -76,15 +76,15 @@ export async function inspectAsterisk(firstTimeoutMs?: number): Promise<RunningA
 
 /** `pjsip list endpoints` omits those behind a `memory_cache`, so this asks for one by name. */
 export async function hasEndpoint(name: string): Promise<boolean> {
-  return /^ Endpoint: {2}[^<]/m.test(await runConsole(`pjsip show endpoint "${name}"`))
+  return /^ Endpoint: {2}[^<]/m.test(await runAsteriskCommand(`pjsip show endpoint "${name}"`))
 }
 
 /** The name of an endpoint as the console lists it: truncated, and only up to a slash. */
-export const listedName = (endpoint: string): string =>
-  endpoint.split('/')[0]!.slice(0, nameMaxBytes).trim()
+export const listedNameOf = (endpoint: string): string =>
+  endpoint.split('/')[0]!.slice(0, maxListedNameBytes).trim()
 
 /** Whether the full name can be longer than this listed one. */
-export const isTruncated = (listed: string): boolean => listed.length === nameMaxBytes
+export const isTruncated = (listed: string): boolean => listed.length === maxListedNameBytes
 
 /** Reads versions such as `16.28.0~dfsg`, `certified/18.9-cert4` and `GIT-20-f0c1c1a`. */
 function parseMajorVersion(version: string): number | undefined {
@@ -92,14 +92,14 @@ function parseMajorVersion(version: string): number | undefined {
   return major === undefined ? undefined : Number(major)
 }
 
-async function readTable(command: string, row: RegExp): Promise<string[][]> {
-  const output = await runConsole(command)
-  return Array.from(output.matchAll(row), ([, ...cells]) => cells)
+async function readTable(command: string, rowPattern: RegExp): Promise<string[][]> {
+  const output = await runAsteriskCommand(command)
+  return Array.from(output.matchAll(rowPattern), ([, ...cells]) => cells)
 }
 
 async function readTransports(): Promise<Transport[]> {
-  const row = /^ *Transport: +(.+?) +(\w+) +\d+ +\d+ +\[?([^\s\]]+)\]?:(\d+)/gm
-  const rows = await readTable('pjsip show transports', row)
+  const rowPattern = /^ *Transport: +(.+?) +(\w+) +\d+ +\d+ +\[?([^\s\]]+)\]?:(\d+)/gm
+  const rows = await readTable('pjsip show transports', rowPattern)
   return rows.map(([name = '', protocol = '', host = '', port]) => ({
     name,
     protocol,
@@ -108,9 +108,9 @@ async function readTransports(): Promise<Transport[]> {
   }))
 }
 
-async function readIdentifies(): Promise<Identify[]> {
-  const row = /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm
-  const rows = await readTable('pjsip show identifies', row)
+async function readIdentifies(): Promise<IdentifySection[]> {
+  const rowPattern = /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm
+  const rows = await readTable('pjsip show identifies', rowPattern)
   return rows.map(([name = '', endpoint = '', matches = '']) => ({
     name,
     endpoint: endpoint.trim(),
@@ -119,8 +119,9 @@ async function readIdentifies(): Promise<Identify[]> {
 }
 
 /** Asterisk writes its PID file after it has dropped the privileges of root. */
-function userOf(pidFile: string, directory: string): RunningAsterisk['user'] {
+function findAsteriskUser(pidFile: string, configDirectory: string): RunningAsterisk['user'] {
   const stats =
-    lstatSync(pidFile, { throwIfNoEntry: false }) ?? statSync(directory, { throwIfNoEntry: false })
+    lstatSync(pidFile, { throwIfNoEntry: false }) ??
+    statSync(configDirectory, { throwIfNoEntry: false })
   return { uid: stats?.uid ?? -1, gid: stats?.gid ?? -1 }
 }

@@ -1,10 +1,12 @@
 /** The node on this machine. During a setup it is normal that it does not run, or has no bridge. */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
-import type { ControlClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 
 /** The result of a request, or undefined if the node does not serve it. */
-export async function ifServed<Result>(request: Promise<Result>): Promise<Result | undefined> {
+export async function undefinedIfUnavailable<Result>(
+  request: Promise<Result>,
+): Promise<Result | undefined> {
   try {
     return await request
   } catch (error) {
@@ -13,11 +15,11 @@ export async function ifServed<Result>(request: Promise<Result>): Promise<Result
   }
 }
 
-export async function isNodeRunning(client: ControlClient): Promise<boolean> {
-  return (await ifServed(client.node())) !== undefined
+export async function isNodeRunning(client: ApiClient): Promise<boolean> {
+  return (await undefinedIfUnavailable(client.node())) !== undefined
 }
 
 /** The address at which the node listens for Asterisk now. */
-export async function readBoundAddress(client: ControlClient): Promise<string | undefined> {
-  return (await ifServed(client.asterisk<BridgeStatus>()))?.sipListen
+export async function readBoundAddress(client: ApiClient): Promise<string | undefined> {
+  return (await undefinedIfUnavailable(client.asterisk<BridgeStatus>()))?.sipListen
 }

@@ -15,22 +15,22 @@ export const sorcerySections = {
   'asterisk-publication': 'res_pjsip_publish_asterisk',
 } as const
 
-export type ObjectType = keyof typeof sorcerySections
+export type SorceryObjectType = keyof typeof sorcerySections
 
-export const objectTypes: readonly string[] = Object.keys(sorcerySections)
+export const sorceryObjectTypes: readonly string[] = Object.keys(sorcerySections)
 
 /** Whether Asterisk reads the sections of this type that the setup writes. */
-export function isReadFromFile(pbx: Pbx, type: ObjectType): boolean {
-  const sources = sourcesOf(pbx, type)
-  return sources.length === 0 || sources.some(isFile)
+export function isReadFromFile(pbx: Pbx, type: SorceryObjectType): boolean {
+  const sources = sorcerySourcesOf(pbx, type)
+  return sources.length === 0 || sources.some(isFileSource)
 }
 
 /** Whether Asterisk has no other source for this type. */
-export const isOnlyInFile = (pbx: Pbx, type: ObjectType): boolean =>
-  sourcesOf(pbx, type).every(isFile)
+export const isOnlyInFile = (pbx: Pbx, type: SorceryObjectType): boolean =>
+  sorcerySourcesOf(pbx, type).every(isFileSource)
 
 /** Such as `realtime,ps_endpoints`. */
-export const sourcesOf = (pbx: Pbx, type: ObjectType): string[] =>
+export const sorcerySourcesOf = (pbx: Pbx, type: SorceryObjectType): string[] =>
   pbx
     .readConf('sorcery.conf')
     .sections.filter(({ name }) => name.startsWith('res_pjsip'))
@@ -38,4 +38,5 @@ export const sourcesOf = (pbx: Pbx, type: ObjectType): string[] =>
       variables.filter(({ name }) => name.split('/')[0] === type).map(({ value }) => value),
     )
 
-const isFile = (source: string): boolean => /^config,\s*pjsip(_lampfield)?\.conf\b/.test(source)
+const isFileSource = (source: string): boolean =>
+  /^config,\s*pjsip(_lampfield)?\.conf\b/.test(source)

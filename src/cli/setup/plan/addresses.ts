@@ -3,8 +3,13 @@
  * program has or will want.
  */
 import { isIPv6 } from 'node:net'
-import { addressText, type Address, type AsteriskSettings } from '../../../asterisk/settings.ts'
-import { placeText, sectionsOfType, variableOf, type Section } from '../inspect/asterisk-conf.ts'
+import { formatAddress, type Address, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import {
+  formatLocation,
+  sectionsOfType,
+  findVariable,
+  type Section,
+} from '../inspect/asterisk-conf.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Transport } from '../inspect/running-asterisk.ts'
 import { probePort } from '../inspect/udp.ts'
@@ -15,12 +20,12 @@ import type { ConfigEditor } from './config-editor.ts'
  * to a program on this machine has, and which needs no port: releases before 13.31, 16.8 and 17.2
  * cannot tell programs apart by their ports.
  */
-const usualListen: Address = { host: '127.0.0.70', port: 5070 }
+const defaultListenAddress: Address = { host: '127.0.0.70', port: 5070 }
 /**
  * Where the search for a free port begins: far from those that people give to SIP, and below those
  * of RTP.
  */
-const sparePort = 5770
+const firstFallbackPort = 5770
 
 export interface TransportPlan {
   /** The transport that Asterisk must publish through, if it has a choice. */
@@ -29,17 +34,17 @@ export interface TransportPlan {
   readonly transportConf?: string
 }
 
-interface AsteriskAddress extends TransportPlan {
+interface AsteriskAddressPlan extends TransportPlan {
   readonly asterisk: Address
 }
 
 /** `boundAddress` is where the node listens now, if it runs with a bridge. */
 export async function planAddresses(
   editor: ConfigEditor,
-  node: NodeConf,
+  nodeConf: NodeConf,
   boundAddress: string | undefined,
-): Promise<AsteriskAddress & { readonly sipListen: Address }> {
-  const planner = new AddressPlanner(editor, node, boundAddress)
+): Promise<AsteriskAddressPlan & { readonly sipListen: Address }> {
+  const planner = new AddressPlanner(editor, nodeConf, boundAddress)
   const transports = await planner.findUsableTransports()
   const sipListen = await planner.chooseNodeAddress()
   return { sipListen, ...(await planner.chooseAsteriskAddress(transports)) }
@@ -51,42 +56,44 @@ export const isOwnTransport = ({ name }: Transport, settings: AsteriskSettings):
 
 class AddressPlanner {
   /** The UDP transports in pjsip.conf. */
-  readonly #configured: readonly (Transport & Pick<Section, 'place'>)[]
+  readonly #configuredTransports: readonly (Transport & Pick<Section, 'location'>)[]
   /** The UDP transports that run. */
-  readonly #running: readonly Transport[]
+  readonly #runningTransports: readonly Transport[]
   /** The addresses that are in use, or will be. */
-  readonly #reserved: Address[]
+  readonly #reservedAddresses: Address[]
 
   constructor(
     readonly editor: ConfigEditor,
-    readonly node: NodeConf,
+    readonly nodeConf: NodeConf,
     readonly boundAddress: string | undefined,
   ) {
     const { pbx } = editor
-    this.#configured = sectionsOfType(pbx.readConf('pjsip.conf'), 'transport')
-      .map((section) => ({ ...transportOf(section), place: section.place }))
+    this.#configuredTransports = sectionsOfType(pbx.readConf('pjsip.conf'), 'transport')
+      .map((section) => ({ ...parseTransport(section), location: section.location }))
       .filter(isUdp)
-    this.#running = pbx.running.transports.filter(isUdp)
-    this.#reserved = [...this.#configured, ...this.#running]
+    this.#runningTransports = pbx.running.transports.filter(isUdp)
+    this.#reservedAddresses = [...this.#configuredTransports, ...this.#runningTransports]
   }
 
   /** The administrator's transports that run, or that the reload will start. */
   async findUsableTransports(): Promise<Transport[]> {
-    const { settings } = this.node
-    const usable = this.#running.filter((transport) => !isOwnTransport(transport, settings))
+    const { settings } = this.nodeConf
+    const usable = this.#runningTransports.filter(
+      (transport) => !isOwnTransport(transport, settings),
+    )
 
-    for (const transport of this.#configured) {
-      const { name, port, place } = transport
-      const isRunning = this.#running.some((each) => each.name === name)
+    for (const transport of this.#configuredTransports) {
+      const { name, port, location } = transport
+      const isRunning = this.#runningTransports.some((candidate) => candidate.name === name)
       if (isRunning || isOwnTransport(transport, settings)) continue
 
-      const state = await probePort(transport)
-      if (state === 'unavailable') continue
-      if (state === 'free' || this.boundAddress?.endsWith(`:${port}`) === true) {
+      const portState = await probePort(transport)
+      if (portState === 'unavailable') continue
+      if (portState === 'free' || this.boundAddress?.endsWith(`:${port}`) === true) {
         usable.push(transport)
       } else {
-        this.#block(
-          `The transport [${name}] at ${placeText(place)} does not run, because port ${port} is ` +
+        this.#addBlocker(
+          `The transport [${name}] at ${formatLocation(location)} does not run, because port ${port} is ` +
             'taken. At the next start it can take this port from chan_sip and its phones: ' +
             'remove the section, or give it another port with "bind".',
         )
@@ -96,54 +103,61 @@ class AddressPlanner {
   }
 
   async chooseNodeAddress(): Promise<Address> {
-    const source = this.node.chosenAt('sip_listen')
-    const isSet = source !== undefined || this.node.isGenerated('sip_listen')
-    let address = isSet ? this.node.settings.sipListen : usualListen
+    const source = this.nodeConf.manualSourceOf('sip_listen')
+    const isSet = source !== undefined || this.nodeConf.isGenerated('sip_listen')
+    let address = isSet ? this.nodeConf.settings.sipListen : defaultListenAddress
 
     if (!(await this.#isFree(address))) {
-      const spare = await this.#findFreePort(usualListen.host)
+      const fallbackAddress = await this.#findFreePort(defaultListenAddress.host)
       if (source === undefined) {
-        address = spare
+        address = fallbackAddress
       } else {
-        const remedy = `Remove sip_listen, or set it to ${addressText(spare)}`
-        this.#block(`${source}: port ${address.port} is taken. ${remedy}.`)
+        const remedy = `Remove sip_listen, or set it to ${formatAddress(fallbackAddress)}`
+        this.#addBlocker(`${source}: port ${address.port} is taken. ${remedy}.`)
       }
     }
-    this.#reserved.push(address)
+    this.#reservedAddresses.push(address)
     return address
   }
 
-  async chooseAsteriskAddress(usable: readonly Transport[]): Promise<AsteriskAddress> {
-    const { settings } = this.node
-    const source = this.node.chosenAt('asterisk')
-    const best = source === undefined ? nearestTransport(usable) : chosenTransport(usable, settings)
+  async chooseAsteriskAddress(usable: readonly Transport[]): Promise<AsteriskAddressPlan> {
+    const { settings } = this.nodeConf
+    const source = this.nodeConf.manualSourceOf('asterisk')
+    const best =
+      source === undefined
+        ? findPreferredTransport(usable)
+        : findConfiguredTransport(usable, settings)
     if (best === undefined && source !== undefined) {
-      const address = addressText(settings.asterisk)
-      this.#block(`${source}: Asterisk has no UDP transport at ${address}. Remove this setting.`)
+      const address = formatAddress(settings.asterisk)
+      this.#addBlocker(
+        `${source}: Asterisk has no UDP transport at ${address}. Remove this setting.`,
+      )
     }
     if (best === undefined) return this.#addTransport()
 
-    const local = { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port }
-    const asterisk = source === undefined ? local : settings.asterisk
-    const hasChoice = [...usable, ...this.#running].some(
+    const localAddress = { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port }
+    const asterisk = source === undefined ? localAddress : settings.asterisk
+    const hasChoice = [...usable, ...this.#runningTransports].some(
       (other) => other !== best && isIPv6(other.host) === isIPv6(best.host),
     )
     return hasChoice ? { asterisk, transport: best.name } : { asterisk }
   }
 
-  async #addTransport(): Promise<AsteriskAddress> {
+  async #addTransport(): Promise<AsteriskAddressPlan> {
     // Asterisk calls phones through the first UDP transport in its files. In FreePBX that would be
     // this one, even after udp is enabled there.
     if (this.editor.pbx.isFreepbx) {
-      this.#block(
+      this.#addBlocker(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +
           'Settings > Asterisk SIP Settings > SIP Settings [chan_pjsip], enable udp, apply ' +
           'the configuration, and restart Asterisk.',
       )
     }
 
-    const { settings } = this.node
-    const existing = this.#running.find((transport) => isOwnTransport(transport, settings))
+    const { settings } = this.nodeConf
+    const existing = this.#runningTransports.find((transport) =>
+      isOwnTransport(transport, settings),
+    )
     const { host, port } = existing ?? (await this.#findFreePort('127.0.0.1'))
     // A transport holds its port until Asterisk exits, so another port needs another name.
     const transport = `${settings.name}-udp-${port}`
@@ -158,20 +172,20 @@ bind=${host}:${port}
   }
 
   async #findFreePort(host: string): Promise<Address> {
-    let port = sparePort
+    let port = firstFallbackPort
     while (!(await this.#isFree({ host, port }))) port += 1
     return { host, port }
   }
 
   async #isFree(address: Address): Promise<boolean> {
-    const isReserved = this.#reserved.some(
-      (other) => other.port === address.port && covers(other, address),
+    const isReserved = this.#reservedAddresses.some(
+      (other) => other.port === address.port && coversHost(other, address),
     )
     if (isReserved) return false
-    return addressText(address) === this.boundAddress || (await probePort(address)) !== 'in-use'
+    return formatAddress(address) === this.boundAddress || (await probePort(address)) !== 'in-use'
   }
 
-  #block(message: string): void {
+  #addBlocker(message: string): void {
     this.editor.findings.blockers.push(message)
   }
 }
@@ -179,31 +193,31 @@ bind=${host}:${port}
 const isUdp = ({ protocol }: Transport): boolean => protocol === 'udp'
 
 /** Whether a socket at the first address gets what is sent to the host of the second. */
-const covers = (socket: Address, { host }: Address): boolean =>
+const coversHost = (socket: Address, { host }: Address): boolean =>
   [host, '::', ...(isIPv6(host) ? [] : ['0.0.0.0'])].includes(socket.host)
 
 /** The node listens on IPv4. A transport on loopback does not depend on a network interface. */
-function nearestTransport(transports: readonly Transport[]): Transport | undefined {
-  const four = transports.filter(({ host }) => !isIPv6(host))
-  return four.find(({ host }) => /^(0\.0\.0\.0|127\.)/.test(host)) ?? four[0]
+function findPreferredTransport(transports: readonly Transport[]): Transport | undefined {
+  const ipv4Transports = transports.filter(({ host }) => !isIPv6(host))
+  return ipv4Transports.find(({ host }) => /^(0\.0\.0\.0|127\.)/.test(host)) ?? ipv4Transports[0]
 }
 
 /** The transport that the administrator has named. The node learns another port from Asterisk. */
-function chosenTransport(
+function findConfiguredTransport(
   transports: readonly Transport[],
   { asterisk }: AsteriskSettings,
 ): Transport | undefined {
-  const there = transports.filter((transport) => covers(transport, asterisk))
-  return there.find(({ port }) => port === asterisk.port) ?? there[0]
+  const matching = transports.filter((transport) => coversHost(transport, asterisk))
+  return matching.find(({ port }) => port === asterisk.port) ?? matching[0]
 }
 
-function transportOf(section: Section): Transport {
-  const bind = variableOf(section, 'bind')?.value ?? '0.0.0.0'
+function parseTransport(section: Section): Transport {
+  const bind = findVariable(section, 'bind')?.value ?? '0.0.0.0'
   const [, host = bind, port = '5060'] =
     /^\[(.+)\](?::(\d+))?$/.exec(bind) ?? /^([^:]+):(\d+)$/.exec(bind) ?? []
   return {
     name: section.name,
-    protocol: variableOf(section, 'protocol')?.value.toLowerCase() ?? 'udp',
+    protocol: findVariable(section, 'protocol')?.value.toLowerCase() ?? 'udp',
     host,
     port: Number(port),
   }

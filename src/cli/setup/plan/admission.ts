@@ -5,13 +5,13 @@
 import { isIPv4 } from 'node:net'
 import type { Address, AsteriskSettings } from '../../../asterisk/settings.ts'
 import {
-  placeText,
+  formatLocation,
   sectionsOfType,
-  variableOf,
+  findVariable,
   type Section,
   type Variable,
 } from '../inspect/asterisk-conf.ts'
-import type { Identify } from '../inspect/running-asterisk.ts'
+import type { IdentifySection } from '../inspect/running-asterisk.ts'
 import type { ConfigEditor } from './config-editor.ts'
 
 /** Plans that the requests of the node pass, and are matched to its own endpoint. */
@@ -21,31 +21,31 @@ export function planAdmission(editor: ConfigEditor, settings: AsteriskSettings):
 }
 
 /** A request must pass each section of type acl, and each list of acl.conf that these name. */
-function planAccessLists(editor: ConfigEditor, node: Address): void {
+function planAccessLists(editor: ConfigEditor, nodeAddress: Address): void {
   const { pbx, findings } = editor
-  const permit = `permit=${node.host}`
-  const global = sectionsOfType(pbx.readConf('pjsip.conf'), 'acl')
-  const names = aclVariables(global).flatMap(({ value }) => itemsOf(value))
-  const named = pbx.readConf('acl.conf').sections.filter(({ name }) => names.includes(name))
-  const lists = [...global, ...named]
+  const permitLine = `permit=${nodeAddress.host}`
+  const globalAcls = sectionsOfType(pbx.readConf('pjsip.conf'), 'acl')
+  const names = aclVariables(globalAcls).flatMap(({ value }) => splitList(value))
+  const namedAcls = pbx.readConf('acl.conf').sections.filter(({ name }) => names.includes(name))
+  const acls = [...globalAcls, ...namedAcls]
 
-  for (const { value, place } of aclVariables(pbx.readConf('sorcery.conf').sections)) {
+  for (const { value, location } of aclVariables(pbx.readConf('sorcery.conf').sections)) {
     if (value.startsWith('config,pjsip.conf')) continue
-    findings.suspects.push(
-      `Asterisk reads ACLs from ${value} (${placeText(place)}): ` +
-        `end each of them with "${permit}".`,
+    findings.possibleCauses.push(
+      `Asterisk reads ACLs from ${value} (${formatLocation(location)}): ` +
+        `end each of them with "${permitLine}".`,
     )
   }
   for (const name of names) {
-    if (lists.some((list) => list.name === name)) continue
-    findings.suspects.push(
-      `The ACL ${name} is not in acl.conf. If it is in a database, end it with "${permit}".`,
+    if (acls.some((list) => list.name === name)) continue
+    findings.possibleCauses.push(
+      `The ACL ${name} is not in acl.conf. If it is in a database, end it with "${permitLine}".`,
     )
   }
 
-  const refusing = lists.filter((list) => contains(deniedNetworks(list), node))
-  for (const list of lastFirst(refusing)) {
-    editor.appendToSection(list, permit, 'which denies the node')
+  const denyingAcls = acls.filter((list) => matchesNetworkList(deniedNetworks(list), nodeAddress))
+  for (const list of sortBottomUp(denyingAcls)) {
+    editor.appendToSection(list, permitLine, 'which denies the node')
   }
 }
 
@@ -55,8 +55,8 @@ const aclVariables = (sections: readonly Section[]): Variable[] =>
 function deniedNetworks({ variables }: Section): string[] {
   const negate = (item: string): string => (item.startsWith('!') ? item.slice(1) : `!${item}`)
   return variables.flatMap(({ name, value }) => {
-    if (name === 'deny') return itemsOf(value)
-    return name === 'permit' ? itemsOf(value).map(negate) : []
+    if (name === 'deny') return splitList(value)
+    return name === 'permit' ? splitList(value).map(negate) : []
   })
 }
 
@@ -66,61 +66,65 @@ function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSetti
   const host = `${sipListen.host}/32`
   const exclusion = `match=!${host}`
   const sections = sectionsOfType(pbx.readConf('pjsip.conf'), 'identify')
-  const rivals = pbx.running.identifies.filter(
-    ({ endpoint, matches }) => endpoint !== name && contains(matches, sipListen),
+  const conflictingIdentifies = pbx.running.identifies.filter(
+    ({ endpoint, matches }) => endpoint !== name && matchesNetworkList(matches, sipListen),
   )
 
   const toEdit: Section[] = []
-  for (const rival of rivals) {
-    const section = sections.find((each) => each.name === rival.name)
+  for (const identify of conflictingIdentifies) {
+    const section = sections.find((candidate) => candidate.name === identify.name)
     // A trunk that names this very host needs it.
-    const needsHost = rival.matches.includes(host)
-    if (section === undefined || needsHost || !pbx.isEditable(section.end.file)) {
-      findings.suspects.push(describeRival(rival, section, exclusion))
-    } else if (variableOf(section, 'match')?.value !== `!${host}`) {
+    const needsHost = identify.matches.includes(host)
+    if (section === undefined || needsHost || !pbx.isEditable(section.endLocation.file)) {
+      findings.possibleCauses.push(describeConflict(identify, section, exclusion))
+    } else if (findVariable(section, 'match')?.value !== `!${host}`) {
       toEdit.push(section)
     }
   }
-  for (const section of lastFirst(toEdit)) {
+  for (const section of sortBottomUp(toEdit)) {
     editor.appendToSection(section, exclusion, 'which also matches the node')
   }
 }
 
-function describeRival(rival: Identify, section: Section | undefined, exclusion: string): string {
-  const where =
+function describeConflict(
+  identify: IdentifySection,
+  section: Section | undefined,
+  exclusion: string,
+): string {
+  const locationPhrase =
     section === undefined
       ? 'in the database or in pjsip_wizard.conf'
-      : `at ${placeText(section.place)}`
+      : `at ${formatLocation(section.location)}`
   return (
-    `The identify section [${rival.name}] ${where} also matches the node, so Asterisk may match ` +
-    `it to the endpoint ${rival.endpoint}: add "${exclusion}" there, or choose another address ` +
+    `The identify section [${identify.name}] ${locationPhrase} also matches the node, so Asterisk may match ` +
+    `it to the endpoint ${identify.endpoint}: add "${exclusion}" there, or choose another address ` +
     'with sip_listen.'
   )
 }
 
 /** A new line moves those below it. */
-const lastFirst = (sections: readonly Section[]): Section[] =>
-  sections.toSorted((a, b) => b.end.line - a.end.line)
+const sortBottomUp = (sections: readonly Section[]): Section[] =>
+  sections.toSorted((a, b) => b.endLocation.line - a.endLocation.line)
 
-const itemsOf = (list: string): string[] => list.split(',').map((item) => item.trim())
+const splitList = (list: string): string[] => list.split(',').map((item) => item.trim())
 
 /**
  * Whether a list of networks such as `10.0.0.0/8`, `10.0.0.0/255.0.0.0` and `!10.0.0.1:5060` has an
  * address. The last that matches decides.
  */
-function contains(networks: readonly string[], address: Address): boolean {
-  const last = networks.findLast((network) => isInNetwork(address, network))
-  return last !== undefined && !last.startsWith('!')
+function matchesNetworkList(networks: readonly string[], address: Address): boolean {
+  const lastMatch = networks.findLast((network) => isInNetwork(address, network))
+  return lastMatch !== undefined && !lastMatch.startsWith('!')
 }
 
 function isInNetwork({ host, port }: Address, network: string): boolean {
-  const [, base = '', onlyPort = port, mask = '32'] =
+  const [, base = '', requiredPort = port, mask = '32'] =
     /^!?([\d.]+)(?::(\d+))?(?:\/([\d.]+))?$/.exec(network) ?? []
-  if (!isIPv4(base) || !isIPv4(host) || Number(onlyPort) !== port) return false
+  if (!isIPv4(base) || !isIPv4(host) || Number(requiredPort) !== port) return false
 
-  const maskBits = isIPv4(mask) ? bitsOf(mask) : 2 ** 32 - 2 ** (32 - Number(mask))
-  return (bitsOf(base) & maskBits) === (bitsOf(host) & maskBits)
+  const maskBits = isIPv4(mask) ? ipv4ToInteger(mask) : 2 ** 32 - 2 ** (32 - Number(mask))
+  return (ipv4ToInteger(base) & maskBits) === (ipv4ToInteger(host) & maskBits)
 }
 
-const bitsOf = (address: string): number =>
+const ipv4ToInteger = (address: string): number =>
   address.split('.').reduce((bits, byte) => (bits << 8) | Number(byte), 0)

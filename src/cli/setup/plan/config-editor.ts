@@ -1,19 +1,25 @@
 /** Edits the files of Asterisk in a draft. Nothing reaches the disk until the draft is applied. */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
-import { refusalOf } from '../../files/disk.ts'
-import { Draft, inUtf8 } from '../../files/draft.ts'
-import { placeText, type Place, type Section } from '../inspect/asterisk-conf.ts'
+import { changeErrorMessage } from '../../files/disk.ts'
+import { Draft, toUtf8Content } from '../../files/draft.ts'
+import { formatLocation, type SourceLocation, type Section } from '../inspect/asterisk-conf.ts'
 import { generatedFiles, Pbx, type ParentFile } from '../inspect/pbx.ts'
 import type { RunningAsterisk } from '../inspect/running-asterisk.ts'
-import { appended, commentedOut, createdLine, marked, unmarked } from '../marks.ts'
+import {
+  appendLine,
+  commentOutLine,
+  createdFileMarker,
+  markLine,
+  revertMarkedLines,
+} from '../marks.ts'
 
 /** What planning has found and cannot change. Each message has a remedy. */
-export interface Findings {
+export interface PlanFindings {
   /** What the administrator must change before the plan can be applied. */
   readonly blockers: string[]
   /** What may keep states from flowing. It is printed only if they do not flow. */
-  readonly suspects: string[]
+  readonly possibleCauses: string[]
   /** What will not work, although states flow. */
   readonly notes: string[]
 }
@@ -22,15 +28,17 @@ export class ConfigEditor {
   readonly draft: Draft
   /** Reads the files as they are in the draft. */
   readonly pbx: Pbx
-  readonly findings: Findings = { blockers: [], suspects: [], notes: [] }
+  readonly findings: PlanFindings = { blockers: [], possibleCauses: [], notes: [] }
   /** The user other than root who can change the configuration, and so `#include` any file. */
-  readonly #owner: number | undefined
+  readonly #configOwnerUid: number | undefined
 
   constructor(running: RunningAsterisk) {
-    const models = ['pjsip.conf', 'asterisk.conf'].map((name) => join(running.directory, name))
-    this.draft = new Draft(models)
+    const templateFiles = ['pjsip.conf', 'asterisk.conf'].map((name) =>
+      join(running.configDirectory, name),
+    )
+    this.draft = new Draft(templateFiles)
     this.pbx = new Pbx(running, this.draft)
-    this.#owner = [running.directory, ...models]
+    this.#configOwnerUid = [running.configDirectory, ...templateFiles]
       .map((path) => statSync(path, { throwIfNoEntry: false })?.uid)
       .find(Boolean)
   }
@@ -42,8 +50,8 @@ export class ConfigEditor {
     reason: string,
     { isSecret = false } = {},
   ): void {
-    const options = isSecret ? { secret: { ...this.pbx.running.user, mode: 0o600 } } : {}
-    this.draft.write(this.pbx.generatedPathOf(parent), inUtf8(content), reason, options)
+    const options = isSecret ? { secretPermissions: { ...this.pbx.running.user, mode: 0o600 } } : {}
+    this.draft.write(this.pbx.generatedPathOf(parent), toUtf8Content(content), reason, options)
 
     if (this.#includeCount(parent) > 1) this.#removeInclude(parent)
     if (this.#includeCount(parent) === 0) this.#addInclude(parent)
@@ -55,20 +63,22 @@ export class ConfigEditor {
     this.draft.write(this.pbx.generatedPathOf(parent), undefined, 'remove the file')
   }
 
-  appendToSection({ name, end }: Section, line: string, why: string): void {
-    const reason = `add "${line}" to [${name}], ${why}`
-    if (this.pbx.isEditable(end.file)) {
-      this.#edit(end.file, reason, (lines) => lines.toSpliced(end.line, 0, marked(line)))
+  appendToSection({ name, endLocation }: Section, line: string, explanation: string): void {
+    const reason = `add "${line}" to [${name}], ${explanation}`
+    if (this.pbx.isEditable(endLocation.file)) {
+      this.#editLines(endLocation.file, reason, (lines) =>
+        lines.toSpliced(endLocation.line, 0, markLine(line)),
+      )
     } else {
       const remedy = 'FreePBX writes this file, so make the change in its GUI'
-      this.findings.blockers.push(`${placeText(end)}: ${reason}. ${remedy}.`)
+      this.findings.blockers.push(`${formatLocation(endLocation)}: ${reason}. ${remedy}.`)
     }
   }
 
-  commentOut({ file, line }: Place, why: string): void {
+  commentOut({ file, line }: SourceLocation, explanation: string): void {
     const text = this.draft.read(file)!.split('\n')[line - 1]!
-    const reason = `comment out "${text.trim()}", ${why}`
-    this.#edit(file, reason, (lines) => lines.with(line - 1, commentedOut(text)))
+    const reason = `comment out "${text.trim()}", ${explanation}`
+    this.#editLines(file, reason, (lines) => lines.with(line - 1, commentOutLine(text)))
   }
 
   /** Reverts all that the setup has ever written into the files of Asterisk. */
@@ -79,7 +89,9 @@ export class ConfigEditor {
     const files = [...parents, 'acl.conf', 'modules.conf'].flatMap(
       (name) => this.pbx.readConf(name).files,
     )
-    for (const file of files) this.#edit(file, 'revert the changes of the setup', unmarked)
+    for (const file of files) {
+      this.#editLines(file, 'revert the changes of the setup', revertMarkedLines)
+    }
   }
 
   #includeCount(parent: ParentFile): number {
@@ -90,13 +102,13 @@ export class ConfigEditor {
   #addInclude(parent: ParentFile): void {
     const { pbx, draft } = this
     // FreePBX writes the parent itself, and includes a file that it leaves to administrators.
-    const custom = pbx.pathOf(parent.replace('.conf', '_custom.conf'))
-    const file = pbx.readConf(parent).files.includes(custom) ? custom : pbx.pathOf(parent)
+    const customFile = pbx.pathOf(parent.replace('.conf', '_custom.conf'))
+    const file = pbx.readConf(parent).files.includes(customFile) ? customFile : pbx.pathOf(parent)
     const line = `#tryinclude ${generatedFiles[parent]}`
     const reason = `add "${line}"`
 
-    if (draft.read(file) === undefined) draft.write(file, `${createdLine}\n`, reason)
-    this.#edit(file, reason, (lines) => appended(lines, line))
+    if (draft.read(file) === undefined) draft.write(file, `${createdFileMarker}\n`, reason)
+    this.#editLines(file, reason, (lines) => appendLine(lines, line))
 
     if (this.#includeCount(parent) === 0) {
       this.findings.blockers.push(
@@ -110,12 +122,16 @@ export class ConfigEditor {
    * backup. Earlier releases wrote such a line.
    */
   #makeIncludeOptional(parent: ParentFile): void {
-    const required = `#include ${generatedFiles[parent]}`
-    const optional = `#tryinclude ${generatedFiles[parent]}`
+    const requiredInclude = `#include ${generatedFiles[parent]}`
+    const optionalInclude = `#tryinclude ${generatedFiles[parent]}`
     for (const file of this.pbx.readConf(parent).files) {
-      if (this.draft.read(file)?.includes(required) !== true || !this.#isWritable(file)) continue
-      this.#edit(file, `change "${required}" to "${optional}"`, (lines) =>
-        lines.map((line) => (line.trim() === required ? line.replace(required, optional) : line)),
+      if (this.draft.read(file)?.includes(requiredInclude) !== true || !this.#isWritable(file)) {
+        continue
+      }
+      this.#editLines(file, `change "${requiredInclude}" to "${optionalInclude}"`, (lines) =>
+        lines.map((line) =>
+          line.trim() === requiredInclude ? line.replace(requiredInclude, optionalInclude) : line,
+        ),
       )
     }
   }
@@ -125,26 +141,37 @@ export class ConfigEditor {
     const isInclude = (line: string): boolean =>
       /^\s*#(try)?include\s/.test(line) && line.includes(name)
     for (const file of this.pbx.readConf(parent).files) {
-      this.#edit(file, `remove the line that includes ${name}`, (lines) =>
+      this.#editLines(file, `remove the line that includes ${name}`, (lines) =>
         lines.filter((line) => !isInclude(line)),
       )
     }
   }
 
   /** Changes the lines of a file if it exists. If `change` returns none, the file is deleted. */
-  #edit(file: string, reason: string, change: (lines: string[]) => string[] | undefined): void {
+  #editLines(
+    file: string,
+    reason: string,
+    transform: (lines: string[]) => string[] | undefined,
+  ): void {
     const lines = this.draft.read(file)?.split('\n')
     if (lines === undefined) return
-    this.draft.write(file, change(lines)?.join('\n'), reason, { namedBy: this.#includerOf(file) })
+    this.draft.write(file, transform(lines)?.join('\n'), reason, {
+      pathChosenByUid: this.#includerUidOf(file),
+    })
   }
 
   #isWritable(file: string): boolean {
     const content = this.draft.read(file)
-    const change = { file, before: content, after: content, namedBy: this.#includerOf(file) }
-    return this.pbx.isEditable(file) && refusalOf(change) === undefined
+    const change = {
+      file,
+      before: content,
+      after: content,
+      pathChosenByUid: this.#includerUidOf(file),
+    }
+    return this.pbx.isEditable(file) && changeErrorMessage(change) === undefined
   }
 
-  #includerOf(file: string): number | undefined {
-    return this.pbx.isInDirectory(file) ? undefined : this.#owner
+  #includerUidOf(file: string): number | undefined {
+    return this.pbx.isInConfigDirectory(file) ? undefined : this.#configOwnerUid
   }
 }

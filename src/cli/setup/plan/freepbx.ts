@@ -3,15 +3,20 @@
  * and the settings of the node.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
-import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
-import { pauseDevice, userDevice, usualDevices } from '../../../asterisk/state/users.ts'
+import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { pauseDeviceOf, userDeviceOf, standardDevicesOf } from '../../../asterisk/state/users.ts'
 import { checkPickup, findShadowedStep } from '../check/pickup.ts'
-import { placeText } from '../inspect/asterisk-conf.ts'
-import type { Freepbx } from '../inspect/freepbx.ts'
+import { formatLocation } from '../inspect/asterisk-conf.ts'
+import type { FreepbxInfo } from '../inspect/freepbx.ts'
 import { generatedHeader } from '../marks.ts'
 import type { ConfigEditor } from './config-editor.ts'
 import type { NodeSetting } from './node-settings.ts'
-import { canMatchMembers, membersContext, pickupDialplan, type MemberMatch } from './pickup.ts'
+import {
+  canMatchMembers,
+  membersContext,
+  formatPickupDialplan,
+  type MemberMatch,
+} from './pickup.ts'
 
 /**
  * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and
@@ -24,24 +29,24 @@ export const freepbxDevicesLocal =
 /** Plans the dialplan, and returns the settings that the node needs with it. */
 export function planFreepbx(
   editor: ConfigEditor,
-  freepbx: Freepbx,
+  freepbx: FreepbxInfo,
   settings: AsteriskSettings,
 ): NodeSetting[] {
-  const { pickup, unusualPhones } = freepbx
+  const { pickup, nonStandardPhones } = freepbx
   editor.findings.notes.push(...checkPickup(editor.pbx, pickup))
 
   const reason = 'BLF hints, pickup and queue agents across servers'
-  editor.writeGenerated('extensions.conf', dialplan(freepbx, settings, 'pattern'), reason)
+  editor.writeGenerated('extensions.conf', formatDialplan(freepbx, settings, 'pattern'), reason)
   preserveCustomSteps(editor, freepbx, settings)
 
-  const users = [...unusualPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)
+  const users = [...nonStandardPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)
   return [['devices_local', freepbxDevicesLocal], ...users.map((user) => ['user', user] as const)]
 }
 
 /** Falls back to a list of members if the pattern in the draft would break a custom extension. */
 function preserveCustomSteps(
   editor: ConfigEditor,
-  freepbx: Freepbx,
+  freepbx: FreepbxInfo,
   settings: AsteriskSettings,
 ): void {
   const { pickup } = freepbx
@@ -52,33 +57,35 @@ function preserveCustomSteps(
 
   const reason =
     `list the members of ring groups, because a pattern would replace step ${step.priority} ` +
-    `of ${step.extension} at ${placeText(step.place)}`
-  editor.writeGenerated('extensions.conf', dialplan(freepbx, settings, 'list'), reason)
+    `of ${step.extension} at ${formatLocation(step.location)}`
+  editor.writeGenerated('extensions.conf', formatDialplan(freepbx, settings, 'list'), reason)
   editor.findings.notes.push(
     `Run the setup after each change of a ring group. Its dialplan must ${reason}. ` +
       'To avoid this, move that extension into [from-internal-custom].',
   )
 }
 
-function dialplan(
-  { pickup, voicemailCode }: Freepbx,
+function formatDialplan(
+  { pickup, voicemailCode }: FreepbxInfo,
   settings: AsteriskSettings,
   match: MemberMatch,
 ): string {
   const { name } = settings
-  const parts = [
-    hints(name),
-    voicemailKeys(name, voicemailCode),
-    pickup && pickupDialplan(name, pickup, match),
-    astDbDialplan(settings),
+  const blocks = [
+    formatHintContexts(name),
+    formatVoicemailContext(name, voicemailCode),
+    pickup && formatPickupDialplan(name, pickup, match),
+    formatAstDbDialplan(settings),
   ]
-  return generatedHeader + parts.filter(Boolean).join('\n')
+  return generatedHeader + blocks.filter(Boolean).join('\n')
 }
 
 /** FreePBX has hints for the extensions of its own server only. */
-function hints(name: string): string {
+function formatHintContexts(name: string): string {
   const number = '${EXTEN}'
-  const devices = [...usualDevices(number), userDevice(number), `Custom:DND${number}`].join('&')
+  const devices = [...standardDevicesOf(number), userDeviceOf(number), `Custom:DND${number}`].join(
+    '&',
+  )
   return `; Lamps for the extensions of other servers. PJSIP/${name} is never available, and shows when nothing is known of an extension.
 [${name}-lamps]
 exten => _X.,hint,${devices}&PJSIP/${name}
@@ -89,7 +96,7 @@ include => ${name}-lamps
 
 ; State interfaces of queue agents on other servers, such as hint:200@${name}. An agent of whom nothing is known is rung.
 [${name}]
-exten => _X.,hint,${devices}&${pauseDevice(number)}
+exten => _X.,hint,${devices}&${pauseDeviceOf(number)}
 `
 }
 
@@ -97,7 +104,7 @@ exten => _X.,hint,${devices}&${pauseDevice(number)}
  * FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has
  * a name in the context device.
  */
-function voicemailKeys(name: string, code: string): string {
+function formatVoicemailContext(name: string, code: string): string {
   // The hint would hide those of extensions that begin with the same digits.
   if (/^\d+$/.test(code)) return ''
   return `; Keys for mailboxes of any server.

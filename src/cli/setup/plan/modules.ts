@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import {
   isTrue,
-  placeText,
-  settingOf,
-  variableOf,
+  formatLocation,
+  findSettingValue,
+  findVariable,
   variablesIn,
   type Section,
   type Variable,
@@ -15,7 +15,7 @@ import type { Pbx } from '../inspect/pbx.ts'
 import type { ConfigEditor } from './config-editor.ts'
 
 /** Each comes after those that it needs. */
-const needed = [
+const requiredModules = [
   'res_sorcery_config.so',
   'res_sorcery_memory.so',
   'res_sorcery_astdb.so',
@@ -28,7 +28,7 @@ const needed = [
 ]
 
 /** For the dialplan that reads and writes AstDB. */
-const forFollow = [
+const followModules = [
   'res_pjsip_messaging.so',
   'func_cut.so',
   'func_db.so',
@@ -51,45 +51,49 @@ export function planModules(editor: ConfigEditor, settings: AsteriskSettings): s
     return []
   }
 
-  if (missing.includes('res_pjsip.so')) planIdlePjsip(editor)
+  if (missing.includes('res_pjsip.so')) planPjsipForNodeOnly(editor)
   for (const module of modules) planLoadAtStart(editor, module)
   return missing
 }
 
 function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
   // Without this module, Asterisk asks for no password.
-  const forCredentials = credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
-  return [...needed, ...forCredentials, ...(follow.length > 0 ? forFollow : [])]
+  const authenticationModules =
+    credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
+  return [...requiredModules, ...authenticationModules, ...(follow.length > 0 ? followModules : [])]
 }
 
 /** A server without pjsip gets it for the node alone, so pjsip must take nothing from chan_sip. */
-function planIdlePjsip(editor: ConfigEditor): void {
+function planPjsipForNodeOnly(editor: ConfigEditor): void {
   const { pbx, findings } = editor
-  const dormant = ['pjsip.conf', 'pjsip_wizard.conf']
+  const dormantSection = ['pjsip.conf', 'pjsip_wizard.conf']
     .flatMap((name) => pbx.readConf(name).sections)
-    .filter(({ place }) => !pbx.isGenerated(place.file))
-    .find((each) => /^(transport|registration|wizard)$/.test(variableOf(each, 'type')?.value ?? ''))
-  if (dormant !== undefined) {
+    .filter(({ location }) => !pbx.isGenerated(location.file))
+    .find((section) =>
+      /^(transport|registration|wizard)$/.test(findVariable(section, 'type')?.value ?? ''),
+    )
+  if (dormantSection !== undefined) {
     findings.blockers.push(
-      `Asterisk runs without res_pjsip.so, and with it the section [${dormant.name}] at ` +
-        `${placeText(dormant.place)} would take effect: remove that section, or load the ` +
+      `Asterisk runs without res_pjsip.so, and with it the section [${dormantSection.name}] at ` +
+        `${formatLocation(dormantSection.location)} would take effect: remove that section, or load the ` +
         'module yourself.',
     )
   }
 
-  const websocket = 'res_pjsip_transport_websocket.so'
-  const wouldLoad = hasAutoload(pbx) && linesFor(pbx, websocket, /^noload$/).length === 0
+  const websocketModule = 'res_pjsip_transport_websocket.so'
+  const wouldLoad =
+    hasAutoload(pbx) && findModuleLines(pbx, websocketModule, /^noload$/).length === 0
   if (wouldLoad && pbx.running.modules.has('chan_sip.so')) {
-    const why = 'so that chan_sip keeps its WebSocket phones'
-    editor.appendToSection(modulesSection(pbx)!, `noload => ${websocket}`, why)
+    const explanation = 'so that chan_sip keeps its WebSocket phones'
+    editor.appendToSection(findModulesSection(pbx)!, `noload => ${websocketModule}`, explanation)
   }
 }
 
 function planLoadAtStart(editor: ConfigEditor, module: string): void {
   const { pbx, findings } = editor
-  const section = modulesSection(pbx)
-  const noloads = linesFor(pbx, module, /^noload$/)
-  const loads = linesFor(pbx, module, /^(load|preload|require|preload-require)$/)
+  const section = findModulesSection(pbx)
+  const noloads = findModuleLines(pbx, module, /^noload$/)
+  const loads = findModuleLines(pbx, module, /^(load|preload|require|preload-require)$/)
   const isListed = hasAutoload(pbx) || loads.length > 0
   if (section === undefined || (isListed && noloads.length === 0)) return
 
@@ -101,19 +105,19 @@ function planLoadAtStart(editor: ConfigEditor, module: string): void {
     return
   }
 
-  const why = 'because the node needs this module'
-  for (const { place } of noloads) editor.commentOut(place, why)
-  if (!isListed) editor.appendToSection(section, `load => ${module}`, why)
+  const explanation = 'because the node needs this module'
+  for (const { location } of noloads) editor.commentOut(location, explanation)
+  if (!isListed) editor.appendToSection(section, `load => ${module}`, explanation)
 }
 
-const modulesSection = (pbx: Pbx): Section | undefined =>
+const findModulesSection = (pbx: Pbx): Section | undefined =>
   pbx.readConf('modules.conf').sections.findLast(({ name }) => name.toLowerCase() === 'modules')
 
 const hasAutoload = (pbx: Pbx): boolean =>
-  isTrue(settingOf(pbx.readConf('modules.conf'), 'modules', 'autoload'))
+  isTrue(findSettingValue(pbx.readConf('modules.conf'), 'modules', 'autoload'))
 
-const linesFor = (pbx: Pbx, module: string, verb: RegExp): Variable[] =>
+const findModuleLines = (pbx: Pbx, module: string, verbPattern: RegExp): Variable[] =>
   variablesIn(pbx.readConf('modules.conf'), 'modules').filter(
     ({ name, value }) =>
-      verb.test(name) && value.toLowerCase().replace(/(\.so)?$/, '.so') === module,
+      verbPattern.test(name) && value.toLowerCase().replace(/(\.so)?$/, '.so') === module,
   )

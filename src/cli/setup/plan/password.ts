@@ -13,26 +13,27 @@ export interface PasswordPlan {
   readonly nodeSettings: readonly NodeSetting[]
 }
 
-const passwordFileOf = (node: NodeConf): string => join(dirname(node.file), 'asterisk.password')
+const passwordFileOf = (nodeConf: NodeConf): string =>
+  join(dirname(nodeConf.file), 'asterisk.password')
 
-export function planPassword(draft: Draft, node: NodeConf): PasswordPlan {
-  const { name, credentials } = node.settings
-  const file = passwordFileOf(node)
+export function planPassword(draft: Draft, nodeConf: NodeConf): PasswordPlan {
+  const { name, credentials } = nodeConf.settings
+  const file = passwordFileOf(nodeConf)
   const nodeSettings = [['password_file', file]] as const
-  if (node.isGenerated('password_file')) return { credentials, nodeSettings }
+  if (nodeConf.isGenerated('password_file')) return { credentials, nodeSettings }
 
-  const isNeeded = node.sharesCallTargets && credentials === undefined
-  if (!isNeeded || node.keyFile === undefined) return { credentials, nodeSettings: [] }
+  const isNeeded = nodeConf.sharesCallTargets && credentials === undefined
+  if (!isNeeded || nodeConf.keyFile === undefined) return { credentials, nodeSettings: [] }
 
   const password = randomBytes(18).toString('hex')
   const reason = 'a password, so that only the node can set call forwarding'
   // The node can read its cluster key, and other users cannot.
-  draft.write(file, `${password}\n`, reason, { secret: statSync(node.keyFile) })
+  draft.write(file, `${password}\n`, reason, { secretPermissions: statSync(nodeConf.keyFile) })
   return { credentials: { username: name, password }, nodeSettings }
 }
 
-export function planPasswordRemoval(draft: Draft, node: NodeConf): void {
-  if (node.isGenerated('password_file')) {
-    draft.write(passwordFileOf(node), undefined, 'remove the file')
+export function planPasswordRemoval(draft: Draft, nodeConf: NodeConf): void {
+  if (nodeConf.isGenerated('password_file')) {
+    draft.write(passwordFileOf(nodeConf), undefined, 'remove the file')
   }
 }

@@ -2,13 +2,13 @@
  * Pickup of a call that rings on another server with FreePBX. Only a trunk with the context
  * from-internal leads to such a server.
  */
-import type { Pickup } from '../inspect/freepbx.ts'
+import type { PickupFeature } from '../inspect/freepbx.ts'
 
 /**
  * A trunk has this time to answer. When it is over, the attempt ends on all servers that have
  * passed it on.
  */
-const attemptS = 5
+const attemptTimeoutS = 5
 
 /** How the dialplan finds the members of ring groups. A list goes stale when a group changes. */
 export type MemberMatch = 'pattern' | 'list'
@@ -17,22 +17,31 @@ export type MemberMatch = 'pattern' | 'list'
 export const membersContext = (name: string): string => `${name}-pickup-code`
 
 /** With a code of digits, the extension of a member can also be a number of another context. */
-export const canMatchMembers = ({ code }: Pickup): boolean => !/^\d+$/.test(code)
+export const canMatchMembers = ({ code }: PickupFeature): boolean => !/^\d+$/.test(code)
 
-export function pickupDialplan(name: string, pickup: Pickup, match: MemberMatch): string {
-  const members = match === 'pattern' ? memberPattern(name, pickup) : memberList(name, pickup)
-  const parts = [entry(name, pickup), canMatchMembers(pickup) && members, search(name, pickup.code)]
-  return parts.filter(Boolean).join('\n')
+export function formatPickupDialplan(
+  name: string,
+  pickup: PickupFeature,
+  match: MemberMatch,
+): string {
+  const members =
+    match === 'pattern' ? formatMemberPattern(name, pickup) : formatMemberList(name, pickup)
+  const blocks = [
+    formatEntryStep(name, pickup),
+    canMatchMembers(pickup) && members,
+    formatSearchContexts(name, pickup.code),
+  ]
+  return blocks.filter(Boolean).join('\n')
 }
 
 /**
  * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own
  * server is the same as before.
  */
-function entry(name: string, { code, hangupPriority }: Pickup): string {
+function formatEntryStep(name: string, { code, hangupPriority }: PickupFeature): string {
   return `; Picks up a call that rings on another server.
 [app-pickup]
-exten => _${code}X.,${hangupPriority},${gotoSearch(name, code)}
+exten => _${code}X.,${hangupPriority},${formatGotoSearch(name, code)}
 `
 }
 
@@ -41,9 +50,9 @@ exten => _${code}X.,${hangupPriority},${gotoSearch(name, code)}
  * step from the extension of a ring group, which is still checking the caller at that point. That
  * step runs as a subroutine, because `Pickup(600)` needs the call to keep its context.
  */
-function memberPattern(name: string, { code, hangupPriority }: Pickup): string {
+function formatMemberPattern(name: string, { code, hangupPriority }: PickupFeature): string {
   const pattern = `_${code}X.`
-  return `${membersHeader(name)}
+  return `${formatMembersHeader(name)}
 exten => ${pattern},${hangupPriority},Gosub(\${IF($["\${PICKUP_EXTEN}" = ""]?${name}-own-step:${name}-not-found)},\${EXTEN},${hangupPriority})
 
 ; FreePBX sets PICKUP_EXTEN just before it tries Pickup(). Until then, its own step runs.
@@ -53,21 +62,24 @@ exten => ${pattern},${hangupPriority + 1},Return()
 
 [${name}-not-found]
 exten => ${pattern},${hangupPriority},StackPop()
- same => n,${gotoSearch(name, code)}
+ same => n,${formatGotoSearch(name, code)}
 `
 }
 
 /** Exact lines take no step from any other extension. */
-function memberList(name: string, { code, hangupPriority, memberExtensions }: Pickup): string {
+function formatMemberList(
+  name: string,
+  { code, hangupPriority, memberExtensions }: PickupFeature,
+): string {
   if (memberExtensions.length === 0) return ''
 
   const lines = memberExtensions.map(
-    (extension) => `exten => ${extension},${hangupPriority},${gotoSearch(name, code)}\n`,
+    (extension) => `exten => ${extension},${hangupPriority},${formatGotoSearch(name, code)}\n`,
   )
-  return `${membersHeader(name)}\n${lines.join('')}`
+  return `${formatMembersHeader(name)}\n${lines.join('')}`
 }
 
-function membersHeader(name: string): string {
+function formatMembersHeader(name: string): string {
   return `; A member of a ring group has an exact extension in app-pickup, which hides the pattern. This context is searched before.
 [from-internal-custom]
 include => ${membersContext(name)}
@@ -75,7 +87,7 @@ include => ${membersContext(name)}
 [${membersContext(name)}]`
 }
 
-const gotoSearch = (name: string, code: string): string =>
+const formatGotoSearch = (name: string, code: string): string =>
   `Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
 
 /**
@@ -87,18 +99,18 @@ const gotoSearch = (name: string, code: string): string =>
  * It also keeps `Pickup(101)` of a second person from taking the trunk's channel. `Dial()` would make
  * that extension the caller ID of the channel, so its option `o` sets the number.
  */
-function search(name: string, code: string): string {
+function formatSearchContexts(name: string, code: string): string {
   const number = '${CUT(EXTEN,*,1)}'
   const trunk = '${CUT(EXTEN,*,2)}'
-  const passedAt = `GLOBAL(${name}_pickup_\${EXTEN})`
+  const forwardedAtVariable = `GLOBAL(${name}_pickup_\${EXTEN})`
   return `[${name}-pickup]
 exten => _X!,1,GotoIf($["\${EXTENSION_STATE(\${EXTEN}@${name}-lamps):0:4}" != "RING"]?end)
  same => n,Gosub(is-phone,1)
  same => n,GotoIf(\${GOSUB_RETVAL}?search)
 ; Another server asks. A head office passes that on to its branches, but only once, or the call would go round.
  same => n,GotoIf(\${DB_EXISTS(AMPUSER/\${EXTEN}/device)}?end)
- same => n,GotoIf($[\${EPOCH} - 0\${${passedAt}} <= ${attemptS}]?end)
- same => n(search),Set(${passedAt}=\${EPOCH})
+ same => n,GotoIf($[\${EPOCH} - 0\${${forwardedAtVariable}} <= ${attemptTimeoutS}]?end)
+ same => n(search),Set(${forwardedAtVariable}=\${EPOCH})
  same => n,Goto(${name}-pickup-trunks,\${EXTEN}*0,next)
  same => n(end),Hangup()
 
@@ -106,7 +118,7 @@ exten => is-phone,1,Set(LOCAL(device)=\${CUT(CHANNEL,-,1)})
  same => n,Return(\${DB_EXISTS(DEVICE/\${CUT(device,/,2)}/dial)})
 
 [${name}-pickup-trunks]
-exten => _X!,1,Dial(\${OUT_${trunk}}/${code}${number}\${OUT_${trunk}_SUFFIX},${attemptS},\${TRUNK_OPTIONS}o(${number}))
+exten => _X!,1,Dial(\${OUT_${trunk}}/${code}${number}\${OUT_${trunk}_SUFFIX},${attemptTimeoutS},\${TRUNK_OPTIONS}o(${number}))
  same => n(next),Gosub(after,1(${trunk}))
  same => n,GotoIf($["\${GOSUB_RETVAL}" != ""]?${number}*\${GOSUB_RETVAL},1)
  same => n,Hangup()

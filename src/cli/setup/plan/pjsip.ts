@@ -1,8 +1,8 @@
 /** Plans the endpoint of the node, and the publications in both directions. */
-import { pjsipConf, wizardConf } from '../../../asterisk/link/pjsip-conf.ts'
-import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import { formatPjsipConf, formatWizardConf } from '../../../asterisk/link/pjsip-conf.ts'
+import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import { checkSorcery } from '../check/prerequisites.ts'
-import { isReadFromFile, type ObjectType } from '../inspect/sorcery.ts'
+import { isReadFromFile, type SorceryObjectType } from '../inspect/sorcery.ts'
 import { generatedHeader } from '../marks.ts'
 import type { TransportPlan } from './addresses.ts'
 import type { ConfigEditor } from './config-editor.ts'
@@ -13,15 +13,19 @@ export function planPjsip(
   { transport, transportConf = '' }: TransportPlan,
 ): void {
   const hasEndpoint = planEndpoint(editor, settings, transport) === 'pjsip.conf'
-  const types: ObjectType[] = ['outbound-publish', 'inbound-publication', 'asterisk-publication']
-  const reasons = [`exchange states with the node at ${addressText(settings.sipListen)}`]
+  const types: SorceryObjectType[] = [
+    'outbound-publish',
+    'inbound-publication',
+    'asterisk-publication',
+  ]
+  const reasons = [`exchange states with the node at ${formatAddress(settings.sipListen)}`]
   if (transportConf !== '') {
     types.unshift('transport')
-    reasons.push(`by a new UDP transport at ${addressText(settings.asterisk)}`)
+    reasons.push(`by a new UDP transport at ${formatAddress(settings.asterisk)}`)
   }
   editor.findings.blockers.push(...checkSorcery(editor.pbx, types))
 
-  const content = pjsipConf(settings, { transport, hasEndpoint }) + transportConf
+  const content = formatPjsipConf(settings, { transport, hasEndpoint }) + transportConf
   const isSecret = hasEndpoint && settings.credentials !== undefined
   editor.writeGenerated('pjsip.conf', content, reasons.join(', '), { isSecret })
 }
@@ -37,11 +41,13 @@ function planEndpoint(
 ): 'pjsip.conf' | 'pjsip_wizard.conf' {
   const { pbx, findings } = editor
   const isSecret = settings.credentials !== undefined
-  const types: ObjectType[] = isSecret ? ['endpoint', 'identify', 'auth'] : ['endpoint', 'identify']
+  const types: SorceryObjectType[] = isSecret
+    ? ['endpoint', 'identify', 'auth']
+    : ['endpoint', 'identify']
   const needsWizard = types.some((type) => !isReadFromFile(pbx, type))
 
   if (needsWizard && pbx.running.modules.has('res_pjsip_config_wizard.so')) {
-    const content = generatedHeader + wizardConf(settings, transport)
+    const content = generatedHeader + formatWizardConf(settings, transport)
     const reason = 'the endpoint of the node, beside those of the database'
     editor.writeGenerated('pjsip_wizard.conf', content, reason, { isSecret })
     return 'pjsip_wizard.conf'

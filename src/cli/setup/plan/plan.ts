@@ -1,7 +1,7 @@
 /** What the setup would change on this server, and what it cannot. Planning changes only a draft. */
-import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
-import { dialplanFeatures } from '../../../asterisk/astdb/keys.ts'
-import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { dialplanFeaturesOf } from '../../../asterisk/astdb/keys.ts'
+import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { Draft } from '../../files/draft.ts'
 import { checkNextStart } from '../check/next-start.ts'
 import { checkPrerequisites } from '../check/prerequisites.ts'
@@ -12,7 +12,7 @@ import type { RunningAsterisk } from '../inspect/running-asterisk.ts'
 import { generatedHeader } from '../marks.ts'
 import { planAddresses } from './addresses.ts'
 import { planAdmission } from './admission.ts'
-import { ConfigEditor, type Findings } from './config-editor.ts'
+import { ConfigEditor, type PlanFindings } from './config-editor.ts'
 import { freepbxDevicesLocal, planFreepbx } from './freepbx.ts'
 import { planModules } from './modules.ts'
 import { planNodeSettings, planNodeSettingsRemoval, type NodeSetting } from './node-settings.ts'
@@ -20,10 +20,10 @@ import { planPassword, planPasswordRemoval } from './password.ts'
 import { planPjsip } from './pjsip.ts'
 import { planVoicemail } from './voicemail.ts'
 
-export interface Plan {
+export interface SetupPlan {
   readonly pbx: Pbx
   readonly draft: Draft
-  readonly findings: Findings
+  readonly findings: PlanFindings
   /** The settings of the node afterwards. */
   readonly settings: AsteriskSettings
   /** The modules that Asterisk must load. */
@@ -41,18 +41,18 @@ export interface PlanOptions {
 
 export async function planSetup(
   running: RunningAsterisk,
-  node: NodeConf,
-  { boundAddress, mailboxStorage = node.settings.mailboxStorage }: PlanOptions,
-): Promise<Plan> {
+  nodeConf: NodeConf,
+  { boundAddress, mailboxStorage = nodeConf.settings.mailboxStorage }: PlanOptions,
+): Promise<SetupPlan> {
   const editor = new ConfigEditor(running)
   const { pbx, draft, findings } = editor
   const pjsipBefore = pbx.readConf('pjsip.conf')
-  findings.blockers.push(...checkPrerequisites(pbx, node))
+  findings.blockers.push(...checkPrerequisites(pbx, nodeConf))
 
-  const { credentials, nodeSettings: passwordSettings } = planPassword(draft, node)
-  const { sipListen, asterisk, ...transport } = await planAddresses(editor, node, boundAddress)
-  const settings = { ...node.settings, credentials, sipListen, asterisk, mailboxStorage }
-  if (pbx.isFreepbx && node.chosenAt('devices_local') === undefined) {
+  const { credentials, nodeSettings: passwordSettings } = planPassword(draft, nodeConf)
+  const { sipListen, asterisk, ...transport } = await planAddresses(editor, nodeConf, boundAddress)
+  const settings = { ...nodeConf.settings, credentials, sipListen, asterisk, mailboxStorage }
+  if (pbx.isFreepbx && nodeConf.manualSourceOf('devices_local') === undefined) {
     settings.devicesLocal = new RegExp(freepbxDevicesLocal, 'i')
   }
 
@@ -62,14 +62,14 @@ export async function planSetup(
   const dialplanSettings = await planDialplan(editor, settings)
   const { isStorageUnknown, nodeSettings: voicemailSettings } = planVoicemail(
     editor,
-    node,
+    nodeConf,
     settings,
   )
 
-  planNodeSettings(draft, node, [
+  planNodeSettings(draft, nodeConf, [
     ['mode', 'bridge'],
-    ['asterisk', addressText(asterisk)],
-    ['sip_listen', addressText(sipListen)],
+    ['asterisk', formatAddress(asterisk)],
+    ['sip_listen', formatAddress(sipListen)],
     ...dialplanSettings,
     ...passwordSettings,
     ...voicemailSettings,
@@ -79,16 +79,16 @@ export async function planSetup(
   return { pbx, draft, findings, settings, modules, isStorageUnknown }
 }
 
-export function planUndo(running: RunningAsterisk, node: NodeConf): Plan {
+export function planUndo(running: RunningAsterisk, nodeConf: NodeConf): SetupPlan {
   const editor = new ConfigEditor(running)
   const { pbx, draft, findings } = editor
 
   editor.revertAll()
-  planNodeSettingsRemoval(draft, node)
-  planPasswordRemoval(draft, node)
+  planNodeSettingsRemoval(draft, nodeConf)
+  planPasswordRemoval(draft, nodeConf)
 
   findings.blockers.push(...draft.blockers)
-  return { pbx, draft, findings, settings: node.settings, modules: [], isStorageUnknown: false }
+  return { pbx, draft, findings, settings: nodeConf.settings, modules: [], isStorageUnknown: false }
 }
 
 /** A plain Asterisk needs a dialplan only for the setting `follow`. */
@@ -98,11 +98,15 @@ async function planDialplan(
 ): Promise<NodeSetting[]> {
   if (editor.pbx.isFreepbx) return planFreepbx(editor, await inspectFreepbx(), settings)
 
-  if (dialplanFeatures(settings).length === 0) {
+  if (dialplanFeaturesOf(settings).length === 0) {
     editor.removeGenerated('extensions.conf')
   } else {
     const reason = 'do not disturb and forwarding across servers'
-    editor.writeGenerated('extensions.conf', generatedHeader + astDbDialplan(settings), reason)
+    editor.writeGenerated(
+      'extensions.conf',
+      generatedHeader + formatAstDbDialplan(settings),
+      reason,
+    )
   }
   return []
 }

@@ -11,28 +11,30 @@ export interface VoicemailPlan {
 
 export function planVoicemail(
   { pbx, findings }: ConfigEditor,
-  node: NodeConf,
+  nodeConf: NodeConf,
   settings: AsteriskSettings,
 ): VoicemailPlan {
-  const isGenerated = node.isGenerated('mailbox_storage')
+  const isGenerated = nodeConf.isGenerated('mailbox_storage')
   if (!pbx.pollsMailboxes && !isGenerated) return { isStorageUnknown: false, nodeSettings: [] }
 
   const storage = settings.mailboxStorage === 'shared' ? 'shared' : 'separate'
-  const isStorageUnknown = !isGenerated && node.chosenAt('mailbox_storage') === undefined
+  const isStorageUnknown = !isGenerated && nodeConf.manualSourceOf('mailbox_storage') === undefined
   if (isStorageUnknown && storage === 'separate') {
     findings.notes.push(
       'Asterisk polls its mailboxes. If all servers read the same voicemail storage, change ' +
-        `mailbox_storage to shared in ${node.file}, and restart the node.`,
+        `mailbox_storage to shared in ${nodeConf.file}, and restart the node.`,
     )
   }
 
   const { majorVersion } = pbx.running
   const mayFlicker = majorVersion === undefined || majorVersion >= 17
   if (pbx.pollsMailboxes && storage === 'separate' && mayFlicker) {
-    const where = pbx.isFreepbx ? 'Settings > Voicemail Admin' : pbx.pathOf('voicemail.conf')
+    const settingLocation = pbx.isFreepbx
+      ? 'Settings > Voicemail Admin'
+      : pbx.pathOf('voicemail.conf')
     findings.notes.push(
       'From Asterisk 17 on, the MWI lamp of a mailbox that exists on two servers flickers at each ' +
-        `poll. Unless another program changes the spool, set pollmailboxes to no in ${where}.`,
+        `poll. Unless another program changes the spool, set pollmailboxes to no in ${settingLocation}.`,
     )
   }
   return { isStorageUnknown, nodeSettings: [['mailbox_storage', storage]] }

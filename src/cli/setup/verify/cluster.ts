@@ -1,5 +1,5 @@
 /** With which servers the restarted node shares its states, or why with none. */
-import type { ControlClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
 import type { Check, Member } from '../../../control/schemas.ts'
 import type { Condition } from '../../../model/condition.ts'
 import { pollUntil } from '../../wait.ts'
@@ -9,7 +9,7 @@ const discoveryTimeoutMs = 15_000
 
 export interface ClusterReport {
   /** The other live servers. */
-  readonly others: readonly Member[]
+  readonly otherMembers: readonly Member[]
   readonly check: Check
   readonly conditions: readonly Condition[]
   readonly isBehindFirewall: boolean
@@ -17,23 +17,23 @@ export interface ClusterReport {
 }
 
 /** Waits until the node has found the other servers. */
-export async function verifyCluster(client: ControlClient): Promise<ClusterReport> {
+export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
   await pollUntil(async () => {
-    report = await readCluster(client)
-    const { others, check } = report
-    return check.alarms.length > 0 || (others.length > 0 && check.agreed)
+    report = await readClusterReport(client)
+    const { otherMembers, check } = report
+    return check.alarms.length > 0 || (otherMembers.length > 0 && check.agreed)
   }, discoveryTimeoutMs)
   return report
 }
 
-export async function readCluster(client: ControlClient): Promise<ClusterReport> {
-  const others = (await client.members()).filter(({ status }) => status === 'alive')
+export async function readClusterReport(client: ApiClient): Promise<ClusterReport> {
+  const otherMembers = (await client.members()).filter(({ status }) => status === 'alive')
   const check = await client.check()
 
   // An alarm can begin during the check, so the members are read again.
   const alarms = (await client.members()).flatMap(({ alarmDetails = [] }) => alarmDetails)
   const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
   const { keyed, conditions = [] } = await client.node()
-  return { others, check, conditions, isBehindFirewall, hasKey: keyed }
+  return { otherMembers, check, conditions, isBehindFirewall, hasKey: keyed }
 }

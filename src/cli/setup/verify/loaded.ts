@@ -5,22 +5,22 @@ import {
   hasEndpoint,
   inspectAsterisk,
   isTruncated,
-  listedName,
+  listedNameOf,
 } from '../inspect/running-asterisk.ts'
 import { isOwnTransport } from '../plan/addresses.ts'
-import type { Plan } from '../plan/plan.ts'
+import type { SetupPlan } from '../plan/plan.ts'
 
 /** A message names at most this many objects. */
-const namesMax = 5
+const maxNamesShown = 5
 
 /** Returns the problems. */
-export async function verifyLoaded(plan: Plan): Promise<string[]> {
+export async function verifyLoaded(plan: SetupPlan): Promise<string[]> {
   const { pbx, settings, modules } = plan
   const before = pbx.running
   const after = await inspectAsterisk()
 
-  const failed = modules.find((module) => !after.modules.has(module))
-  if (failed !== undefined) return [`Asterisk cannot load ${failed}.`]
+  const failedModule = modules.find((module) => !after.modules.has(module))
+  if (failedModule !== undefined) return [`Asterisk cannot load ${failedModule}.`]
 
   const endpoints = await findMissingEndpoints(plan, new Set(after.endpoints))
   const transports = before.transports
@@ -32,35 +32,35 @@ export async function verifyLoaded(plan: Plan): Promise<string[]> {
     ...transports.map(({ name }) => `the transport ${name}`),
   ]
   if (missing.length === 0) return []
-  return [`After the reload, Asterisk does not have ${missing.slice(0, namesMax).join(', ')}.`]
+  return [`After the reload, Asterisk does not have ${missing.slice(0, maxNamesShown).join(', ')}.`]
 }
 
 async function findMissingEndpoints(
-  { pbx, settings }: Plan,
-  listed: ReadonlySet<string>,
+  { pbx, settings }: SetupPlan,
+  listedNames: ReadonlySet<string>,
 ): Promise<string[]> {
   const sections = sectionsOfType(pbx.readConf('pjsip.conf'), 'endpoint')
-  const fullNames = new Map(sections.map(({ name }) => [listedName(name), name]))
+  const fullNames = new Map(sections.map(({ name }) => [listedNameOf(name), name]))
 
   const missing: string[] = []
-  for (const name of new Set([...pbx.running.endpoints, listedName(settings.name)])) {
-    if (listed.has(name) || (await hasEndpoint(fullNames.get(name) ?? name))) continue
+  for (const name of new Set([...pbx.running.endpoints, listedNameOf(settings.name)])) {
+    if (listedNames.has(name) || (await hasEndpoint(fullNames.get(name) ?? name))) continue
     missing.push(name)
-    if (missing.length === namesMax) break
+    if (missing.length === maxNamesShown) break
   }
   return missing
 }
 
 /** A reload retains an endpoint whose section has an error, and only the log says so. */
-export function verifyEndpointSections({ pbx }: Plan, log: LogTail): string[] {
+export function verifyEndpointSections({ pbx }: SetupPlan, logTail: LogTail): string[] {
   const logLineOf = (name: string): string =>
     `object of type 'endpoint' with id '${name}${isTruncated(name) ? '' : "' from"}`
-  const retained = log.quote(pbx.running.endpoints.map(logLineOf))
-  if (retained.length === 0) return []
+  const retainedExcerpts = logTail.findExcerpts(pbx.running.endpoints.map(logLineOf))
+  if (retainedExcerpts.length === 0) return []
 
   return [
     'An endpoint would be gone after a restart of Asterisk: correct its section.',
-    ...retained,
-    ...log.quote(['at line']),
+    ...retainedExcerpts,
+    ...logTail.findExcerpts(['at line']),
   ]
 }

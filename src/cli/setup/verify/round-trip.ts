@@ -1,15 +1,15 @@
 /** Whether a state goes from the restarted node to Asterisk and back. */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
-import { withoutAdvice } from '../../../asterisk/problems.ts'
-import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
-import type { ControlClient } from '../../../control/client/client.ts'
+import { stripRemedies } from '../../../asterisk/problems.ts'
+import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import type { ApiClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 import { pollUntil } from '../../wait.ts'
 
-export interface Timeouts {
+export interface RoundTripTimeouts {
   readonly timeoutMs: number
   /** After this time, a refusal by Asterisk is final. */
-  readonly refusedMs: number
+  readonly refusalTimeoutMs: number
 }
 
 interface Observation {
@@ -19,28 +19,31 @@ interface Observation {
 
 /** Waits for the round trip. Returns the problems if there is none. */
 export async function verifyRoundTrip(
-  client: ControlClient,
+  client: ApiClient,
   settings: AsteriskSettings,
-  { timeoutMs, refusedMs }: Timeouts,
+  { timeoutMs, refusalTimeoutMs }: RoundTripTimeouts,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
-  const refusalDeadline = Date.now() + refusedMs
-  let last: Observation = { problems: [] }
+  const refusalDeadline = Date.now() + refusalTimeoutMs
+  let lastObservation: Observation = { problems: [] }
 
   const isDecided = async (): Promise<boolean> => {
-    last = await observe(client, settings)
-    return last.problems.length === 0 || (last.isRefused === true && Date.now() > refusalDeadline)
+    lastObservation = await observeBridge(client, settings)
+    return (
+      lastObservation.problems.length === 0 ||
+      (lastObservation.isRefused === true && Date.now() > refusalDeadline)
+    )
   }
   await pollUntil(isDecided, timeoutMs, signal)
-  return last.problems.map(withoutAdvice)
+  return lastObservation.problems.map(stripRemedies)
 }
 
-async function observe(client: ControlClient, settings: AsteriskSettings): Promise<Observation> {
+async function observeBridge(client: ApiClient, settings: AsteriskSettings): Promise<Observation> {
   try {
     const { sipListen, problems, link, roundTrip } = await client.asterisk<BridgeStatus>()
-    const planned = addressText(settings.sipListen)
-    if (sipListen !== planned) {
-      return { problems: [`The node listens at ${sipListen}, and not at ${planned}.`] }
+    const plannedAddress = formatAddress(settings.sipListen)
+    if (sipListen !== plannedAddress) {
+      return { problems: [`The node listens at ${sipListen}, and not at ${plannedAddress}.`] }
     }
     if (problems.length > 0) return { problems, isRefused: link === 'refused' }
     return { problems: roundTrip ? [] : ['Asterisk has not reported its states.'] }

@@ -1,7 +1,7 @@
 /** Where a member can be dialled, and how the attempts and its connections have gone. */
 
 /** A series of attempts to connect with a member or an address. */
-export interface Attempts {
+export interface DialAttempts {
   /** Undefined before the first attempt. */
   nextAt: number | undefined
   /** How many in a row have failed. */
@@ -9,7 +9,7 @@ export interface Attempts {
 }
 
 /** A time in which discovery has found a member regularly. */
-export interface Sightings {
+export interface DiscoveryPeriod {
   readonly firstAt: number
   readonly lastAt: number
 }
@@ -20,8 +20,8 @@ export class Contact {
    */
   addresses: readonly string[] = []
   /** When discovery or a dial found it last. */
-  foundAt = 0
-  sightings: Sightings | undefined
+  lastFoundAt = 0
+  discoveryPeriod: DiscoveryPeriod | undefined
   /** When its last connection closed, or when it was listed. */
   disconnectedAt: number
   /** The address from which that connection came, without a port. */
@@ -29,7 +29,7 @@ export class Contact {
   /** How many connections it has had since a sync with it was completed. */
   connectionsWithoutSync = 0
   /** The attempts since `lostAt`. */
-  attempts: Attempts = { nextAt: undefined, failures: 0 }
+  attempts: DialAttempts = { nextAt: undefined, failures: 0 }
 
   constructor(listedAt: number) {
     this.disconnectedAt = listedAt
@@ -37,22 +37,22 @@ export class Contact {
 
   /** When its last connection closed, or when discovery began to find it again. */
   get lostAt(): number {
-    return Math.max(this.disconnectedAt, this.sightings?.firstAt ?? 0)
+    return Math.max(this.disconnectedAt, this.discoveryPeriod?.firstAt ?? 0)
   }
 
-  noteClose(now: number): void {
+  recordDisconnect(now: number): void {
     const { lostAt } = this
     this.disconnectedAt = now
-    this.#restartAttemptsAfter(lostAt)
+    this.#resetAttemptsIfLostSince(lostAt)
   }
 
-  noteSightings(sightings: Sightings): void {
+  recordDiscovery(discoveryPeriod: DiscoveryPeriod): void {
     const { lostAt } = this
-    this.sightings = sightings
-    this.#restartAttemptsAfter(lostAt)
+    this.discoveryPeriod = discoveryPeriod
+    this.#resetAttemptsIfLostSince(lostAt)
   }
 
-  #restartAttemptsAfter(earlierLostAt: number): void {
-    if (this.lostAt > earlierLostAt) this.attempts = { nextAt: undefined, failures: 0 }
+  #resetAttemptsIfLostSince(previousLostAt: number): void {
+    if (this.lostAt > previousLostAt) this.attempts = { nextAt: undefined, failures: 0 }
   }
 }

@@ -1,24 +1,24 @@
 /** Finds out why this node has no connection with others, or one that carries no states. */
 import type { Clock } from '../../environment.ts'
-import { elsewhereFirst, hostOf, isLoopback } from '../../network/address.ts'
+import { sortRemoteFirst, hostOf, isLoopback } from '../../network/address.ts'
 import type { Network, ConnectFailure } from '../../network/network.ts'
 import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
 import type { Dialler } from './dialler.ts'
 
 /** A node is alone for this long before it gives causes. Two servers need a second to meet. */
-const aloneMs = 6000
+const isolationDelayMs = 6000
 
 /** A cause is over if it has not recurred for this time. No pause between dials is longer. */
-const forgetMs = 60_000
+const failureExpiryMs = 60_000
 
-const failuresMax = 20
+const maxRecordedFailures = 20
 
 /** A member is stalled after this many connections in a row close before their first sync. */
-const failedSyncsMax = 2
+const stalledConnectionThreshold = 2
 
 /** Why this node is alone. */
-export type Cause =
+export type IsolationCause =
   | ConnectFailure
   /** Discovery finds a server at this address, and no dial reaches it. */
   | { readonly kind: 'firewall'; readonly address: string }
@@ -29,13 +29,13 @@ export type Cause =
 
 export type Isolation =
   | { readonly kind: 'none' }
-  | { readonly kind: 'alone'; readonly causes: readonly Cause[] }
+  | { readonly kind: 'alone'; readonly causes: readonly IsolationCause[] }
   /** There is no sign of any other server, so this one may be the only one. */
   | { readonly kind: 'unheard'; readonly isOffline: boolean }
 
-export interface DiagnosisOptions {
+export interface ConnectivityDiagnosisOptions {
   readonly memberlist: Memberlist
-  readonly dialler: Pick<Dialler, 'seeds' | 'unreachable'>
+  readonly dialler: Pick<Dialler, 'seeds' | 'unreachableMembers'>
   readonly network: Pick<Network, 'addresses'>
   readonly clock: Clock
   /** Whether this node looks for others on the local network. */
@@ -46,60 +46,64 @@ export interface DiagnosisOptions {
   readonly farTimeoutMs: number
 }
 
-interface Noted {
+interface RecordedFailure {
   readonly failure: ConnectFailure
-  readonly at: number
+  readonly recordedAt: number
 }
 
-export class Diagnosis {
+export class ConnectivityDiagnosis {
   /** By kind and host. */
-  readonly #noted = new Map<string, Noted>()
+  readonly #recordedFailures = new Map<string, RecordedFailure>()
   /** When another member was live last. */
-  #metAt: number
+  #lastPeerLiveAt: number
 
-  constructor(private readonly options: DiagnosisOptions) {
-    this.#metAt = options.clock.now() + options.farTimeoutMs
+  constructor(private readonly options: ConnectivityDiagnosisOptions) {
+    this.#lastPeerLiveAt = options.clock.now() + options.farTimeoutMs
   }
 
-  onObstacle(failure: ConnectFailure): void {
+  onConnectFailure(failure: ConnectFailure): void {
     const id = `${failure.kind} ${failure.host}`
-    const known = this.#noted.get(id)?.failure
-    if (known === undefined && this.#noted.size >= failuresMax) return
+    const previous = this.#recordedFailures.get(id)?.failure
+    if (previous === undefined && this.#recordedFailures.size >= maxRecordedFailures) return
 
     // Only some packets of a server tell the name of its cluster.
     const isLessExact = failure.kind === 'cluster-name' && failure.cluster === undefined
-    const kept = isLessExact ? (known ?? failure) : failure
-    this.#noted.set(id, { failure: kept, at: this.options.clock.now() })
+    const mostExact = isLessExact ? (previous ?? failure) : failure
+    this.#recordedFailures.set(id, { failure: mostExact, recordedAt: this.options.clock.now() })
   }
 
   /** Call it once for each heartbeat. */
   tick(): void {
     const { memberlist, clock } = this.options
     const now = clock.now()
-    if (memberlist.live().length > 1) this.#metAt = now
-    if (now < this.#metAt + aloneMs) return
+    if (memberlist.live().length > 1) this.#lastPeerLiveAt = now
+    if (now < this.#lastPeerLiveAt + isolationDelayMs) return
 
-    for (const [id, noted] of this.#noted) if (!this.#isCurrent(noted, now)) this.#noted.delete(id)
+    for (const [id, recorded] of this.#recordedFailures) {
+      if (!this.#isCurrent(recorded, now)) this.#recordedFailures.delete(id)
+    }
   }
 
   /** The members whose connections open, and close again before a sync is complete. */
-  stalled(): Member[] {
+  stalledMembers(): Member[] {
     const now = this.options.clock.now()
     return this.options.memberlist.others().filter(({ contact, isConnected }) => {
       const failedCount = contact.connectionsWithoutSync - (isConnected ? 1 : 0)
-      const isRecent = isConnected || now < contact.disconnectedAt + forgetMs
-      return failedCount >= failedSyncsMax && isRecent
+      const isRecent = isConnected || now < contact.disconnectedAt + failureExpiryMs
+      return failedCount >= stalledConnectionThreshold && isRecent
     })
   }
 
   isolation(): Isolation {
     const { memberlist, dialler, network, clock, isSearching } = this.options
     const now = clock.now()
-    if (memberlist.live().length > 1 || now < this.#metAt + aloneMs) return { kind: 'none' }
+    if (memberlist.live().length > 1 || now < this.#lastPeerLiveAt + isolationDelayMs) {
+      return { kind: 'none' }
+    }
 
-    const own = network.addresses()
-    const isOffline = isSearching && own.every(isLoopback)
-    const causes = this.#causes(own, now)
+    const ownAddresses = network.addresses()
+    const isOffline = isSearching && ownAddresses.every(isLoopback)
+    const causes = this.#findCauses(ownAddresses, now)
     if (causes.length > 0) {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
     }
@@ -109,22 +113,22 @@ export class Diagnosis {
     return isSearching && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
 
-  #causes(own: readonly string[], now: number): Cause[] {
+  #findCauses(ownAddresses: readonly string[], now: number): IsolationCause[] {
     const { memberlist, dialler } = this.options
-    const failures = this.#failures(now)
+    const failures = this.#relevantFailures(now)
     const isExplained = (address: string): boolean =>
       failures.some(({ host }) => host === hostOf(address))
 
-    const unreachable = dialler.unreachable().map(({ contact }) => contact.addresses)
+    const unreachable = dialler.unreachableMembers().map(({ contact }) => contact.addresses)
     const firewalls = unreachable
       .filter((addresses) => !addresses.some(isExplained))
-      .flatMap((addresses) => firewallAt(addresses, own))
+      .flatMap((addresses) => firewallCauseOf(addresses, ownAddresses))
 
     // A server that said goodbye needs no explanation.
     const hasGoodbye = memberlist.others().some(({ status }) => status === 'left')
     const unanswered = (hasGoodbye ? [] : dialler.seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
-      .map((address): Cause => ({ kind: 'unanswered', address }))
+      .map((address): IsolationCause => ({ kind: 'unanswered', address }))
 
     return [...failures, ...firewalls, ...unanswered]
   }
@@ -133,28 +137,34 @@ export class Diagnosis {
    * Servers of other clusters explain nothing when those of this one have stopped. But one of these
    * can have been set up again, with another key.
    */
-  #failures(now: number): ConnectFailure[] {
+  #relevantFailures(now: number): ConnectFailure[] {
     const others = this.options.memberlist.others()
     const hosts = others.flatMap(({ description }) => description?.addresses ?? []).map(hostOf)
 
-    return [...this.#noted.values()]
-      .filter((noted) => this.#isCurrent(noted, now))
+    return [...this.#recordedFailures.values()]
+      .filter((recorded) => this.#isCurrent(recorded, now))
       .map(({ failure }) => failure)
       .filter(
         ({ kind, host }) => kind === 'port-taken' || hosts.length === 0 || hosts.includes(host),
       )
   }
 
-  #isCurrent({ failure, at }: Noted, now: number): boolean {
-    return failure.kind === 'port-taken' || at >= Math.max(this.#metAt, now - forgetMs)
+  #isCurrent({ failure, recordedAt }: RecordedFailure, now: number): boolean {
+    return (
+      failure.kind === 'port-taken' ||
+      recordedAt >= Math.max(this.#lastPeerLiveAt, now - failureExpiryMs)
+    )
   }
 }
 
 /**
  * Discovery reports the addresses of a server in changing order, and the cause must stay the same.
  */
-function firewallAt(addresses: readonly string[], own: readonly string[]): Cause[] {
+function firewallCauseOf(
+  addresses: readonly string[],
+  ownAddresses: readonly string[],
+): IsolationCause[] {
   const sorted = addresses.toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-  const [address] = elsewhereFirst(sorted, own)
+  const [address] = sortRemoteFirst(sorted, ownAddresses)
   return address === undefined ? [] : [{ kind: 'firewall', address }]
 }

@@ -1,22 +1,22 @@
 /** The dials that are under way, and how long an attempt waits for its address to respond. */
 import type { Clock } from '../../environment.ts'
-import { handshakeTrips, limits } from '../../network/limits.ts'
+import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import type { Link } from '../liveness/link.ts'
-import type { Attempts } from './contact.ts'
+import type { DialAttempts } from './contact.ts'
 
 /** The shortest and the longest pause between two attempts to connect. */
-export const pauseMs = { min: 1000, max: 30_000 } as const
+export const retryDelayMs = { min: 1000, max: 30_000 } as const
 
 /** One in this many attempts is long enough for the slowest link. */
-export const attemptsPerLong = { unknown: 2, far: 4, near: 8 } as const
+export const longAttemptPeriod = { unknown: 2, far: 4, near: 8 } as const
 
 /** More simultaneous handshakes of one kind would only slow each other down. */
-const dialsMax = 4
+const maxConcurrentDials = 4
 
 /** A handshake gets two spare round trips, since its estimate comes from a single one. */
-const handshakeTripsMax = handshakeTrips + 2
+const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 
 export interface Dial {
   /** Each kind has its own limit, because behind NAT only the user's addresses lead anywhere. */
@@ -24,17 +24,17 @@ export interface Dial {
   readonly addresses: readonly string[]
   /** Undefined if any peer may answer. */
   readonly peer: string | undefined
-  readonly responseMs: number
+  readonly responseTimeoutMs: number
 }
 
-interface Progress {
-  readonly beganAt: number
+interface DialProgress {
+  readonly startedAt: number
   /** How long its address took to respond. Undefined until then. */
   roundTripMs: number | undefined
 }
 
-export class Dials {
-  readonly #underWay = new Map<Dial, Progress>()
+export class PendingDials {
+  readonly #inProgress = new Map<Dial, DialProgress>()
 
   constructor(
     private readonly network: Pick<Network, 'dial' | 'isArriving'>,
@@ -43,12 +43,14 @@ export class Dials {
   ) {}
 
   hasRoomFor(kind: Dial['kind']): boolean {
-    return [...this.#underWay.keys()].filter((dial) => dial.kind === kind).length < dialsMax
+    return (
+      [...this.#inProgress.keys()].filter((dial) => dial.kind === kind).length < maxConcurrentDials
+    )
   }
 
   /** Two simultaneous dials of one peer would make two connections. */
-  isUnderWay({ addresses, peer }: Dial): boolean {
-    return [...this.#underWay.keys()].some((other) => {
+  isInProgress({ addresses, peer }: Dial): boolean {
+    return [...this.#inProgress.keys()].some((other) => {
       // Different peers can have a common address, such as that of Docker's bridge.
       if (peer !== undefined && other.peer !== undefined) return peer === other.peer
       return other.addresses.some((address) => addresses.includes(address))
@@ -56,7 +58,7 @@ export class Dials {
   }
 
   /** Whether the other side has dialled first. */
-  isArriving({ addresses }: Dial): boolean {
+  hasInboundDial({ addresses }: Dial): boolean {
     return addresses.some((address) => this.network.isArriving?.(address))
   }
 
@@ -64,8 +66,9 @@ export class Dials {
    * A dial of a seed that lasts longer than its address may take to respond is in its handshake.
    */
   isInHandshake(seedAddress: string): boolean {
-    return this.#ofSeed(seedAddress).some(
-      ([{ responseMs }, { beganAt }]) => this.clock.now() > beganAt + responseMs + pauseMs.min,
+    return this.#dialsOfSeed(seedAddress).some(
+      ([{ responseTimeoutMs }, { startedAt }]) =>
+        this.clock.now() > startedAt + responseTimeoutMs + retryDelayMs.min,
     )
   }
 
@@ -74,38 +77,43 @@ export class Dials {
    * gets `minMs` from the start of its dial, and more on a slow link.
    */
   expectsHandshake(seedAddress: string, minMs: number): boolean {
-    return this.#ofSeed(seedAddress).some(
-      ([, { beganAt, roundTripMs }]) =>
+    return this.#dialsOfSeed(seedAddress).some(
+      ([, { startedAt, roundTripMs }]) =>
         roundTripMs !== undefined &&
-        this.clock.now() < beganAt + Math.max(minMs, handshakeTripsMax * roundTripMs),
+        this.clock.now() < startedAt + Math.max(minMs, maxHandshakeRoundTrips * roundTripMs),
     )
   }
 
-  #ofSeed(address: string): [Dial, Progress][] {
-    return [...this.#underWay].filter(
+  #dialsOfSeed(address: string): [Dial, DialProgress][] {
+    return [...this.#inProgress].filter(
       ([{ addresses, peer }]) => peer === undefined && addresses.includes(address),
     )
   }
 
   /** Resolves with the peer that is connected then. */
   async run(dial: Dial, now: number): Promise<string | undefined> {
-    const progress: Progress = { beganAt: now, roundTripMs: undefined }
-    this.#underWay.set(dial, progress)
-    const connected = await this.network.dial(dial.addresses, dial.peer, dial.responseMs, () => {
-      progress.roundTripMs = this.clock.now() - now
-    })
-    this.#underWay.delete(dial)
-    this.telemetry.onDial(connected === undefined ? 'failed' : 'connected')
-    return connected
+    const progress: DialProgress = { startedAt: now, roundTripMs: undefined }
+    this.#inProgress.set(dial, progress)
+    const connectedPeer = await this.network.dial(
+      dial.addresses,
+      dial.peer,
+      dial.responseTimeoutMs,
+      () => {
+        progress.roundTripMs = this.clock.now() - now
+      },
+    )
+    this.#inProgress.delete(dial)
+    this.telemetry.onDial(connectedPeer === undefined ? 'failed' : 'connected')
+    return connectedPeer
   }
 }
 
 /** Most attempts are short, because a long one delays the next. */
-export function responseMsOf(link: Link | undefined, { failures }: Attempts): number {
-  let period: number = attemptsPerLong.unknown
-  if (link !== undefined) period = link.isNear ? attemptsPerLong.near : attemptsPerLong.far
+export function responseTimeoutMsOf(link: Link | undefined, { failures }: DialAttempts): number {
+  let period: number = longAttemptPeriod.unknown
+  if (link !== undefined) period = link.isNear ? longAttemptPeriod.near : longAttemptPeriod.far
 
   const isLong = (failures + 1) % period === 0
-  const roundTripMs = isLong ? limits.slowestMs : (link?.roundTripMs ?? 0)
-  return limits.responseMs(Math.min(limits.slowestMs, roundTripMs))
+  const roundTripMs = isLong ? limits.maxRoundTripMs : (link?.roundTripMs ?? 0)
+  return limits.responseTimeoutMs(Math.min(limits.maxRoundTripMs, roundTripMs))
 }

@@ -2,25 +2,25 @@
  * Addresses at which any peer may answer: the option `peers`, with DNS, and those of the roster.
  */
 import type { Clock } from '../../environment.ts'
-import { isName } from '../../network/address.ts'
+import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
-import type { Attempts } from './contact.ts'
-import { attemptsPerLong, type Dials } from './dials.ts'
+import type { DialAttempts } from './contact.ts'
+import { longAttemptPeriod, type PendingDials } from './dials.ts'
 
 /**
  * A name is looked up again after this time. That is soon while this node is alone or an address
  * fails, because servers can have come or moved.
  */
-const lookUpMs = { soon: 3000, usual: 30_000 }
+const lookupIntervalMs = { fast: 3000, normal: 30_000 }
 
 /** A name server that works answers within this time, also across a WAN link. */
-const answerMs = 1500
+const dnsTimeoutMs = 1500
 
 /** Unless its link is slow, a node completes a handshake in this time. A frozen one only accepts TCP. */
-export const handshakeMs = 5500
+export const handshakeTimeoutMs = 5500
 
-export interface Seed extends Attempts {
+export interface Seed extends DialAttempts {
   readonly address: string
   readonly addedAt: number
   /** `configured` if the user gave the address, or a name that has it. */
@@ -29,12 +29,12 @@ export interface Seed extends Attempts {
   /** The peer that answered there last. */
   peer: string | undefined
   /** Until then the first messages of that peer can be on their way. */
-  opensUntil: number
+  connectingUntil: number
 }
 
 /** A host name that the user gave. */
-interface Name {
-  readonly givenAt: number
+interface DnsName {
+  readonly configuredAt: number
   /** Undefined until the first look-up has ended. */
   addresses: readonly string[] | undefined
   /** When the last look-up ended. Infinite during one. */
@@ -44,12 +44,12 @@ interface Name {
 export class Seeds {
   #configured: readonly string[] = []
   #remembered: readonly string[] = []
-  #names = new Map<string, Name>()
+  #dnsNames = new Map<string, DnsName>()
   #all: readonly Seed[] = []
 
   constructor(
     private readonly network: Pick<Network, 'lookUp'>,
-    private readonly dials: Dials,
+    private readonly dials: PendingDials,
     private readonly clock: Clock,
     private readonly telemetry: Telemetry,
   ) {}
@@ -60,18 +60,20 @@ export class Seeds {
 
   /** The configured names without an address, and the addresses at which no server answers. */
   get unanswered(): string[] {
-    return [...new Set(this.#configured)].flatMap((given) => {
-      if (this.#addressesOf(given)?.length === 0) return given
-      const silent = this.#seedsOf(given).filter((seed) => this.#isUnanswered(seed))
-      return silent.map(({ address }) => address)
+    return [...new Set(this.#configured)].flatMap((configuredAddress) => {
+      if (this.#addressesOf(configuredAddress)?.length === 0) return configuredAddress
+      const unansweredSeeds = this.#seedsOf(configuredAddress).filter((seed) =>
+        this.#isUnanswered(seed),
+      )
+      return unansweredSeeds.map(({ address }) => address)
     })
   }
 
   /** Whether a configured server can still turn out to be there, behind a slow link or slow DNS. */
   get isConnecting(): boolean {
-    const isOpening = (seed: Seed): boolean =>
-      seed.peer === undefined ? !this.#isUnanswered(seed) : this.clock.now() < seed.opensUntil
-    return this.#unresolved().length > 0 || this.#hasConfigured(isOpening)
+    const isSeedConnecting = (seed: Seed): boolean =>
+      seed.peer === undefined ? !this.#isUnanswered(seed) : this.clock.now() < seed.connectingUntil
+    return this.#unresolvedNames().length > 0 || this.#hasConfiguredSeed(isSeedConnecting)
   }
 
   /**
@@ -80,99 +82,125 @@ export class Seeds {
    * address, a frozen node or a silent name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
-    const isOpening = ({ address, peer, failures, addedAt, opensUntil }: Seed): boolean => {
-      if (peer !== undefined) return !neighbours.includes(peer) && this.clock.now() < opensUntil
-      if (failures > 0) return this.dials.expectsHandshake(address, handshakeMs)
+    const isSeedConnecting = ({
+      address,
+      peer,
+      failures,
+      addedAt,
+      connectingUntil,
+    }: Seed): boolean => {
+      if (peer !== undefined)
+        return !neighbours.includes(peer) && this.clock.now() < connectingUntil
+      if (failures > 0) return this.dials.expectsHandshake(address, handshakeTimeoutMs)
 
       // A first dial can wait for a free slot. Its time counts from when the seed was added, or a
       // frozen server at the end of a long list would delay the start by that wait.
-      return this.clock.now() < addedAt + handshakeMs || this.dials.expectsHandshake(address, 0)
+      return (
+        this.clock.now() < addedAt + handshakeTimeoutMs || this.dials.expectsHandshake(address, 0)
+      )
     }
-    const isNew = ({ givenAt }: Name): boolean => this.clock.now() < givenAt + answerMs
-    return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
+    const isNew = ({ configuredAt }: DnsName): boolean =>
+      this.clock.now() < configuredAt + dnsTimeoutMs
+    return this.#unresolvedNames().some(isNew) || this.#hasConfiguredSeed(isSeedConnecting)
   }
 
   replace(configured: readonly string[], remembered: readonly string[]): void {
     this.#configured = configured
     this.#remembered = remembered
 
-    const hostNames = this.network.lookUp === undefined ? [] : configured.filter(isName)
-    const newName = (): Name => ({
-      givenAt: this.clock.now(),
+    const hostNames = this.network.lookUp === undefined ? [] : configured.filter(isDnsAddress)
+    const createDnsName = (): DnsName => ({
+      configuredAt: this.clock.now(),
       addresses: undefined,
       lookedUpAt: Number.NEGATIVE_INFINITY,
     })
-    this.#names = new Map(hostNames.map((given) => [given, this.#names.get(given) ?? newName()]))
-    this.#rebuild()
+    this.#dnsNames = new Map(
+      hostNames.map((configuredAddress) => [
+        configuredAddress,
+        this.#dnsNames.get(configuredAddress) ?? createDnsName(),
+      ]),
+    )
+    this.#rebuildSeeds()
   }
 
   /** Begins the look-ups that are due. Each promise resolves when the seeds have its result. */
-  lookUpDue(now: number, isAlone: boolean): Promise<void>[] {
-    const due = [...this.#names].filter(([given, name]) => now >= this.#dueAt(given, name, isAlone))
-    return due.map(([given, name]) => this.#lookUp(given, name))
+  startDueLookups(now: number, isAlone: boolean): Promise<void>[] {
+    const due = [...this.#dnsNames].filter(
+      ([configuredAddress, name]) => now >= this.#lookupDueAt(configuredAddress, name, isAlone),
+    )
+    return due.map(([configuredAddress, name]) => this.#lookUp(configuredAddress, name))
   }
 
-  nextLookUpAt(isAlone: boolean): number {
-    return Math.min(...[...this.#names].map(([given, name]) => this.#dueAt(given, name, isAlone)))
+  nextLookupAt(isAlone: boolean): number {
+    return Math.min(
+      ...[...this.#dnsNames].map(([configuredAddress, name]) =>
+        this.#lookupDueAt(configuredAddress, name, isAlone),
+      ),
+    )
   }
 
-  #dueAt(given: string, { lookedUpAt }: Name, isAlone: boolean): number {
-    const isSoon = isAlone || this.#seedsOf(given).some(({ failures }) => failures > 0)
-    return lookedUpAt + (isSoon ? lookUpMs.soon : lookUpMs.usual)
+  #lookupDueAt(configuredAddress: string, { lookedUpAt }: DnsName, isAlone: boolean): number {
+    const needsFastRetry =
+      isAlone || this.#seedsOf(configuredAddress).some(({ failures }) => failures > 0)
+    return lookedUpAt + (needsFastRetry ? lookupIntervalMs.fast : lookupIntervalMs.normal)
   }
 
-  async #lookUp(given: string, name: Name): Promise<void> {
+  async #lookUp(configuredAddress: string, name: DnsName): Promise<void> {
     name.lookedUpAt = Number.POSITIVE_INFINITY
     try {
-      name.addresses = await this.network.lookUp?.(given)
+      name.addresses = await this.network.lookUp?.(configuredAddress)
     } catch (error) {
       // The old addresses stay when the name server fails.
-      this.telemetry.onFailure(`the DNS lookup of ${given}`, error)
+      this.telemetry.onFailure(`the DNS lookup of ${configuredAddress}`, error)
       name.addresses ??= []
     }
     name.lookedUpAt = this.clock.now()
-    this.#rebuild()
+    this.#rebuildSeeds()
   }
 
   /** An address that stays a seed keeps its attempts. */
-  #rebuild(): void {
-    const configured = new Set(this.#configured.flatMap((given) => this.#addressesOf(given) ?? []))
-    const before = new Map(this.#all.map((seed) => [seed.address, seed]))
+  #rebuildSeeds(): void {
+    const configured = new Set(
+      this.#configured.flatMap((configuredAddress) => this.#addressesOf(configuredAddress) ?? []),
+    )
+    const previousSeeds = new Map(this.#all.map((seed) => [seed.address, seed]))
 
     this.#all = [...new Set([...configured, ...this.#remembered])].map((address) => {
-      const seed = before.get(address) ?? newSeed(address, this.clock.now())
+      const seed = previousSeeds.get(address) ?? createSeed(address, this.clock.now())
       seed.kind = configured.has(address) ? 'configured' : 'remembered'
       return seed
     })
   }
 
   /** Undefined for a name whose first look-up has not ended. */
-  #addressesOf(given: string): readonly string[] | undefined {
-    const name = this.#names.get(given)
-    return name === undefined ? [given] : name.addresses
+  #addressesOf(configuredAddress: string): readonly string[] | undefined {
+    const name = this.#dnsNames.get(configuredAddress)
+    return name === undefined ? [configuredAddress] : name.addresses
   }
 
   /** The names whose first look-up has not ended. */
-  #unresolved(): Name[] {
-    return [...this.#names.values()].filter(({ addresses }) => addresses === undefined)
+  #unresolvedNames(): DnsName[] {
+    return [...this.#dnsNames.values()].filter(({ addresses }) => addresses === undefined)
   }
 
-  #hasConfigured(matches: (seed: Seed) => boolean): boolean {
-    return this.#configured.some((given) => this.#seedsOf(given).some(matches))
+  #hasConfiguredSeed(matches: (seed: Seed) => boolean): boolean {
+    return this.#configured.some((configuredAddress) =>
+      this.#seedsOf(configuredAddress).some(matches),
+    )
   }
 
-  #seedsOf(given: string): Seed[] {
-    const addresses = this.#addressesOf(given) ?? []
+  #seedsOf(configuredAddress: string): Seed[] {
+    const addresses = this.#addressesOf(configuredAddress) ?? []
     return this.#all.filter(({ address }) => addresses.includes(address))
   }
 
   /** Whether the address has had time for the slowest link. */
   #isUnanswered({ address, failures }: Seed): boolean {
-    return failures >= attemptsPerLong.unknown && !this.dials.isInHandshake(address)
+    return failures >= longAttemptPeriod.unknown && !this.dials.isInHandshake(address)
   }
 }
 
-function newSeed(address: string, addedAt: number): Seed {
+function createSeed(address: string, addedAt: number): Seed {
   return {
     address,
     addedAt,
@@ -180,6 +208,6 @@ function newSeed(address: string, addedAt: number): Seed {
     nextAt: 0,
     failures: 0,
     peer: undefined,
-    opensUntil: 0,
+    connectingUntil: 0,
   }
 }

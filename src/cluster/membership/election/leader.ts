@@ -5,7 +5,7 @@ import type { DescribedMember } from '../member.ts'
 /**
  * One node of a pair has this much more than half a vote, so that a partition cannot end in a tie.
  */
-const tieBreak = 1 / 1024
+const tieBreakVote = 1 / 1024
 
 /** Undefined unless the live publishers are a majority of `serverCount`. */
 export function leaderOf(
@@ -18,32 +18,32 @@ export function leaderOf(
   )
 
   const voters = publishers.filter(({ status }) => status === 'alive')
-  if (serverCount > 1 && 2 * votesOf(voters) <= serverCount) return undefined
+  if (serverCount > 1 && 2 * countVotes(voters) <= serverCount) return undefined
 
   // Each server that votes is a candidate. After a partition it is alive before its feed is active.
   const active = publishers.filter(({ feed }) => feed.isActive)
   const activeEntities = new Set(servers.flatMap(({ feed }) => (feed.isActive ? feed.entity : [])))
   const returning = voters.filter(({ feed }) => !activeEntities.has(feed.entity))
-  return [...active, ...returning].sort(byStart)[0]
+  return [...active, ...returning].sort(compareByStartTime)[0]
 }
 
 /** Each entity has one vote. */
-function votesOf(alive: readonly DescribedMember[]): number {
+function countVotes(alive: readonly DescribedMember[]): number {
   const votes = new Map<EntityId, number>()
   for (const member of alive) {
     const { entity } = member.feed
-    votes.set(entity, Math.min(1, (votes.get(entity) ?? 0) + shareOf(member)))
+    votes.set(entity, Math.min(1, (votes.get(entity) ?? 0) + voteShareOf(member)))
   }
   return [...votes.values()].reduce((sum, vote) => sum + vote, 0)
 }
 
 /** The nodes of a pair share their vote, whichever of them is the standby. */
-function shareOf({ description: { name, partner } }: DescribedMember): number {
+function voteShareOf({ description: { name, partner } }: DescribedMember): number {
   if (partner === undefined) return 1
   if (name === partner.name) return 0.5
-  return name < partner.name ? 0.5 + tieBreak : 0.5 - tieBreak
+  return name < partner.name ? 0.5 + tieBreakVote : 0.5 - tieBreakVote
 }
 
-function byStart(a: DescribedMember, b: DescribedMember): number {
+function compareByStartTime(a: DescribedMember, b: DescribedMember): number {
   return a.description.incarnation - b.description.incarnation || (a.peer < b.peer ? -1 : 1)
 }

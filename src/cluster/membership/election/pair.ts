@@ -6,39 +6,49 @@
 import type { Partner } from '../description.ts'
 import { isLive } from '../liveness/health.ts'
 import { isDescribed, isStandby, type Member } from '../member.ts'
-import { overlapMs } from './conflicts.ts'
+import { minOverlapMs } from './conflicts.ts'
 
 /** The partner of this node, given the one that it has had. */
 export function partnerOf(
   self: Member,
   others: readonly Member[],
-  known: Partner | undefined,
+  knownPartner: Partner | undefined,
 ): Partner | undefined {
-  const twins = others.filter(isDescribed).filter(({ feed }) => feed.entity === self.feed.entity)
+  const sameEntityMembers = others
+    .filter(isDescribed)
+    .filter(({ feed }) => feed.entity === self.feed.entity)
 
   // An earlier run of this node is not heard after this one has started.
-  const runsBeside = ({ status, health }: Member): boolean =>
-    status === 'alive' && health.heardAt > self.health.appearedAt + overlapMs
-  const isIntended = (twin: Member): boolean =>
-    known !== undefined || isStandby(twin) || isStandby(self)
-  const running = twins.find((twin) => runsBeside(twin) && isIntended(twin))
+  const runsConcurrently = ({ status, health }: Member): boolean =>
+    status === 'alive' && health.lastSeenAt > self.health.firstSeenAt + minOverlapMs
+  const isIntendedPair = (candidate: Member): boolean =>
+    knownPartner !== undefined || isStandby(candidate) || isStandby(self)
+  const running = sameEntityMembers.find(
+    (candidate) => runsConcurrently(candidate) && isIntendedPair(candidate),
+  )
   if (running !== undefined) return { name: running.description.name, peer: running.peer }
-  if (known === undefined) return undefined
+  if (knownPartner === undefined) return undefined
 
-  const hasLeft = twins.some(({ peer, status }) => peer === known.peer && status === 'left')
-  return hasLeft ? { ...known, hasLeft } : known
+  const hasLeft = sameEntityMembers.some(
+    ({ peer, status }) => peer === knownPartner.peer && status === 'left',
+  )
+  return hasLeft ? { ...knownPartner, hasLeft } : knownPartner
 }
 
 /** Whether a live node has this run as its partner. */
-export const isPartner = ({ peer }: Member, all: readonly Member[]): boolean =>
-  all.some((other) => isLive(other) && other.description?.partner?.peer === peer)
+export const isPartner = ({ peer }: Member, members: readonly Member[]): boolean =>
+  members.some((other) => isLive(other) && other.description?.partner?.peer === peer)
 
 /** The partner of a live member, if it is gone without a goodbye. */
-export function missingPartnerOf(member: Member, all: readonly Member[]): Partner | undefined {
+export function missingPartnerOf(member: Member, members: readonly Member[]): Partner | undefined {
   const partner = member.description?.partner
   if (partner === undefined || partner.hasLeft === true) return undefined
 
-  const twins = all.filter((other) => other !== member && other.feed.entity === member.feed.entity)
-  const hasLeft = twins.some(({ peer, status }) => peer === partner.peer && status === 'left')
-  return hasLeft || twins.some(isLive) ? undefined : partner
+  const sameEntityMembers = members.filter(
+    (other) => other !== member && other.feed.entity === member.feed.entity,
+  )
+  const hasLeft = sameEntityMembers.some(
+    ({ peer, status }) => peer === partner.peer && status === 'left',
+  )
+  return hasLeft || sameEntityMembers.some(isLive) ? undefined : partner
 }

@@ -11,22 +11,25 @@ import { isDescribed, type DescribedMember, type Member } from '../member.ts'
 import type { Health } from './health.ts'
 import { wanTimeoutMs, wanTimeoutRangeMs, type Distance } from './timeouts.ts'
 
-export const near: Distance = { kind: 'near' }
+export const nearDistance: Distance = { kind: 'near' }
 
-interface Sites {
+interface DistanceInputs {
   /** Whether the member belongs to the site of this node. */
-  readonly isOfSite: boolean
+  readonly isInOwnSite: boolean
   /** The result of `slowestLinkMs`. */
-  readonly slowestMs: number
+  readonly slowestTimeoutMs: number
 }
 
-export function distanceOf({ link, isDirect }: Health, { isOfSite, slowestMs }: Sites): Distance {
-  if (link?.isNear === true) return near
+export function distanceOf(
+  { link, isDirect }: Health,
+  { isInOwnSite, slowestTimeoutMs }: DistanceInputs,
+): Distance {
+  if (link?.isNear === true) return nearDistance
 
   const measuredMs = link === undefined ? 0 : wanTimeoutMs(link.roundTripMs)
-  const assumedMs = isDirect || isOfSite ? 0 : slowestMs
+  const assumedMs = isDirect || isInOwnSite ? 0 : slowestTimeoutMs
   const timeoutMs = Math.max(measuredMs, assumedMs)
-  return timeoutMs === 0 ? near : { kind: 'far', timeoutMs }
+  return timeoutMs === 0 ? nearDistance : { kind: 'far', timeoutMs }
 }
 
 export function isSameSite(a: Member, b: Member | undefined): boolean {
@@ -35,9 +38,9 @@ export function isSameSite(a: Member, b: Member | undefined): boolean {
 }
 
 /** The timeout of the slowest WAN link of the cluster, or 0 if it has none. */
-export function slowestLinkMs(self: Member, live: readonly Member[]): number {
-  const told = live.filter((member) => member !== self).map(toldLinkMs)
-  return Math.min(wanTimeoutRangeMs.max, Math.max(ownLinkMs(live), ...told))
+export function slowestLinkTimeoutMs(self: Member, live: readonly Member[]): number {
+  const reportedTimeouts = live.filter((member) => member !== self).map(reportedLinkTimeoutMs)
+  return Math.min(wanTimeoutRangeMs.max, Math.max(ownLinkTimeoutMs(live), ...reportedTimeouts))
 }
 
 /** What the description of this node says of its site. It changes only in whole seconds. */
@@ -45,11 +48,11 @@ export function describeSite(
   self: Member,
   live: readonly Member[],
 ): Pick<Description, 'site' | 'lineMs'> {
-  if (slowestLinkMs(self, live) === 0) return {}
+  if (slowestLinkTimeoutMs(self, live) === 0) return {}
 
   const isNear = (member: Member): boolean => member === self || member.health.link?.isNear === true
   const [site] = live.filter(isDescribed).filter(isNear).map(siteOf).sort()
-  return { site, lineMs: Math.ceil(ownLinkMs(live) / 1000) * 1000 }
+  return { site, lineMs: Math.ceil(ownLinkTimeoutMs(live) / 1000) * 1000 }
 }
 
 const siteOf = ({ peer, description }: DescribedMember): string =>
@@ -58,7 +61,7 @@ const siteOf = ({ peer, description }: DescribedMember): string =>
 /**
  * The timeout of this node's slowest link. A closed link is included until its member is relayed.
  */
-function ownLinkMs(live: readonly Member[]): number {
+function ownLinkTimeoutMs(live: readonly Member[]): number {
   const timeouts = live.map(({ health: { link, isDirect } }) =>
     link !== undefined && !link.isNear && isDirect ? wanTimeoutMs(link.roundTripMs) : 0,
   )
@@ -66,7 +69,7 @@ function ownLinkMs(live: readonly Member[]): number {
 }
 
 /** The timeout of a member's slowest link. A silent run that was replaced has no links. */
-function toldLinkMs({ feed, status, description }: Member): number {
+function reportedLinkTimeoutMs({ feed, status, description }: Member): number {
   const hasLinks = feed.isActive || status === 'alive'
   return hasLinks ? (description?.lineMs ?? 0) : 0
 }

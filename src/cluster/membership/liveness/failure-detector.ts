@@ -11,20 +11,26 @@ import type { Network } from '../../network/network.ts'
 import type { MembershipEvent } from '../events.ts'
 import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
-import { distanceOf, isSameSite, near, slowestLinkMs } from './distance.ts'
+import { distanceOf, isSameSite, nearDistance, slowestLinkTimeoutMs } from './distance.ts'
 import {
   isLive,
   type Departure,
   type Health,
-  type Path,
+  type EvidencePath,
   type Probe,
   type Verdict,
 } from './health.ts'
 import { Link } from './link.ts'
-import { closeAtOf, gossipDueAt, isMissed, nextOnRing, pollFor } from './probing.ts'
-import { ring, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
-import { Uptime } from './uptime.ts'
-import { deadlinesOf, verdictOf, type Surroundings } from './verdict.ts'
+import {
+  closeDeadlineOf,
+  gossipDueAt,
+  needsExtraPing,
+  nextOnRing,
+  planEvidencePoll,
+} from './probing.ts'
+import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
+import { DetectorClock } from './uptime.ts'
+import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
 
 /** How a heartbeat arrived. */
 export interface Evidence {
@@ -34,15 +40,15 @@ export interface Evidence {
   readonly date?: number | undefined
 }
 
-export class FailureDetector implements Surroundings {
+export class FailureDetector implements VerdictContext {
   readonly heartbeatMs: number
-  readonly #uptime: Uptime
+  readonly #detectorClock: DetectorClock
   /** When the ring is pinged next. */
-  #roundAt = 0
+  #nextPingRoundAt = 0
   /** When relays were asked last. */
-  #polledAt = Number.NEGATIVE_INFINITY
+  #lastPolledAt = Number.NEGATIVE_INFINITY
   /** A cache of `slowestLinkMs`, which each tick and each new member renews. */
-  #slowestMs = 0
+  #slowestLinkTimeoutMs = 0
 
   constructor(
     private readonly memberlist: Memberlist,
@@ -51,15 +57,15 @@ export class FailureDetector implements Surroundings {
     private readonly events: EventSink<MembershipEvent>,
   ) {
     this.heartbeatMs = memberlist.minHeartbeatMs
-    this.#uptime = new Uptime(clock, () => this.#tick())
+    this.#detectorClock = new DetectorClock(clock, () => this.#tick())
   }
 
   start(): void {
-    this.#uptime.start()
+    this.#detectorClock.start()
   }
 
   stop(): void {
-    this.#uptime.stop()
+    this.#detectorClock.stop()
   }
 
   // Reads
@@ -70,10 +76,10 @@ export class FailureDetector implements Surroundings {
 
   distanceOf(health: Health): Distance {
     const { self } = this.memberlist
-    if (health === self.health) return near
+    if (health === self.health) return nearDistance
 
-    const isOfSite = isSameSite(self, this.memberlist.find(health.peer))
-    return distanceOf(health, { isOfSite, slowestMs: this.#slowestMs })
+    const isInOwnSite = isSameSite(self, this.memberlist.find(health.peer))
+    return distanceOf(health, { isInOwnSite, slowestTimeoutMs: this.#slowestLinkTimeoutMs })
   }
 
   /** The live members across WAN links, also those behind a relay. */
@@ -87,31 +93,31 @@ export class FailureDetector implements Surroundings {
 
   /** The members that this node misses on its own connections. */
   suspicions(): Head['suspects'] {
-    const suspects = this.memberlist.others().filter((member) => this.isAccusedHere(member))
+    const suspects = this.memberlist.others().filter((member) => this.isAccusedLocally(member))
     return suspects.map(({ peer, health }) => ({ peer, heartbeat: health.heartbeat }))
   }
 
-  isAccusedHere({ status, health }: Member): boolean {
+  isAccusedLocally({ status, health }: Member): boolean {
     return status === 'suspect' && health.probe?.accusers.has(this.memberlist.self.peer) === true
   }
 
   /** Whether the next heartbeat of a member without a connection should have arrived. */
-  isLate({ health }: Member): boolean {
+  isHeartbeatLate({ health }: Member): boolean {
     if (health.isConnected) return false
-    return this.#uptime.now() >= health.evidenceAt + this.timeoutsOf(health).askMs
+    return this.#detectorClock.now() >= health.lastEvidenceAt + this.timeoutsOf(health).probeAfterMs
   }
 
   /** Whether the verdict on a member that this neighbour relays waits only for a sync with it. */
-  isAwaited(neighbour: string): boolean {
+  isRelaySyncAwaited(neighbour: string): boolean {
     return this.others().some(({ verdict, path }) => {
-      const isHeld = verdict.reason === 'relay-has-not-answered'
-      return isHeld && path.kind === 'relayed' && path.relay.peer === neighbour
+      const isDeferred = verdict.reason === 'relay-has-not-answered'
+      return isDeferred && path.kind === 'relayed' && path.relay.peer === neighbour
     })
   }
 
   /** For how long no bytes have arrived on a link, without the stalls of this process. */
-  silentMsOf(link: Link): number {
-    return this.#uptime.now() - link.dataAt
+  silenceMsOf(link: Link): number {
+    return this.#detectorClock.now() - link.lastDataAt
   }
 
   // Inputs
@@ -119,20 +125,20 @@ export class FailureDetector implements Surroundings {
   onHeartbeat(member: Member, head: Head, { from, date }: Evidence): void {
     const { health } = member
     const { goodbye } = head
-    const now = this.#uptime.advance()
+    const now = this.#detectorClock.advance()
 
     health.heartbeat = head.heartbeat
-    health.intervalMs = head.nextMs
+    health.heartbeatIntervalMs = head.nextMs
 
-    const isNewest = date === undefined || date > health.heardAt
+    const isNewest = date === undefined || date > health.lastSeenAt
     if (isNewest) this.#recordEvidence(health, now, date)
     else if (goodbye === undefined) return
 
     if (!health.isConnected) health.path = this.#pathThrough(from, health)
     const isRestart = goodbye?.kind === 'restarts'
-    health.returnsAt = isRestart ? health.evidenceAt + goodbye.withinMs : undefined
+    health.restartDeadline = isRestart ? health.lastEvidenceAt + goodbye.withinMs : undefined
     if (health.status === 'unheard') {
-      health.appearedAt = health.heardAt
+      health.firstSeenAt = health.lastSeenAt
       this.#measureSlowestLink()
     }
 
@@ -141,7 +147,7 @@ export class FailureDetector implements Surroundings {
       return
     }
     // Evidence that is too old does not bring a member back.
-    if (isLive(health) || now < deadlinesOf(health, this).deadAt) this.#judge(member, now)
+    if (isLive(health) || now < deadlinesOf(health, this).deadAt) this.#updateVerdict(member, now)
   }
 
   /** A neighbour delivered a published message, with the suspicions of its author. */
@@ -149,7 +155,7 @@ export class FailureDetector implements Surroundings {
     const accuser = this.memberlist.find(author)?.health
     if (accuser === undefined) return
     accuser.publishedHeartbeat = Math.max(accuser.publishedHeartbeat, heartbeat)
-    if (accuser.link !== undefined) accuser.link.gossipAt = this.#uptime.advance()
+    if (accuser.link !== undefined) accuser.link.lastGossipAt = this.#detectorClock.advance()
 
     for (const suspicion of suspects) {
       const member = this.memberlist.find(suspicion.peer)
@@ -164,7 +170,7 @@ export class FailureDetector implements Surroundings {
       if (isRefuted || isDoubtful) continue
 
       if (!health.isConnected && !health.isAccused) health.path = this.#pathThrough(from, health)
-      const now = this.#uptime.advance()
+      const now = this.#detectorClock.advance()
       this.#accuse(member, { accuser: author, now, suspectAt: now })
     }
   }
@@ -174,10 +180,10 @@ export class FailureDetector implements Surroundings {
     const { path } = member.health
     if (path.kind !== 'connected') return
 
-    const now = this.#uptime.advance()
-    if (path.link.isNear) path.link.pingDueAt = now + ring.late * this.heartbeatMs
+    const now = this.#detectorClock.advance()
+    if (path.link.isNear) path.link.pingDueAt = now + pingRing.lateFactor * this.heartbeatMs
     this.#recordBytes(member, now)
-    this.#uptime.wakeBy(path.link.pingDueAt)
+    this.#detectorClock.wakeBy(path.link.pingDueAt)
   }
 
   /** A neighbour acked a ping. */
@@ -186,10 +192,10 @@ export class FailureDetector implements Surroundings {
     if (health.path.kind !== 'connected') return
     const { link } = health.path
 
-    const now = this.#uptime.advance()
+    const now = this.#detectorClock.advance()
     link.onAck(roundTripMs, now)
     this.#recordBytes(member, now)
-    this.#uptime.wakeBy(link.pingDueAt)
+    this.#detectorClock.wakeBy(link.pingDueAt)
 
     // Heartbeats wait in the same queue as acks. If only acks arrive, gossipsub has lost its
     // stream.
@@ -204,8 +210,8 @@ export class FailureDetector implements Surroundings {
     const { path } = member.health
     if (path.kind !== 'connected') return
 
-    this.#recordBytes(member, this.#uptime.advance())
-    this.#uptime.wakeBy(path.link.pingDueAt)
+    this.#recordBytes(member, this.#detectorClock.advance())
+    this.#detectorClock.wakeBy(path.link.pingDueAt)
   }
 
   /**
@@ -213,16 +219,16 @@ export class FailureDetector implements Surroundings {
    */
   onData(member: Member): void {
     const { link } = member.health
-    if (link !== undefined && !link.isNear) this.#recordBytes(member, this.#uptime.advance())
+    if (link !== undefined && !link.isNear) this.#recordBytes(member, this.#detectorClock.advance())
   }
 
   /** A neighbour has answered a sync that began this long ago. */
-  onSynced({ health }: Member, agoMs: number): void {
-    health.syncedAt = this.#uptime.advance() - agoMs
+  onSynced({ health }: Member, startedAgoMs: number): void {
+    health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs
 
-    const waitsForIt = ({ status, path }: Health): boolean =>
+    const isWaitingForRelay = ({ status, path }: Health): boolean =>
       status === 'suspect' && path.kind === 'relayed' && path.relay === health
-    if (this.others().some(waitsForIt)) this.#uptime.wakeBy(0)
+    if (this.others().some(isWaitingForRelay)) this.#detectorClock.wakeBy(0)
   }
 
   /** A network that cannot ping, or does not time its handshakes, has only near members. */
@@ -232,19 +238,19 @@ export class FailureDetector implements Surroundings {
     health.link = link
     health.path = { kind: 'connected', link }
 
-    link.onOpen(this.network.greet === undefined ? 0 : handshakeMs, this.#uptime.advance())
+    link.onOpen(this.network.greet === undefined ? 0 : handshakeMs, this.#detectorClock.advance())
     this.onData(member)
-    this.#uptime.wakeBy(0)
+    this.#detectorClock.wakeBy(0)
   }
 
   onDisconnect(member: Member): void {
     const { health } = member
-    const now = this.#uptime.advance()
+    const now = this.#detectorClock.advance()
     health.path = { kind: 'disconnected' }
     if (!isLive(health)) return
 
     // A probe from before this node's own stall begins anew. That happens once for each connection.
-    const { recoveredAt } = this.#uptime
+    const { recoveredAt } = this.#detectorClock
     if (now < recoveredAt) health.probe = undefined
 
     const accuser = this.memberlist.self.peer
@@ -257,7 +263,7 @@ export class FailureDetector implements Surroundings {
     if (probe === undefined || !isLive(member)) return
 
     probe.isRefused = true
-    this.#judge(member, this.#uptime.advance())
+    this.#updateVerdict(member, this.#detectorClock.advance())
   }
 
   /** Another node has heard the goodbye of a member, or an administrator has forgotten it. */
@@ -269,15 +275,18 @@ export class FailureDetector implements Surroundings {
   /** If its next run has replaced it, the members that it relayed get time to connect with that. */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }
-    if (health.returnsAt === undefined) return
+    if (health.restartDeadline === undefined) return
 
-    const { silenceMs } = this.timeoutsOf(health)
-    health.returnsAt = Math.min(health.returnsAt, this.#uptime.advance() + silenceMs)
+    const { deadAfterMs } = this.timeoutsOf(health)
+    health.restartDeadline = Math.min(
+      health.restartDeadline,
+      this.#detectorClock.advance() + deadAfterMs,
+    )
   }
 
   // Facts
 
-  #pathThrough(neighbour: string, health: Health): Path {
+  #pathThrough(neighbour: string, health: Health): EvidencePath {
     if (neighbour === health.peer) return { kind: 'disconnected' }
 
     const relay = this.memberlist.find(neighbour)?.health
@@ -287,25 +296,28 @@ export class FailureDetector implements Surroundings {
   #recordBytes(member: Member, now: number): void {
     const { health } = member
     if (health.path.kind === 'connected') health.path.link.onData(now)
-    if (!isLive(health) || health.returnsAt !== undefined) return
+    if (!isLive(health) || health.restartDeadline !== undefined) return
 
     this.#recordEvidence(health, now)
-    if (health.status === 'suspect') this.#judge(member, now)
+    if (health.status === 'suspect') this.#updateVerdict(member, now)
   }
 
   /** Records evidence of life, from a date on the machine's clock or from now. */
   #recordEvidence(health: Health, now: number, date?: number): void {
-    const evidenceAt = date === undefined ? now : this.#uptime.fromMachine(date, now)
-    health.evidenceAt = Math.max(health.evidenceAt, evidenceAt)
-    health.heardAt = Math.max(health.heardAt, date ?? this.#uptime.arrivedAt(now))
+    const evidenceAt = date === undefined ? now : this.#detectorClock.fromMachineTime(date, now)
+    health.lastEvidenceAt = Math.max(health.lastEvidenceAt, evidenceAt)
+    health.lastSeenAt = Math.max(
+      health.lastSeenAt,
+      date ?? this.#detectorClock.earliestArrivalAt(now),
+    )
 
-    const isAnswered = health.probe !== undefined && health.heardAt >= health.probe.openedAt
+    const isAnswered = health.probe !== undefined && health.lastSeenAt >= health.probe.openedAt
     if (isAnswered) health.probe = undefined
   }
 
   #openProbe(health: Health, now: number, suspectAt: number): Probe {
     health.probe ??= {
-      openedAt: this.#uptime.arrivedAt(now),
+      openedAt: this.#detectorClock.earliestArrivalAt(now),
       suspectAt,
       accusers: new Set(),
       isRefused: false,
@@ -316,40 +328,42 @@ export class FailureDetector implements Surroundings {
   }
 
   #accuse(member: Member, { accuser, now, suspectAt }: Accusation): void {
-    const { health, status: before } = member
-    if (health.returnsAt !== undefined) return
+    const { health, status: previousStatus } = member
+    if (health.restartDeadline !== undefined) return
 
     this.#openProbe(health, now, suspectAt).accusers.add(accuser)
-    this.#judge(member, now)
-    if (accuser === this.memberlist.self.peer && member.status === before) {
+    this.#updateVerdict(member, now)
+    if (accuser === this.memberlist.self.peer && member.status === previousStatus) {
       this.events.emit({ type: 'accused', member })
     }
   }
 
   #measureSlowestLink(): void {
-    this.#slowestMs = slowestLinkMs(this.memberlist.self, this.memberlist.live())
+    this.#slowestLinkTimeoutMs = slowestLinkTimeoutMs(this.memberlist.self, this.memberlist.live())
   }
 
   // Verdicts
 
-  #judge(member: Member, now: number): void {
+  #updateVerdict(member: Member, now: number): void {
     const { health } = member
-    const { recoveredAt } = this.#uptime
+    const { recoveredAt } = this.#detectorClock
     if (health.probe !== undefined && now < recoveredAt) health.probe.recoveredAt ??= recoveredAt
 
     const verdict = verdictOf(health, this, now)
     this.#setVerdict(member, verdict)
-    if (verdict.status !== 'dead') this.#uptime.wakeBy(Math.min(this.#roundAt, verdict.until))
+    if (verdict.status !== 'dead') {
+      this.#detectorClock.wakeBy(Math.min(this.#nextPingRoundAt, verdict.until))
+    }
   }
 
   #setVerdict(member: Member, verdict: Verdict | Departure): void {
-    const { health, status: before } = member
+    const { health, status: previousStatus } = member
     health.verdict = verdict
-    if (verdict.status === before) return
+    if (verdict.status === previousStatus) return
 
-    health.statusAt = this.clock.now()
+    health.statusChangedAt = this.clock.now()
     this.memberlist.onStatusChanged()
-    this.#uptime.wakeBy(0)
+    this.#detectorClock.wakeBy(0)
 
     this.events.emit({ type: 'status-changed', member })
     if (verdict.status === 'dead' && health.isConnected) {
@@ -360,46 +374,49 @@ export class FailureDetector implements Surroundings {
   // The timer
 
   #tick(): void {
-    const now = this.#uptime.advance()
-    const isRound = now >= this.#roundAt
-    if (isRound) this.#roundAt = now + ring.ping * this.heartbeatMs
+    const now = this.#detectorClock.advance()
+    const isPingRound = now >= this.#nextPingRoundAt
+    if (isPingRound) this.#nextPingRoundAt = now + pingRing.intervalFactor * this.heartbeatMs
     this.#measureSlowestLink()
 
-    const onRing = isRound ? nextOnRing(this.memberlist.self.peer, this.others()) : []
-    const toPoll = new Set<string | undefined>()
+    const ringNeighbours = isPingRound ? nextOnRing(this.memberlist.self.peer, this.others()) : []
+    const peersToPoll = new Set<string | undefined>()
     for (const member of this.memberlist.others()) {
-      this.#watchConnection(member, now, { isRound, isOnRing: onRing.includes(member.health) })
+      this.#watchConnection(member, now, {
+        isPingRound,
+        isOnRing: ringNeighbours.includes(member.health),
+      })
       if (!isLive(member)) continue
 
       if (member.isConnected) this.#accuseIfSilent(member, now)
-      else for (const peer of this.#peersToPoll(member.health, now)) toPoll.add(peer)
-      if (isLive(member)) this.#judge(member, now)
+      else for (const peer of this.#peersToPoll(member.health, now)) peersToPoll.add(peer)
+      if (isLive(member)) this.#updateVerdict(member, now)
     }
 
-    if (toPoll.size > 0) this.#polledAt = now
-    for (const peer of toPoll) this.events.emit({ type: 'evidence-wanted', peer })
+    if (peersToPoll.size > 0) this.#lastPolledAt = now
+    for (const peer of peersToPoll) this.events.emit({ type: 'evidence-wanted', peer })
   }
 
   /** Pings a neighbour when that is due, and gives up a silent connection. */
-  #watchConnection(member: Member, now: number, { isRound, isOnRing }: Round): void {
+  #watchConnection(member: Member, now: number, { isPingRound, isOnRing }: PingRound): void {
     const { health, peer } = member
     if (health.path.kind !== 'connected') return
     const { link } = health.path
     const timeouts = this.timeoutsOf(health)
 
-    const closeAt = closeAtOf(link, timeouts)
+    const closeAt = closeDeadlineOf(link, timeouts)
     if (now >= closeAt) {
       this.events.emit({ type: 'connection-dead', peer, cause: 'silence' })
       return
     }
 
-    const isInRound = isOnRing || (isRound && isMissed(health, link, timeouts, now))
-    if (this.network.greet !== undefined && (isInRound || now >= link.pingDueAt)) {
+    const isPingedInRound = isOnRing || (isPingRound && needsExtraPing(health, link, timeouts, now))
+    if (this.network.greet !== undefined && (isPingedInRound || now >= link.pingDueAt)) {
       link.onPingSent(now)
-      if (isLive(health)) this.#openProbe(health, now, now + timeouts.ackMs)
+      if (isLive(health)) this.#openProbe(health, now, now + timeouts.ackTimeoutMs)
       this.network.greet(peer)
     }
-    this.#uptime.wakeBy(Math.min(link.pingDueAt, closeAt, this.#roundAt))
+    this.#detectorClock.wakeBy(Math.min(link.pingDueAt, closeAt, this.#nextPingRoundAt))
   }
 
   #accuseIfSilent(member: Member, now: number): void {
@@ -408,11 +425,15 @@ export class FailureDetector implements Surroundings {
   }
 
   #peersToPoll(health: Health, now: number): readonly (string | undefined)[] {
-    if (health.returnsAt !== undefined) return []
+    if (health.restartDeadline !== undefined) return []
 
     const { deadAt } = deadlinesOf(health, this)
-    const poll = pollFor(health, this.timeoutsOf(health), { now, polledAt: this.#polledAt, deadAt })
-    this.#uptime.wakeBy(poll.nextAt)
+    const poll = planEvidencePoll(health, this.timeoutsOf(health), {
+      now,
+      lastPolledAt: this.#lastPolledAt,
+      deadAt,
+    })
+    this.#detectorClock.wakeBy(poll.nextAt)
     return poll.peers
   }
 }
@@ -423,8 +444,8 @@ interface Accusation {
   readonly suspectAt: number
 }
 
-interface Round {
+interface PingRound {
   /** Whether the ring is pinged in this tick. */
-  readonly isRound: boolean
+  readonly isPingRound: boolean
   readonly isOnRing: boolean
 }

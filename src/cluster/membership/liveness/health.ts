@@ -2,7 +2,7 @@
 import type { Link } from './link.ts'
 
 /** How evidence of a member reaches this node. */
-export type Path =
+export type EvidencePath =
   | { readonly kind: 'connected'; readonly link: Link }
   /** The member's own connection brought the last evidence, and has closed. */
   | { readonly kind: 'disconnected' }
@@ -30,14 +30,14 @@ export interface Probe {
 }
 
 /** Why the silence of a relayed member is not yet its own. */
-export type Hold = 'relay-restarts' | 'relay-has-not-answered' | 'outage-beyond-relay'
+export type DeferralReason = 'relay-restarts' | 'relay-has-not-answered' | 'outage-beyond-relay'
 
 /** `until` is when the verdict changes, unless a new fact comes first. */
 export type Verdict =
   | { readonly status: 'alive'; readonly reason: 'heard'; readonly until: number }
   | {
       readonly status: 'suspect'
-      readonly reason: 'restarts' | 'may-refute' | Hold
+      readonly reason: 'restarts' | 'may-refute' | DeferralReason
       readonly until: number
     }
   | { readonly status: 'dead'; readonly reason: 'did-not-return' | 'crashed' | 'silent' }
@@ -49,52 +49,52 @@ export interface Departure {
 }
 
 /** No heartbeat of the member has arrived yet. */
-interface Unheard {
+interface UnheardVerdict {
   readonly status: 'unheard'
   readonly reason: 'unheard'
 }
 
-export type Standing = Verdict | Departure | Unheard
-export type Status = Standing['status']
+export type HealthVerdict = Verdict | Departure | UnheardVerdict
+export type HealthStatus = HealthVerdict['status']
 
 /** Times are those of `Uptime`, unless their comment names the machine's clock. */
 export class Health {
-  verdict: Standing = { status: 'unheard', reason: 'unheard' }
+  verdict: HealthVerdict = { status: 'unheard', reason: 'unheard' }
   /** When its status changed, on the machine's clock. */
-  statusAt: number
+  statusChangedAt: number
 
   /** The number of its newest heartbeat. */
   heartbeat = 0
   /** The number of the newest heartbeat that it has sent to all nodes. */
   publishedHeartbeat = 0
   /** The interval of its heartbeats. */
-  intervalMs = 0
+  heartbeatIntervalMs = 0
 
   /** The date of its first evidence of life, on the machine's clock. */
-  appearedAt: number
+  firstSeenAt: number
   /** The date of its newest evidence, on the machine's clock. */
-  heardAt: number = Number.NEGATIVE_INFINITY
+  lastSeenAt: number = Number.NEGATIVE_INFINITY
   /** The date of its newest evidence. */
-  evidenceAt: number = Number.NEGATIVE_INFINITY
+  lastEvidenceAt: number = Number.NEGATIVE_INFINITY
 
-  path: Path = { kind: 'unknown' }
+  path: EvidencePath = { kind: 'unknown' }
   /** What its present or last connection has shown. Undefined if it was never connected. */
   link: Link | undefined
   probe: Probe | undefined
   /** The member has stopped for a planned restart, and will be back by this time. */
-  returnsAt: number | undefined
+  restartDeadline: number | undefined
   /** When the last sync that it has answered began. */
-  syncedAt: number = Number.NEGATIVE_INFINITY
+  lastSyncStartedAt: number = Number.NEGATIVE_INFINITY
 
   constructor(
     readonly peer: string,
     listedAt: number,
   ) {
-    this.statusAt = listedAt
-    this.appearedAt = listedAt
+    this.statusChangedAt = listedAt
+    this.firstSeenAt = listedAt
   }
 
-  get status(): Status {
+  get status(): HealthStatus {
     return this.verdict.status
   }
 
@@ -113,11 +113,12 @@ export class Health {
 }
 
 interface WithStatus {
-  readonly status: Status
+  readonly status: HealthStatus
 }
 
 /** The reducer uses only the entries of live members. */
 export const isLive = ({ status }: WithStatus): boolean =>
   status === 'alive' || status === 'suspect'
 
-export const hasEnded = ({ status }: WithStatus): boolean => status === 'dead' || status === 'left'
+export const isDeadOrLeft = ({ status }: WithStatus): boolean =>
+  status === 'dead' || status === 'left'

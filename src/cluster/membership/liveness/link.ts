@@ -2,7 +2,7 @@
  * What pings have shown of the link to a member: whether it is near or far, and its round trip. All
  * times are those of `Uptime`.
  */
-import { handshakeTrips, limits } from '../../network/limits.ts'
+import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
 
 const never = Number.POSITIVE_INFINITY
@@ -11,83 +11,87 @@ const never = Number.POSITIVE_INFINITY
  * A far link is pinged at this interval. A new one is pinged more often, since load can make
  * the handshake of a near link slow.
  */
-const pingMs = 2000
+const farPingIntervalMs = 2000
 
 /**
  * One quick ack makes a link near. It is far again when all acks are this slow for this long, since
  * load and loss delay only some.
  */
-const slow = { roundTripMs: 500, forMs: 3000 }
+const slowAckThreshold = { roundTripMs: 500, durationMs: 3000 }
 
 /** The round trip is the longest of this many samples. */
-const samplesMax = 3
+const maxSamples = 3
 
 export class Link {
   isNear = false
   /** When any bytes arrived last. */
-  dataAt = 0
+  lastDataAt = 0
   /** When the last published message of the member arrived. The heads in syncs do not count. */
-  gossipAt = 0
+  lastGossipAt = 0
   /** When the oldest ping without an ack was sent. */
-  pingedAt: number = never
+  oldestUnackedPingAt: number = never
   pingDueAt: number = never
   #openedAt = 0
   #slowSince = never
   /** Round trips, the newest first. */
-  #samples: number[] = []
+  #roundTripSamples: number[] = []
 
   get roundTripMs(): number {
-    return Math.max(...this.#samples)
+    return Math.max(...this.#roundTripSamples)
   }
 
   onOpen(handshakeMs: number, now: number): void {
-    const roundTripMs = handshakeMs / handshakeTrips
-    this.isNear = roundTripMs < (this.isNear ? slow.roundTripMs : limits.nearMs)
+    const roundTripMs = handshakeMs / handshakeRoundTrips
+    this.isNear =
+      roundTripMs < (this.isNear ? slowAckThreshold.roundTripMs : limits.nearRoundTripMs)
     this.#addSample(roundTripMs)
 
     this.#openedAt = now
-    this.dataAt = now
-    this.gossipAt = now
+    this.lastDataAt = now
+    this.lastGossipAt = now
     this.#slowSince = never
-    this.pingedAt = never
+    this.oldestUnackedPingAt = never
     this.pingDueAt = this.isNear ? never : now
   }
 
   onPingSent(now: number): void {
-    this.pingedAt = Math.min(this.pingedAt, now)
+    this.oldestUnackedPingAt = Math.min(this.oldestUnackedPingAt, now)
 
-    const pauseMs = Math.min(pingMs, this.roundTripMs + (now - this.#openedAt) / 2)
-    this.pingDueAt = this.isNear ? never : now + pauseMs
+    const pingDelayMs = Math.min(farPingIntervalMs, this.roundTripMs + (now - this.#openedAt) / 2)
+    this.pingDueAt = this.isNear ? never : now + pingDelayMs
   }
 
   onAck(roundTripMs: number, now: number): void {
-    const isSlow = roundTripMs >= slow.roundTripMs
+    const isSlow = roundTripMs >= slowAckThreshold.roundTripMs
     this.#slowSince = isSlow ? Math.min(this.#slowSince, now) : never
-    const staysNear = this.isNear && now < this.#slowSince + slow.forMs
-    this.isNear = roundTripMs < limits.nearMs || staysNear
+    const staysNear = this.isNear && now < this.#slowSince + slowAckThreshold.durationMs
+    this.isNear = roundTripMs < limits.nearRoundTripMs || staysNear
 
     // A quick ack shows that the queue is empty, and that the slow ones before it waited for the
     // end of an outage or a transfer.
-    if (wanTimeoutMs(roundTripMs) === wanTimeoutRangeMs.min) this.#samples = []
+    if (wanTimeoutMs(roundTripMs) === wanTimeoutRangeMs.min) this.#roundTripSamples = []
     this.#addSample(roundTripMs)
 
-    this.pingedAt = never
-    if (!this.isNear || isSlow) this.pingDueAt = Math.min(this.pingDueAt, now + pingMs)
+    this.oldestUnackedPingAt = never
+    if (!this.isNear || isSlow) this.pingDueAt = Math.min(this.pingDueAt, now + farPingIntervalMs)
   }
 
   onData(now: number): void {
-    this.dataAt = now
+    this.lastDataAt = now
     if (this.isNear) {
-      this.pingedAt = never
+      this.oldestUnackedPingAt = never
       return
     }
 
     // Bytes that arrive while an ack is missing were queued before it. So the round trip is at
     // least as long.
-    this.#samples[0] = Math.max(this.#samples[0] ?? 0, now - this.pingedAt)
+    this.#roundTripSamples[0] = Math.max(
+      this.#roundTripSamples[0] ?? 0,
+      now - this.oldestUnackedPingAt,
+    )
   }
 
   #addSample(roundTripMs: number): void {
-    this.#samples = [roundTripMs, ...this.#samples].slice(0, samplesMax)
+    this.#roundTripSamples = [roundTripMs, ...this.#roundTripSamples].slice(0, maxSamples)
   }
 }

@@ -2,18 +2,18 @@
  * The timeouts of one member, as pure functions of its path and its distance. `verdict.ts` and
  * `probing.ts` apply them, and the times in the manual follow from them.
  */
-import { handshakeTrips } from '../../network/limits.ts'
+import { handshakeRoundTrips } from '../../network/limits.ts'
 
 /**
  * Each node pings the next two near members on a ring, and they ping it when its ping is late. The
  * times are multiples of `heartbeatMs`.
  */
-export const ring = { neighbours: 2, ping: 0.4, late: 0.5 } as const
+export const pingRing = { neighbourCount: 2, intervalFactor: 0.4, lateFactor: 0.5 } as const
 
 /** The longest outage of a WAN link that changes no state. */
-const outageMs = 10_000
+const toleratedOutageMs = 10_000
 /** When TCP has resumed a connection at the latest, after a shorter outage with delay. */
-const resumedMs = 12_750
+const tcpResumeDeadlineMs = 12_750
 
 export const wanTimeoutRangeMs = { min: 15_000, max: 60_000 } as const
 
@@ -21,7 +21,7 @@ export const wanTimeoutRangeMs = { min: 15_000, max: 60_000 } as const
  * The timeout of a WAN link: an outage, 3 s to notice its end, and a new connection with a sync.
  */
 export function wanTimeoutMs(roundTripMs: number): number {
-  const neededMs = outageMs + 3000 + (handshakeTrips + 4) * roundTripMs
+  const neededMs = toleratedOutageMs + 3000 + (handshakeRoundTrips + 4) * roundTripMs
   return Math.min(wanTimeoutRangeMs.max, Math.max(wanTimeoutRangeMs.min, neededMs))
 }
 
@@ -32,37 +32,41 @@ export type Distance =
 
 export interface Timeouts {
   /** After this silence a connected member is pinged, and the relay of another one is asked. */
-  readonly askMs: number
+  readonly probeAfterMs: number
   /** The relay is asked again after this time. */
-  readonly repeatMs: number
+  readonly pollIntervalMs: number
   /** A member is suspect after this silence. */
-  readonly quietMs: number
+  readonly suspectAfterMs: number
   /** A member is suspect this long after a ping without an ack. */
-  readonly ackMs: number
+  readonly ackTimeoutMs: number
   /** A suspect member is dead after this time. */
-  readonly refuteMs: number
+  readonly refuteTimeoutMs: number
   /** A member is not dead before this silence. */
-  readonly leastMs: number
+  readonly minDeadAfterMs: number
   /** A silent connection is replaced after this time. */
-  readonly closeMs: number
+  readonly reconnectAfterMs: number
   /** The silence after which a member is dead, as `members` shows it. */
-  readonly silenceMs: number
+  readonly deadAfterMs: number
   /** A member that restarts gets this beside the time that it asked for, to measure its link. */
-  readonly returnMs: number
+  readonly restartGraceMs: number
   /**
    * A member behind an outage gets this time more: its evidence can be a heartbeat older than the
    * outage, and the next dial a second away.
    */
-  readonly graceMs: number
+  readonly outageGraceMs: number
 }
 
-interface Facts {
+interface TimeoutInputs {
   /** The interval of the member's heartbeats. */
-  readonly intervalMs: number
+  readonly heartbeatIntervalMs: number
   readonly isConnected: boolean
 }
 
-export function timeoutsOf(member: Facts, distance: Distance, heartbeatMs: number): Timeouts {
+export function timeoutsOf(
+  member: TimeoutInputs,
+  distance: Distance,
+  heartbeatMs: number,
+): Timeouts {
   if (distance.kind === 'near') return nearTimeouts(member, heartbeatMs)
   return farTimeouts(member, heartbeatMs, distance.timeoutMs)
 }
@@ -75,20 +79,23 @@ export function timeoutsOf(member: Facts, distance: Distance, heartbeatMs: numbe
  * Without forwarding, each relay delays the evidence by `repeatMs`. Five of them fit between
  * `askMs` and `quietMs`, which gives a diameter of 6.
  */
-function nearTimeouts({ intervalMs, isConnected }: Facts, heartbeatMs: number): Timeouts {
-  const ackMs = 0.8 * heartbeatMs
-  const refuteMs = 1.65 * heartbeatMs
+function nearTimeouts(
+  { heartbeatIntervalMs, isConnected }: TimeoutInputs,
+  heartbeatMs: number,
+): Timeouts {
+  const ackTimeoutMs = 0.8 * heartbeatMs
+  const refuteTimeoutMs = 1.65 * heartbeatMs
   return {
-    askMs: (isConnected ? 1.8 : 1.2) * intervalMs,
-    repeatMs: 0.2 * heartbeatMs,
-    quietMs: (isConnected ? 3.9 : 2.5) * intervalMs,
-    ackMs,
-    refuteMs,
-    leastMs: 0,
-    closeMs: ackMs + refuteMs,
-    silenceMs: 3 * heartbeatMs,
-    returnMs: 0,
-    graceMs: 0,
+    probeAfterMs: (isConnected ? 1.8 : 1.2) * heartbeatIntervalMs,
+    pollIntervalMs: 0.2 * heartbeatMs,
+    suspectAfterMs: (isConnected ? 3.9 : 2.5) * heartbeatIntervalMs,
+    ackTimeoutMs,
+    refuteTimeoutMs,
+    minDeadAfterMs: 0,
+    reconnectAfterMs: ackTimeoutMs + refuteTimeoutMs,
+    deadAfterMs: 3 * heartbeatMs,
+    restartGraceMs: 0,
+    outageGraceMs: 0,
   }
 }
 
@@ -97,21 +104,24 @@ function nearTimeouts({ intervalMs, isConnected }: Facts, heartbeatMs: number): 
  * pauses, so the old connection can resume as late as 12.5 s into an outage of 5 s with 2 s of
  * delay. It is replaced after that, which leaves time for a handshake after an outage of 10 s.
  */
-function farTimeouts(member: Facts, heartbeatMs: number, linkMs: number): Timeouts {
+function farTimeouts(member: TimeoutInputs, heartbeatMs: number, linkTimeoutMs: number): Timeouts {
   const near = nearTimeouts(member, heartbeatMs)
-  const silenceMs = Math.max(linkMs, near.silenceMs)
-  const halfMs = silenceMs / 2
-  const relayedQuietMs = Math.max(near.quietMs, halfMs + member.intervalMs - heartbeatMs)
+  const deadAfterMs = Math.max(linkTimeoutMs, near.deadAfterMs)
+  const halfTimeoutMs = deadAfterMs / 2
+  const relayedSuspectAfterMs = Math.max(
+    near.suspectAfterMs,
+    halfTimeoutMs + member.heartbeatIntervalMs - heartbeatMs,
+  )
   return {
-    askMs: near.askMs + linkMs / 10,
-    repeatMs: linkMs / 30,
-    quietMs: member.isConnected ? halfMs : relayedQuietMs,
-    ackMs: halfMs,
-    refuteMs: halfMs,
-    leastMs: silenceMs,
-    closeMs: Math.max(resumedMs, halfMs),
-    silenceMs,
-    returnMs: 2 * silenceMs,
-    graceMs: heartbeatMs + 1000,
+    probeAfterMs: near.probeAfterMs + linkTimeoutMs / 10,
+    pollIntervalMs: linkTimeoutMs / 30,
+    suspectAfterMs: member.isConnected ? halfTimeoutMs : relayedSuspectAfterMs,
+    ackTimeoutMs: halfTimeoutMs,
+    refuteTimeoutMs: halfTimeoutMs,
+    minDeadAfterMs: deadAfterMs,
+    reconnectAfterMs: Math.max(tcpResumeDeadlineMs, halfTimeoutMs),
+    deadAfterMs,
+    restartGraceMs: 2 * deadAfterMs,
+    outageGraceMs: heartbeatMs + 1000,
   }
 }

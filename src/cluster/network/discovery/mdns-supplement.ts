@@ -13,23 +13,23 @@ import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
 import { every, systemClock, type Cancel } from '../../environment.ts'
 import type { Telemetry } from '../../telemetry.ts'
-import { hostOf, reachable } from '../address.ts'
-import { isPrivate } from '../admission.ts'
+import { hostOf, reachableAddresses } from '../address.ts'
+import { isPrivateAddress } from '../admission.ts'
 import { isOnNetworkOf, listInterfaces, type NetworkInterface } from '../interfaces.ts'
-import { addressesPerPacket, instanceNameOf } from './mdns.ts'
-import { MulticastSocket, type Family } from './multicast-socket.ts'
+import { maxAddressesPerPacket, instanceNameOf } from './mdns.ts'
+import { MulticastSocket, type SocketFamily } from './multicast-socket.ts'
 
-const tickMs = 1000
+const tickIntervalMs = 1000
 /** A node announces in its first two ticks, since servers that start together can miss one. */
-const startTicks = 2
+const initialAnnouncementTicks = 2
 /** Announcements repeat after this many ticks, before a new server reports that it is alone. */
-const repeatTicks = 5
+const announcementIntervalTicks = 5
 /** A node that has not announced itself for this time counts as new. */
 const announcerExpiryMs = 12_000
-const announcersMax = 1000
+const maxAnnouncers = 1000
 
-const anyServiceTag = /^_lampfield-[0-9a-f]{8}\._udp\.local$/
-const addressRecord = /^dnsaddr=(\/ip[46]\/[0-9a-f.:]+\/tcp\/\d{1,5})\/p2p\/(\w{40,60})$/
+const serviceTagPattern = /^_lampfield-[0-9a-f]{8}\._udp\.local$/
+const addressRecordPattern = /^dnsaddr=(\/ip[46]\/[0-9a-f.:]+\/tcp\/\d{1,5})\/p2p\/(\w{40,60})$/
 const clusterPrefix = 'cluster='
 
 export interface MdnsSupplementOptions {
@@ -59,25 +59,25 @@ interface UsedInterface extends NetworkInterface {
 interface Announcer {
   /** The IP addresses from which its announcements came. */
   readonly hosts: Set<string>
-  readonly heardAt: number
+  readonly lastSeenAt: number
 }
 
 export class MdnsSupplement {
-  readonly #sockets = new Map<Family, MulticastSocket>()
+  readonly #sockets = new Map<SocketFamily, MulticastSocket>()
   /** The nodes that have announced themselves recently, by peer ID. */
   readonly #announcers = new Map<string, Announcer>()
   #interfaces: readonly UsedInterface[] = []
   /** The ticks since the interfaces or the sockets changed. */
   #tickCount = 0
   #isAnswerDue = false
-  #announcedAt = Number.NEGATIVE_INFINITY
+  #lastAnnouncedAt = Number.NEGATIVE_INFINITY
   /** Undefined while it is stopped. */
   #cancelTicks: Cancel | undefined
 
   constructor(private readonly options: MdnsSupplementOptions) {}
 
   async start(): Promise<void> {
-    this.#cancelTicks = every(systemClock, tickMs, () => void this.#tick())
+    this.#cancelTicks = every(systemClock, tickIntervalMs, () => void this.#tick())
     await this.#tick()
   }
 
@@ -91,23 +91,23 @@ export class MdnsSupplement {
 
   async #tick(): Promise<void> {
     for (const family of ['udp4', 'udp6'] as const) {
-      if (!this.#sockets.has(family)) await this.#open(family)
+      if (!this.#sockets.has(family)) await this.#openSocket(family)
     }
     this.#updateInterfaces()
 
-    for (const [peer, { heardAt }] of this.#announcers) {
-      if (heardAt < systemClock.now() - announcerExpiryMs) this.#announcers.delete(peer)
+    for (const [peer, { lastSeenAt }] of this.#announcers) {
+      if (lastSeenAt < systemClock.now() - announcerExpiryMs) this.#announcers.delete(peer)
     }
 
-    const isRepeatDue = this.#tickCount % repeatTicks === 0
-    if (this.#tickCount < startTicks) this.#announce(this.#interfaces)
-    else if (this.#isAnswerDue) this.#answer()
+    const isRepeatDue = this.#tickCount % announcementIntervalTicks === 0
+    if (this.#tickCount < initialAnnouncementTicks) this.#announce(this.#interfaces)
+    else if (this.#isAnswerDue) this.#answerNewNode()
     else if (isRepeatDue) {
-      this.#announce(this.#interfaces.filter((iface) => this.#isSpeakerOn(iface)))
+      this.#announce(this.#interfaces.filter((iface) => this.#isDesignatedAnnouncerOn(iface)))
     }
   }
 
-  async #open(family: Family): Promise<void> {
+  async #openSocket(family: SocketFamily): Promise<void> {
     try {
       const socket = await MulticastSocket.open(family, {
         onPacket: (data, sender, isOnLink) => this.#onPacket(data, sender, isOnLink),
@@ -127,10 +127,10 @@ export class MdnsSupplement {
   }
 
   #updateInterfaces(): void {
-    const own = this.options.addresses()
+    const ownAddresses = this.options.addresses()
     const interfaces = listInterfaces().flatMap((iface) => {
       const hosts = iface.infos.map(({ address }) => address)
-      const addresses = own.filter((address) => hosts.includes(hostOf(address)))
+      const addresses = ownAddresses.filter((address) => hosts.includes(hostOf(address)))
       return addresses.length > 0 ? [{ ...iface, addresses }] : []
     })
 
@@ -139,14 +139,16 @@ export class MdnsSupplement {
 
     this.#interfaces = interfaces
     this.#tickCount = 0
-    for (const socket of this.#sockets.values()) socket.closeExtraMembers()
+    for (const socket of this.#sockets.values()) socket.closeOverflowSockets()
   }
 
   /** Whether no connected node with a smaller peer ID announces on the network of an interface. */
-  #isSpeakerOn(iface: NetworkInterface): boolean {
+  #isDesignatedAnnouncerOn(iface: NetworkInterface): boolean {
     const { peer, isConnected } = this.options
-    const smaller = [...this.#announcers].filter(([other]) => other < peer && isConnected(other))
-    const hosts = smaller.flatMap(([, announcer]) => [...announcer.hosts])
+    const smallerPeers = [...this.#announcers].filter(
+      ([otherPeer]) => otherPeer < peer && isConnected(otherPeer),
+    )
+    const hosts = smallerPeers.flatMap(([, announcer]) => [...announcer.hosts])
     return !hosts.some((host) => isOnNetworkOf(iface, host))
   }
 
@@ -154,15 +156,15 @@ export class MdnsSupplement {
    * The speaker answers a new node. So does each node with a public address, because a node that
    * admits only known hosts refuses it until it has heard it.
    */
-  #answer(): void {
+  #answerNewNode(): void {
     const mustAnswerOn = (iface: UsedInterface): boolean =>
-      this.#isSpeakerOn(iface) || !iface.addresses.every(isPrivate)
+      this.#isDesignatedAnnouncerOn(iface) || !iface.addresses.every(isPrivateAddress)
 
     this.#announce(this.#interfaces.filter(mustAnswerOn))
   }
 
   #announce(interfaces: readonly UsedInterface[]): void {
-    this.#announcedAt = systemClock.now()
+    this.#lastAnnouncedAt = systemClock.now()
     this.#isAnswerDue = false
 
     for (const socket of this.#sockets.values()) {
@@ -182,28 +184,28 @@ export class MdnsSupplement {
     if (packet.serviceTag !== serviceTag) {
       // An announcement comes over IPv4 and IPv6, and its first address is the same in both. An
       // answer of the library can begin with the address of any interface.
-      const first = cluster === undefined ? undefined : addresses[0]
-      return onOtherCluster(first === undefined ? sender : hostOf(first), cluster)
+      const firstAddress = cluster === undefined ? undefined : addresses[0]
+      return onOtherCluster(firstAddress === undefined ? sender : hostOf(firstAddress), cluster)
     }
     if (peer === undefined || peer === this.options.peer) return
 
     if (cluster !== undefined) this.#onAnnouncement(peer, sender)
-    onPeer(peer, reachable(addresses), isOnLink)
+    onPeer(peer, reachableAddresses(addresses), isOnLink)
   }
 
   #onAnnouncement(peer: string, sender: string): void {
     const now = systemClock.now()
-    const known = this.#announcers.get(peer)
-    if (this.#announcers.size < announcersMax) {
-      const hosts = known?.hosts ?? new Set()
+    const existing = this.#announcers.get(peer)
+    if (this.#announcers.size < maxAnnouncers) {
+      const hosts = existing?.hosts ?? new Set()
       hosts.add(sender)
-      this.#announcers.set(peer, { hosts, heardAt: now })
+      this.#announcers.set(peer, { hosts, lastSeenAt: now })
     }
-    if (known !== undefined || this.options.isConnected(peer)) return
+    if (existing !== undefined || this.options.isConnected(peer)) return
 
     // Answers follow each other no faster than ticks.
     this.#isAnswerDue = true
-    if (now >= this.#announcedAt + tickMs) this.#answer()
+    if (now >= this.#lastAnnouncedAt + tickIntervalMs) this.#answerNewNode()
   }
 }
 
@@ -213,7 +215,7 @@ function encodeAnnouncement(
 ): Uint8Array {
   const name = `${instanceNameOf(peer)}.${serviceTag}`
   const records = [
-    ...addresses.slice(0, addressesPerPacket).map((address) => `dnsaddr=${address}/p2p/${peer}`),
+    ...addresses.slice(0, maxAddressesPerPacket).map((address) => `dnsaddr=${address}/p2p/${peer}`),
     clusterPrefix + cluster,
   ]
 
@@ -245,15 +247,17 @@ function decodePacket(data: Buffer): LampfieldPacket | undefined {
   }
 
   const { questions = [], answers = [] } = packet
-  const serviceTag = [...questions, ...answers].find(({ name }) => anyServiceTag.test(name))?.name
+  const serviceTag = [...questions, ...answers].find(({ name }) =>
+    serviceTagPattern.test(name),
+  )?.name
   if (serviceTag === undefined) return undefined
 
   const records = answers.flatMap((answer) =>
     answer.type === 'TXT' ? [answer.data].flat().map(String) : [],
   )
   const matches = records
-    .map((record) => addressRecord.exec(record))
-    .filter((each) => each !== null)
+    .map((record) => addressRecordPattern.exec(record))
+    .filter((match) => match !== null)
   return {
     serviceTag,
     peer: matches[0]?.[2],

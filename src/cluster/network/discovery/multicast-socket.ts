@@ -4,9 +4,9 @@ import { once } from 'node:events'
 import type { NetworkInterface } from '../interfaces.ts'
 
 const mdnsPort = 5353
-const groups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
+const multicastGroups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
 
-export type Family = keyof typeof groups
+export type SocketFamily = keyof typeof multicastGroups
 
 export interface MulticastHandlers {
   /** `isOnLink`: the packet cannot have passed a router. */
@@ -21,20 +21,20 @@ export class MulticastSocket {
    * Linux lets a socket join an IPv4 group on 20 interfaces. These sockets join it on the others,
    * and Linux then delivers their packets to the main socket too.
    */
-  readonly #extraMembers: Socket[] = []
+  readonly #overflowSockets: Socket[] = []
 
   private constructor(
-    private readonly family: Family,
+    private readonly family: SocketFamily,
     private readonly socket: Socket,
     private readonly handlers: MulticastHandlers,
   ) {}
 
   /** Rejects if this machine lacks the family, or if no file descriptor is free. */
-  static async open(family: Family, handlers: MulticastHandlers): Promise<MulticastSocket> {
+  static async open(family: SocketFamily, handlers: MulticastHandlers): Promise<MulticastSocket> {
     // A socket that is bound to the group gets no unicast, and routers do not forward this group.
     // In IPv6, the zone of the sender shows the link.
     const canBindGroup = family === 'udp4' && process.platform === 'linux'
-    const binding = bind(family, mdnsPort, canBindGroup ? groups.udp4 : undefined)
+    const binding = bind(family, mdnsPort, canBindGroup ? multicastGroups.udp4 : undefined)
     const socket = await binding.catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'EADDRINUSE') throw error
       handlers.onPortTaken()
@@ -50,20 +50,20 @@ export class MulticastSocket {
   }
 
   /** Joins the group on each interface, and sends its packet there. It never rejects. */
-  async send<Each extends NetworkInterface>(
-    interfaces: readonly Each[],
-    packetFor: (iface: Each) => Uint8Array,
+  async send<TInterface extends NetworkInterface>(
+    interfaces: readonly TInterface[],
+    packetFor: (iface: TInterface) => Uint8Array,
   ): Promise<void> {
-    const group = groups[this.family]
+    const group = multicastGroups[this.family]
 
     // The choice of the interface applies to the whole socket, so one packet follows the other.
     for (const iface of interfaces) {
-      const local = this.#localAddressOf(iface)
-      if (local === undefined) continue
+      const localAddress = this.#localAddressOf(iface)
+      if (localAddress === undefined) continue
 
       try {
-        this.socket.setMulticastInterface(local)
-        this.#join(local)
+        this.socket.setMulticastInterface(localAddress)
+        this.#joinGroup(localAddress)
         const error = await new Promise((resolve) =>
           this.socket.send(packetFor(iface), mdnsPort, group, resolve),
         )
@@ -76,12 +76,12 @@ export class MulticastSocket {
   }
 
   /** Call it when the interfaces have changed: one that has gone keeps its place in a socket. */
-  closeExtraMembers(): void {
-    for (const member of this.#extraMembers.splice(0)) member.close()
+  closeOverflowSockets(): void {
+    for (const groupSocket of this.#overflowSockets.splice(0)) groupSocket.close()
   }
 
   close(): void {
-    this.closeExtraMembers()
+    this.closeOverflowSockets()
     this.socket.close()
   }
 
@@ -90,19 +90,20 @@ export class MulticastSocket {
     return infos.some(({ family }) => family === 'IPv6') ? `::%${name}` : undefined
   }
 
-  #join(local: string): void {
-    const group = groups[this.family]
-    for (const member of [this.socket, ...this.#extraMembers]) {
-      if (tryToJoin(member, group, local) !== 'full') return
+  #joinGroup(localAddress: string): void {
+    const group = multicastGroups[this.family]
+    for (const groupSocket of [this.socket, ...this.#overflowSockets]) {
+      if (tryJoinGroup(groupSocket, group, localAddress) !== 'full') return
     }
 
-    const member = createSocket(this.family)
-    if (tryToJoin(member, group, local) === 'joined') this.#extraMembers.push(member)
-    else member.close()
+    const groupSocket = createSocket(this.family)
+    if (tryJoinGroup(groupSocket, group, localAddress) === 'joined') {
+      this.#overflowSockets.push(groupSocket)
+    } else groupSocket.close()
   }
 }
 
-async function bind(family: Family, port: number, address?: string): Promise<Socket> {
+async function bind(family: SocketFamily, port: number, address?: string): Promise<Socket> {
   const socket = createSocket({ type: family, reuseAddr: true, ipv6Only: family === 'udp6' })
   try {
     await once(socket.bind(port, address), 'listening')
@@ -115,9 +116,13 @@ async function bind(family: Family, port: number, address?: string): Promise<Soc
 }
 
 /** Joining also fails if the socket is in the group already. */
-function tryToJoin(socket: Socket, group: string, local: string): 'joined' | 'full' | 'failed' {
+function tryJoinGroup(
+  socket: Socket,
+  group: string,
+  localAddress: string,
+): 'joined' | 'full' | 'failed' {
   try {
-    socket.addMembership(group, local)
+    socket.addMembership(group, localAddress)
     return 'joined'
   } catch (error) {
     return (error as NodeJS.ErrnoException).code === 'ENOBUFS' ? 'full' : 'failed'

@@ -16,7 +16,7 @@ type Registrar = GossipSubComponents['registrar']
 
 export class GossipStreams {
   /** By connection, the stream that gossipsub has asked for and not taken yet. */
-  readonly #pending = new Map<Connection, Stream | 'opening'>()
+  readonly #pendingStreams = new Map<Connection, Stream | 'opening'>()
   #topology: Topology | undefined
 
   constructor(private readonly telemetry: Telemetry) {}
@@ -27,31 +27,33 @@ export class GossipStreams {
       handle: (protocol, handler, options) =>
         registrar.handle(
           protocol,
-          (stream, connection) => handler(stream, this.#withoutWaiting(connection)),
+          (stream, connection) => handler(stream, this.#toNonBlocking(connection)),
           options,
         ),
       register: (protocol, topology) => {
         this.#topology = topology
         return registrar.register(protocol, {
           ...topology,
-          onConnect: (_, connection) => this.#offer(connection),
+          onConnect: (_, connection) => this.#offerToGossipsub(connection),
         })
       },
     })
   }
 
-  #offer(connection: Connection): void {
-    void this.#topology?.onConnect?.(connection.remotePeer, this.#withoutWaiting(connection))
+  #offerToGossipsub(connection: Connection): void {
+    void this.#topology?.onConnect?.(connection.remotePeer, this.#toNonBlocking(connection))
   }
 
-  #withoutWaiting(connection: Connection): Connection {
+  #toNonBlocking(connection: Connection): Connection {
     return decorate(connection, {
       newStream: async (protocols) => {
-        const pending = this.#pending.get(connection)
-        if (!this.#isPendingWith(connection.remotePeer)) void this.#open(connection, protocols)
+        const pending = this.#pendingStreams.get(connection)
+        if (!this.#hasPendingStreamTo(connection.remotePeer)) {
+          void this.#openStream(connection, protocols)
+        }
         if (typeof pending !== 'object') throw new Error('the stream is not open yet')
 
-        this.#pending.delete(connection)
+        this.#pendingStreams.delete(connection)
         return pending
       },
     })
@@ -61,30 +63,30 @@ export class GossipStreams {
    * Trap: the peer relies on the last stream that it gets, so two open connections must not open
    * one each. A closed connection holds up no other, although its attempt lasts until its timeout.
    */
-  #isPendingWith(peer: PeerId): boolean {
-    return [...this.#pending.keys()].some(
+  #hasPendingStreamTo(peer: PeerId): boolean {
+    return [...this.#pendingStreams.keys()].some(
       ({ remotePeer, status }) => status === 'open' && remotePeer.equals(peer),
     )
   }
 
-  async #open(connection: Connection, protocols: string | string[]): Promise<void> {
-    this.#pending.set(connection, 'opening')
+  async #openStream(connection: Connection, protocols: string | string[]): Promise<void> {
+    this.#pendingStreams.set(connection, 'opening')
 
     try {
-      const signal = AbortSignal.timeout(limits.stepMs)
+      const signal = AbortSignal.timeout(limits.stepTimeoutMs)
       const stream = await connection.newStream(protocols, { signal })
       // The connection can close while libp2p records the protocol.
       if (stream.status !== 'open') throw new Error('the stream has closed')
 
-      this.#pending.set(connection, stream)
+      this.#pendingStreams.set(connection, stream)
       stream.addEventListener('close', () => {
-        if (this.#pending.get(connection) === stream) this.#pending.delete(connection)
+        if (this.#pendingStreams.get(connection) === stream) this.#pendingStreams.delete(connection)
       })
-      this.#offer(connection)
+      this.#offerToGossipsub(connection)
     } catch (error) {
       this.telemetry.onFailure(`opening gossip with ${connection.remotePeer.toString()}`, error)
       // gossipsub does not try again, so the peer needs a new connection.
-      this.#pending.delete(connection)
+      this.#pendingStreams.delete(connection)
       if (connection.status === 'open') connection.abort(error as Error)
     }
   }

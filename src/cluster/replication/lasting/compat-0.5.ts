@@ -2,8 +2,8 @@
  * Release 0.5 writes a time to live without an expiry time, and drops that time from the values
  * that it passes on. These functions give such a value one.
  */
-import type { Ttl, Written } from '../../../model/crdt/version.ts'
-import type { KeptEnd, KeptVersion } from '../../storage/node-store.ts'
+import type { Ttl, WrittenEntry } from '../../../model/crdt/version.ts'
+import type { PersistedExpiry, PersistedVersion } from '../../storage/node-store.ts'
 import { clockJitterMs } from './expiry-clock.ts'
 
 /**
@@ -18,25 +18,31 @@ export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number 
 }
 
 /** The estimate for an entry of a feed. Its author withdraws it when it expires, so it has not. */
-export function estimateInFeed(ttl: Ttl, time: number, wallMs: number): number {
+export function estimateFeedExpiry(ttl: Ttl, time: number, wallMs: number): number {
   const derivedMs = time + ttl.ms
   return derivedMs > wallMs ? Math.min(derivedMs, wallMs + ttl.ms) : wallMs + ttl.ms
 }
 
 /** On disk, the time 0 stands for a value that has expired for certain. */
-export const hadExpired = ({ entry, endMs }: KeptVersion): boolean =>
-  endMs === 0 && entry.stamp?.ttl?.expiresAt === undefined
+export const hadExpired = ({ entry, localExpiresAt }: PersistedVersion): boolean =>
+  localExpiresAt === 0 && entry.metadata?.ttl?.expiresAt === undefined
 
 /** The time 1 stands for a value that a wall clock had hidden, which may have been wrong. */
-export function estimateOnDisk(ttl: Ttl, { entry, endMs }: KeptVersion): number {
-  return endMs === 1 ? entry.time + ttl.ms : endMs
+export function estimatePersistedExpiry(
+  ttl: Ttl,
+  { entry, localExpiresAt }: PersistedVersion,
+): number {
+  return localExpiresAt === 1 ? entry.time + ttl.ms : localExpiresAt
 }
 
 /** An own entry on disk has its expiry time beside it. */
-export function withExpiryTime(entry: Written, end: KeptEnd | undefined): Written {
-  const { stamp, time } = entry
-  if (stamp?.ttl === undefined || end?.kind !== 'expires') return entry
+export function withExpiryTime(
+  entry: WrittenEntry,
+  expiry: PersistedExpiry | undefined,
+): WrittenEntry {
+  const { metadata, time } = entry
+  if (metadata?.ttl === undefined || expiry?.kind !== 'expires') return entry
 
-  const ttl = { ms: stamp.ttl.ms, expiresAt: expiresAtOf(stamp.ttl, time, end.expiresAt) }
-  return { ...entry, stamp: { ...stamp, ttl } }
+  const ttl = { ms: metadata.ttl.ms, expiresAt: expiresAtOf(metadata.ttl, time, expiry.expiresAt) }
+  return { ...entry, metadata: { ...metadata, ttl } }
 }

@@ -15,33 +15,33 @@ import type { Memberlist } from '../../membership/memberlist.ts'
 export const clockJitterMs = 2000
 
 /** A wall clock has been set if it has moved by more against the monotonic one. */
-const stepMs = 50
+const clockStepThresholdMs = 50
 
 /** Each clock is given as its base: what it showed when the monotonic clock showed 0. */
-interface Bases {
-  readonly own: number
+interface ClockBases {
+  readonly local: number
   readonly earliest: number
   readonly latest: number
 }
 
 export class ExpiryClock {
-  #bases: Bases
+  #bases: ClockBases
 
   constructor(
     private readonly memberlist: Memberlist,
     private readonly clock: Clock,
   ) {
-    this.#bases = this.#measure()
+    this.#bases = this.#measureBases()
   }
 
   /**
    * Reads all clocks again. Returns whether one has been set, so that values end at other times.
    */
   update(): boolean {
-    const bases = this.#measure()
-    const hasMoved = (name: keyof Bases): boolean =>
-      Math.abs(bases[name] - this.#bases[name]) > stepMs
-    if (!hasMoved('own') && !hasMoved('earliest') && !hasMoved('latest')) return false
+    const bases = this.#measureBases()
+    const hasMoved = (name: keyof ClockBases): boolean =>
+      Math.abs(bases[name] - this.#bases[name]) > clockStepThresholdMs
+    if (!hasMoved('local') && !hasMoved('earliest') && !hasMoved('latest')) return false
 
     this.#bases = bases
     return true
@@ -49,31 +49,39 @@ export class ExpiryClock {
 
   /** The expiry time of a value that is set now. */
   expiresAtFor(ttlMs: number): number {
-    const { own, latest } = this.#bases
-    return Math.round(this.clock.wallMs() + (latest - own) + ttlMs)
+    const { local, latest } = this.#bases
+    return Math.round(this.clock.wallMs() + (latest - local) + ttlMs)
   }
 
   /** From when on a value is hidden, on the monotonic clock. */
-  hiddenAt({ expiresAt, ceilingAt }: Expiry): number {
-    return Math.min(ceilingAt, expiresAt - this.#bases.earliest)
+  hiddenAt({ expiresAt, upperBoundAt }: Expiry): number {
+    return Math.min(upperBoundAt, expiresAt - this.#bases.earliest)
   }
 
   /** When a value is hidden, by this node's wall clock: the author's time, if clocks agree. */
-  wallMsOf({ expiresAt, ceilingAt }: Expiry): number {
-    const { own, earliest } = this.#bases
-    const judgedMs = expiresAt + (own - earliest)
-    const ceilingMs = ceilingAt + own
-    return Math.round(ceilingMs < judgedMs - 2 * stepMs ? ceilingMs : judgedMs)
+  wallMsOf({ expiresAt, upperBoundAt }: Expiry): number {
+    const { local, earliest } = this.#bases
+    const localExpiresAt = expiresAt + (local - earliest)
+    const upperBoundWallMs = upperBoundAt + local
+    return Math.round(
+      upperBoundWallMs < localExpiresAt - 2 * clockStepThresholdMs
+        ? upperBoundWallMs
+        : localExpiresAt,
+    )
   }
 
-  #measure(): Bases {
-    const own = this.clock.wallMs() - this.clock.now()
-    const differing = this.memberlist
+  #measureBases(): ClockBases {
+    const local = this.clock.wallMs() - this.clock.now()
+    const skewedBases = this.memberlist
       .neighbours()
       // An earlier clock shows hidden values again, so the tombstones of its node must come first.
-      .filter((member) => isSynced(member) || (member.sync.wallBaseMs ?? own) > own)
-      .flatMap(({ sync }) => sync.wallBaseMs ?? [])
-      .filter((base) => Math.abs(base - own) > clockJitterMs)
-    return { own, earliest: Math.min(own, ...differing), latest: Math.max(own, ...differing) }
+      .filter((member) => isSynced(member) || (member.sync.wallClockBaseMs ?? local) > local)
+      .flatMap(({ sync }) => sync.wallClockBaseMs ?? [])
+      .filter((base) => Math.abs(base - local) > clockJitterMs)
+    return {
+      local,
+      earliest: Math.min(local, ...skewedBases),
+      latest: Math.max(local, ...skewedBases),
+    }
   }
 }

@@ -8,42 +8,50 @@
 import { isLasting, isPersistent } from '../../../model/channel.ts'
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { EntityId } from '../../../model/entity-id.ts'
-import { nameFault } from '../../../model/name.ts'
+import { nameErrorMessage } from '../../../model/name.ts'
 import { Registers } from '../../../model/crdt/registers.ts'
-import type { Range } from '../../../model/crdt/retired.ts'
-import { copyOf, refusalOf } from '../../../model/value.ts'
+import type { DotRange } from '../../../model/crdt/retired.ts'
+import { deepCopy, valueErrorMessage } from '../../../model/value.ts'
 import {
-  deletionAfter,
-  isWrittenAs,
-  noWriter,
-  versionOf,
+  createExpiryTombstone,
+  matchesEntry,
+  unknownWriter,
+  createVersion,
   type Expiry,
   type Ttl,
-  type Value,
+  type ValueVersion,
   type Version,
-  type Written,
+  type WrittenEntry,
 } from '../../../model/crdt/version.ts'
 import type { Cancel, Clock } from '../../environment.ts'
 import type { EventSink, Work } from '../../event-queue.ts'
 import type { Feed } from '../../feed/feed.ts'
-import { idOf, type Key } from '../../feed/segment.ts'
+import { channelKeyIdOf, type ChannelKey } from '../../feed/segment.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
-import type { KeptVersion, NodeStore } from '../../storage/node-store.ts'
+import type { PersistedVersion, NodeStore } from '../../storage/node-store.ts'
 import type { Delivery, ReplicationEvent } from '../events.ts'
-import { estimateInFeed, estimateOnDisk, expiresAtOf, hadExpired } from './compat-0.5.ts'
+import {
+  estimateFeedExpiry,
+  estimatePersistedExpiry,
+  expiresAtOf,
+  hadExpired,
+} from './compat-0.5.ts'
 import { ExpiryClock } from './expiry-clock.ts'
 
 /** A channel remembers this many deleted and expired keys, and forgets the older ones. */
-export const deletionsMax = 10_000
+export const defaultMaxTombstones = 10_000
 
 /** Each node has at most 16 channels, and they need not be the same. */
-const channelsMax = 256
+const maxChannels = 256
 
-export interface LastingParts {
+export interface LastingValuesDependencies {
   /** The cluster state of each channel of this node. */
   readonly states: ReadonlyMap<string, ClusterState>
   readonly memberlist: Memberlist
-  readonly store: Pick<NodeStore, 'keepVersions' | 'keepGrowth' | 'takeVersions' | 'takeRanges'>
+  readonly store: Pick<
+    NodeStore,
+    'persistVersions' | 'persistRangeMerge' | 'claimVersions' | 'claimDotRanges'
+  >
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
 }
@@ -53,12 +61,12 @@ export class LastingValues {
   /** The registers of each channel, including those that this node only relays. */
   readonly #registers = new Map<string, Registers>()
   /** The timer of each key whose value expires. */
-  readonly #timers = new Map<string, Key & { readonly cancel: Cancel }>()
+  readonly #expiryTimers = new Map<string, ChannelKey & { readonly cancel: Cancel }>()
   #isStopped = false
 
-  constructor(private readonly parts: LastingParts) {
-    this.expiryClock = new ExpiryClock(parts.memberlist, parts.clock)
-    for (const channel of parts.states.keys()) this.open(channel)
+  constructor(private readonly deps: LastingValuesDependencies) {
+    this.expiryClock = new ExpiryClock(deps.memberlist, deps.clock)
+    for (const channel of deps.states.keys()) this.openChannel(channel)
   }
 
   // Reads
@@ -69,14 +77,14 @@ export class LastingValues {
   }
 
   /** Whether the entries of a key can be lasting. Of a channel that this node lacks, all can. */
-  concerns({ channel, key }: Key): boolean {
-    const state = this.parts.states.get(channel)
+  canBeLasting({ channel, key }: ChannelKey): boolean {
+    const state = this.deps.states.get(channel)
     return state === undefined || isLasting(state.channel, key)
   }
 
   /** The version that decides a lasting key of a channel of this node. It can have expired. */
   winnerOf(channel: string, key: string): Version | undefined {
-    const state = this.parts.states.get(channel)
+    const state = this.deps.states.get(channel)
     if (state === undefined || !isLasting(state.channel, key)) return undefined
 
     const versions = this.#versionsOf({ channel, key })
@@ -85,103 +93,109 @@ export class LastingValues {
 
     const values = versions
       .filter((version) => version.kind === 'value')
-      .filter(({ value }) => refusalOf(state.channel, value) === undefined)
-    if (values.length > 1) return state.refusals.choose(key, values)
+      .filter(({ value }) => valueErrorMessage(state.channel, value) === undefined)
+    if (values.length > 1) return state.rejectedValues.breakTie(key, values)
     return values[0] ?? versions.find(({ kind }) => kind === 'deletion')
   }
 
   /** The winner, if it is a value that has not expired. */
-  valueOf(channel: string, key: string): Value | undefined {
+  valueOf(channel: string, key: string): ValueVersion | undefined {
     const winner = this.winnerOf(channel, key)
     if (winner?.kind !== 'value') return undefined
 
     const { expiry } = winner
     const isHidden =
-      expiry !== undefined && this.parts.clock.now() >= this.expiryClock.hiddenAt(expiry)
+      expiry !== undefined && this.deps.clock.now() >= this.expiryClock.hiddenAt(expiry)
     return isHidden ? undefined : winner
   }
 
   /** A new write of a key must be later than this. */
-  newestTime(key: Key): number {
-    const horizon = this.#registers.get(key.channel)?.horizon ?? 0
+  newestTime(key: ChannelKey): number {
+    const horizon = this.#registers.get(key.channel)?.tombstoneHorizon ?? 0
     return Math.max(this.#versionsOf(key)[0]?.time ?? 0, horizon)
   }
 
   /** Whether the own entry of a key is among its newest versions. */
-  isOwnNewest(key: Key, entry = this.#own.get(key.channel, key.key)): boolean {
-    return this.#versionsOf(key).some((version) => isWrittenAs(version, entry))
+  isOwnEntryNewest(key: ChannelKey, entry = this.#ownFeed.get(key.channel, key.key)): boolean {
+    return this.#versionsOf(key).some((version) => matchesEntry(version, entry))
   }
 
   // Start and stop
 
   /** Reads the disk. */
   restore(): void {
-    const { states, store } = this.parts
+    const { states, store } = this.deps
     for (const [channel, registers] of this.#registers) {
       if (!states.has(channel)) continue
-      for (const range of store.takeRanges(channel)) Array.from(registers.retire(range))
+      for (const range of store.claimDotRanges(channel)) Array.from(registers.supersedeRange(range))
       // The disk has these ranges already.
-      registers.takeGrowths()
+      registers.drainRangeMerges()
 
-      for (const [key, kept] of store.takeVersions(channel)) {
-        const isAdded = kept.map((each) => registers.add(key, this.#restored(key, each)))
-        if (isAdded.includes(false)) this.#store({ channel, key }, this.#own.get(channel, key))
-        this.#show({ channel, key })
+      for (const [key, persisted] of store.claimVersions(channel)) {
+        const wereAdded = persisted.map((version) =>
+          registers.add(key, this.#restoreVersion(key, version)),
+        )
+        if (wereAdded.includes(false)) {
+          this.#persistVersions({ channel, key }, this.#ownFeed.get(channel, key))
+        }
+        this.#updateClusterState({ channel, key })
       }
     }
   }
 
   stop(): void {
     this.#isStopped = true
-    for (const { cancel } of this.#timers.values()) cancel()
+    for (const { cancel } of this.#expiryTimers.values()) cancel()
   }
 
   // Merges
 
   /** Begins to relay a channel. Returns undefined for a malformed name, or one too many. */
-  open(channel: string): Registers | undefined {
-    const isNew = !this.#registers.has(channel) && nameFault(channel, 64) === undefined
-    if (isNew && this.#registers.size < channelsMax) this.#registers.set(channel, new Registers())
+  openChannel(channel: string): Registers | undefined {
+    const isNew = !this.#registers.has(channel) && nameErrorMessage(channel, 64) === undefined
+    if (isNew && this.#registers.size < maxChannels) this.#registers.set(channel, new Registers())
     return this.#registers.get(channel)
   }
 
   /** Returns whether the version has changed its key. */
-  merge(key: Key, version: Version): boolean {
-    const hasChanged = this.#add(key, version)
+  merge(key: ChannelKey, version: Version): boolean {
+    const hasChanged = this.#addVersion(key, version)
     if (hasChanged) this.#commit(key, version.entity)
     return hasChanged
   }
 
   /** Merges the entry that the feed of another node has of a key. */
-  mergeEntry(feed: Feed, key: Key, { via }: Delivery): void {
+  mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
     // In a channel that this node lacks, only the stamp shows that a key is lasting.
-    if (entry.stamp === undefined && !this.parts.states.has(key.channel)) return
+    if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
     // Gossip brings an entry when it is written, and a sync at any time before it expires.
-    this.merge(key, this.#versionOf(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
+    this.merge(key, this.#createVersion(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
   }
 
   /** Call it when the own feed has a new entry of a key, or has withdrawn it. */
-  mergeOwn(key: Key, age: { readonly isLoose: boolean }): void {
-    const own = this.#own
-    const entry = own.get(key.channel, key.key)
-    if (entry !== undefined) this.#add(key, this.#versionOf(key.key, own.entity, entry, age))
-    this.#commit(key, own.entity, entry)
+  mergeOwnEntry(key: ChannelKey, expiryOptions: { readonly isLoose: boolean }): void {
+    const ownFeed = this.#ownFeed
+    const entry = ownFeed.get(key.channel, key.key)
+    if (entry !== undefined) {
+      this.#addVersion(key, this.#createVersion(key.key, ownFeed.entity, entry, expiryOptions))
+    }
+    this.#commit(key, ownFeed.entity, entry)
   }
 
   /** Yields for each key that loses a version. */
-  *retire(channel: string, range: Range): Generator<void, boolean> {
-    const registers = this.#isStopped ? undefined : this.open(channel)
+  *supersedeRange(channel: string, range: DotRange): Generator<void, boolean> {
+    const registers = this.#isStopped ? undefined : this.openChannel(channel)
     let hasChanged = false
-    for (const key of registers?.retire(range) ?? []) {
+    for (const key of registers?.supersedeRange(range) ?? []) {
       if (this.#isStopped) break
       hasChanged = true
-      this.#commit({ channel, key }, this.#own.entity)
+      this.#commit({ channel, key }, this.#ownFeed.entity)
       yield
     }
-    this.#storeRanges(channel)
+    this.#persistRanges(channel)
     return hasChanged
   }
 
@@ -189,126 +203,134 @@ export class LastingValues {
 
   /** Call it when a clock can have been set. */
   checkClocks(): void {
-    if (this.expiryClock.update()) this.parts.events.run(this.#showAll([...this.#timers.values()]))
+    if (this.expiryClock.update()) {
+      this.deps.events.run(this.#updateClusterStates([...this.#expiryTimers.values()]))
+    }
   }
 
   /** Forgets the oldest deletions above the limit. Call it now and then. */
-  *tidy(keptCount: number = deletionsMax): Work {
+  *pruneTombstones(maxTombstones: number = defaultMaxTombstones): Work {
     for (const [channel, registers] of this.#registers) {
-      const surplus = registers.surplus(keptCount)
-      if (surplus !== undefined) yield* this.retire(channel, surplus)
+      const excessRange = registers.excessTombstoneRange(maxTombstones)
+      if (excessRange !== undefined) yield* this.supersedeRange(channel, excessRange)
     }
   }
 
   // Versions
 
-  get #own(): Feed {
-    return this.parts.memberlist.self.feed
+  get #ownFeed(): Feed {
+    return this.deps.memberlist.self.feed
   }
 
-  #versionsOf({ channel, key }: Key): readonly Version[] {
+  #versionsOf({ channel, key }: ChannelKey): readonly Version[] {
     return this.#registers.get(channel)?.get(key) ?? []
   }
 
-  #versionOf(
+  #createVersion(
     key: string,
     entity: EntityId,
-    entry: Written,
-    age: { readonly isLoose: boolean },
+    entry: WrittenEntry,
+    expiryOptions: { readonly isLoose: boolean },
   ): Version {
-    const { clock } = this.parts
-    return versionOf(key, entity, entry, (ttl) => {
-      const estimateMs = estimateInFeed(ttl, entry.time, clock.wallMs())
+    const { clock } = this.deps
+    return createVersion(key, entity, entry, (ttl) => {
+      const estimateMs = estimateFeedExpiry(ttl, entry.time, clock.wallMs())
       const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)
-      return { ttlMs: ttl.ms, expiresAt, ceilingAt: clock.now() + ttl.ms, ...age }
+      return { ttlMs: ttl.ms, expiresAt, upperBoundAt: clock.now() + ttl.ms, ...expiryOptions }
     })
   }
 
   /** Only the wall clock tells how long this node was off, so the ceiling begins anew. */
-  #restored(key: string, kept: KeptVersion): Version {
-    const { entity, entry } = kept
+  #restoreVersion(key: string, persisted: PersistedVersion): Version {
+    const { entity, entry } = persisted
     const expiryOf = (ttl: Ttl): Expiry => {
-      const expiresAt = expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))
-      const leftMs = hadExpired(kept) ? 0 : ttl.ms
+      const expiresAt = expiresAtOf(ttl, entry.time, estimatePersistedExpiry(ttl, persisted))
+      const remainingMs = hadExpired(persisted) ? 0 : ttl.ms
       return {
         ttlMs: ttl.ms,
         expiresAt,
-        ceilingAt: this.parts.clock.now() + leftMs,
+        upperBoundAt: this.deps.clock.now() + remainingMs,
         isLoose: true,
       }
     }
-    return versionOf(key, entity, entry, expiryOf)
+    return createVersion(key, entity, entry, expiryOf)
   }
 
-  #add({ channel, key }: Key, version: Version): boolean {
-    if (this.#isStopped || nameFault(key) !== undefined) return false
+  #addVersion({ channel, key }: ChannelKey, version: Version): boolean {
+    if (this.#isStopped || nameErrorMessage(key) !== undefined) return false
 
-    const hasChanged = this.open(channel)?.add(key, version) ?? false
+    const hasChanged = this.openChannel(channel)?.add(key, version) ?? false
     // Also a version that changes nothing can have been retired.
-    this.#storeRanges(channel)
+    this.#persistRanges(channel)
     return hasChanged
   }
 
   // Effects
 
-  #commit(key: Key, by: EntityId, ownEntry = this.#own.get(key.channel, key.key)): void {
+  #commit(key: ChannelKey, by: EntityId, ownEntry = this.#ownFeed.get(key.channel, key.key)): void {
     if (this.#isStopped) return
-    this.#retireLostOwnEntry(key, ownEntry)
-    this.#store(key, ownEntry)
-    this.#show(key, by)
+    this.#supersedeLosingOwnEntry(key, ownEntry)
+    this.#persistVersions(key, ownEntry)
+    this.#updateClusterState(key, by)
   }
 
   /**
    * The registers do not retire a version without a stamp that loses against another such. But an
    * own entry stays in the feed, from where it would return once the key is deleted and forgotten.
    */
-  #retireLostOwnEntry(key: Key, entry: Written | undefined): void {
-    if (entry === undefined || entry.stamp !== undefined || entry.value === null) return
+  #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
+    if (entry === undefined || entry.metadata !== undefined || entry.value === null) return
     if (entry.time >= (this.#versionsOf(key)[0]?.time ?? Number.NEGATIVE_INFINITY)) return
 
-    const { serial } = this.#versionOf(key.key, this.#own.entity, entry, { isLoose: true })
-    Array.from(this.retire(key.channel, { writer: noWriter, first: serial, last: serial }))
+    const { serial } = this.#createVersion(key.key, this.#ownFeed.entity, entry, { isLoose: true })
+    Array.from(
+      this.supersedeRange(key.channel, { writer: unknownWriter, first: serial, last: serial }),
+    )
   }
 
   /** Writes the versions of a key, unless the own entry is the only one: that is there already. */
-  #store({ channel, key }: Key, ownEntry: Written | undefined): void {
-    const { states, store } = this.parts
+  #persistVersions({ channel, key }: ChannelKey, ownEntry: WrittenEntry | undefined): void {
+    const { states, store } = this.deps
     const state = states.get(channel)
     if (state === undefined || !isPersistent(state.channel, key)) return
 
     const versions = this.#versionsOf({ channel, key })
     const isOwn = (version: Version): boolean =>
-      version.entity === this.#own.entity && isWrittenAs(version, ownEntry)
+      version.entity === this.#ownFeed.entity && matchesEntry(version, ownEntry)
     const isOnlyOwn = versions.length === 1 && versions.every(isOwn)
-    store.keepVersions(channel, key, isOnlyOwn ? [] : versions)
+    store.persistVersions(channel, key, isOnlyOwn ? [] : versions)
   }
 
-  #storeRanges(channel: string): void {
-    const { states, store } = this.parts
-    const growths = this.#registers.get(channel)?.takeGrowths() ?? []
-    const isOnDisk = (states.get(channel)?.channel.persistent ?? false) !== false
-    if (isOnDisk) for (const growth of growths) store.keepGrowth(channel, growth)
+  #persistRanges(channel: string): void {
+    const { states, store } = this.deps
+    const merges = this.#registers.get(channel)?.drainRangeMerges() ?? []
+    const isChannelPersistent = (states.get(channel)?.channel.persistent ?? false) !== false
+    if (isChannelPersistent) for (const merge of merges) store.persistRangeMerge(channel, merge)
   }
 
-  #show({ channel, key }: Key, by?: EntityId): void {
+  #updateClusterState({ channel, key }: ChannelKey, by?: EntityId): void {
     if (this.#isStopped) return
-    this.#setTimer({ channel, key })
+    this.#setExpiryTimer({ channel, key })
 
-    const state = this.parts.states.get(channel)
+    const state = this.deps.states.get(channel)
     if (state === undefined) return
-    const shown = this.valueOf(channel, key)
-    const entry = shown && { entity: shown.entity, value: copyOf(shown.value), time: shown.time }
-    const cause = by ?? this.#versionsOf({ channel, key })[0]?.entity ?? this.#own.entity
-    state.showLasting(key, entry, cause)
+    const visibleValue = this.valueOf(channel, key)
+    const entry = visibleValue && {
+      entity: visibleValue.entity,
+      value: deepCopy(visibleValue.value),
+      time: visibleValue.time,
+    }
+    const cause = by ?? this.#versionsOf({ channel, key })[0]?.entity ?? this.#ownFeed.entity
+    state.setLastingWinner(key, entry, cause)
 
-    if (shown === undefined || shown.isBound) {
-      this.parts.events.emit({ type: 'lasting-key-unsettled', channel, key })
+    if (visibleValue === undefined || visibleValue.isBound) {
+      this.deps.events.emit({ type: 'lasting-key-unsettled', channel, key })
     }
   }
 
-  *#showAll(keys: readonly Key[]): Work {
+  *#updateClusterStates(keys: readonly ChannelKey[]): Work {
     for (const key of keys) {
-      this.#show(key)
+      this.#updateClusterState(key)
       yield
     }
   }
@@ -317,26 +339,29 @@ export class LastingValues {
    * The timer of a key hides its value, and later replaces it by a tombstone. Of tied values only
    * the winner expires. A node that lacks the channel cannot choose it, and waits for the tombstone.
    */
-  #setTimer(key: Key): void {
-    const { clock } = this.parts
-    if (this.#timers.size > 0) {
-      this.#timers.get(idOf(key))?.cancel()
-      this.#timers.delete(idOf(key))
+  #setExpiryTimer(key: ChannelKey): void {
+    const { clock } = this.deps
+    if (this.#expiryTimers.size > 0) {
+      this.#expiryTimers.get(channelKeyIdOf(key))?.cancel()
+      this.#expiryTimers.delete(channelKeyIdOf(key))
     }
 
     const versions = this.#versionsOf(key)
     const winner = versions.length > 1 ? this.winnerOf(key.channel, key.key) : versions[0]
     if (winner?.kind !== 'value' || winner.expiry === undefined) return
 
-    const { ceilingAt } = winner.expiry
+    const { upperBoundAt } = winner.expiry
     const onDue = (): void => {
-      if (clock.now() < ceilingAt) this.#show(key)
-      else this.merge(key, deletionAfter(key.key, winner))
+      if (clock.now() < upperBoundAt) this.#updateClusterState(key)
+      else this.merge(key, createExpiryTombstone(key.key, winner))
     }
 
     const now = clock.now()
     const hiddenAt = this.expiryClock.hiddenAt(winner.expiry)
-    const dueAt = now < hiddenAt ? hiddenAt : ceilingAt
-    this.#timers.set(idOf(key), { ...key, cancel: clock.after(Math.ceil(dueAt - now), onDue) })
+    const dueAt = now < hiddenAt ? hiddenAt : upperBoundAt
+    this.#expiryTimers.set(channelKeyIdOf(key), {
+      ...key,
+      cancel: clock.after(Math.ceil(dueAt - now), onDue),
+    })
   }
 }

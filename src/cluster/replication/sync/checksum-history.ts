@@ -9,30 +9,34 @@ import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 
-interface Group {
+interface GroupHistory {
   readonly channel: string
   readonly index: number
   /** The checksums that the group has had on this node. */
-  readonly sums: Set<number>
+  readonly checksums: Set<number>
 }
 
 export class ChecksumHistory {
-  readonly #groups: readonly Group[]
+  readonly #groups: readonly GroupHistory[]
   /** The groups for which a neighbour has not reported a matching checksum yet. */
-  readonly #unmatched = new Map<Member, readonly Group[]>()
+  readonly #unmatchedGroups = new Map<Member, readonly GroupHistory[]>()
 
   /** The history starts now. */
   constructor(private readonly registers: LastingValues['registers']) {
-    this.#groups = [...registers].flatMap(([channel, { buckets }]) =>
-      Array.from(buckets.groupSums, (sum, index) => ({ channel, index, sums: new Set([sum]) })),
+    this.#groups = [...registers].flatMap(([channel, { merkleTree }]) =>
+      Array.from(merkleTree.groupChecksums, (checksum, index) => ({
+        channel,
+        index,
+        checksums: new Set([checksum]),
+      })),
     )
   }
 
   /** Records the current checksums. Missing one can delay a match, but never causes a false one. */
   sample(): void {
-    for (const { channel, index, sums } of this.#groups) {
-      const sum = this.registers.get(channel)?.buckets.groupSums[index]
-      if (sum !== undefined) sums.add(sum)
+    for (const { channel, index, checksums } of this.#groups) {
+      const checksum = this.registers.get(channel)?.merkleTree.groupChecksums[index]
+      if (checksum !== undefined) checksums.add(checksum)
     }
   }
 
@@ -42,15 +46,18 @@ export class ChecksumHistory {
     if (differs === true && (groups ?? []).length === 0) return
     this.sample()
 
-    const isUnmatched = ({ channel, index, sums }: Group): boolean => {
+    const isUnmatched = ({ channel, index, checksums }: GroupHistory): boolean => {
       // A response omits the channels whose checksums equal those in the request.
-      const reported = groups?.find((each) => each.channel === channel)?.sums[index]
-      return reported !== undefined && !sums.has(reported)
+      const reported = groups?.find((group) => group.channel === channel)?.sums[index]
+      return reported !== undefined && !checksums.has(reported)
     }
-    this.#unmatched.set(member, (this.#unmatched.get(member) ?? this.#groups).filter(isUnmatched))
+    this.#unmatchedGroups.set(
+      member,
+      (this.#unmatchedGroups.get(member) ?? this.#groups).filter(isUnmatched),
+    )
   }
 
   isMatchedBy(member: Member): boolean {
-    return this.#unmatched.get(member)?.length === 0
+    return this.#unmatchedGroups.get(member)?.length === 0
   }
 }

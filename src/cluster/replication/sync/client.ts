@@ -14,16 +14,16 @@ import { isSynced, type Member, type OtherMember } from '../../membership/member
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { Network } from '../../network/network.ts'
 import { isBug, type Telemetry } from '../../telemetry.ts'
-import type { ReplicationEvent, Trigger } from '../events.ts'
+import type { ReplicationEvent, SyncTrigger } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
 import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { Receiver } from '../receiver.ts'
 import { knownHeartbeatOf } from './compat-0.2.ts'
 import type { DigestExchange } from './compat-0.4.ts'
-import type { Descent } from './descent.ts'
-import type { LastingExchange, News } from './lasting-exchange.ts'
-import type { Receipts } from './receipts.ts'
-import type { Inquiry } from './state-inquiry.ts'
+import type { MerkleDiffPolicy } from './descent.ts'
+import type { LastingExchange, MergedChange } from './lasting-exchange.ts'
+import type { Acknowledgements } from './receipts.ts'
+import type { StateQuery } from './state-inquiry.ts'
 
 /** A failure has been logged and counted. */
 export type SyncResult =
@@ -31,27 +31,27 @@ export type SyncResult =
   | { readonly kind: 'failed'; readonly reason: string }
 
 /** A sync that is under way. */
-interface Sync {
+interface OutgoingSync {
   readonly peer: string
-  readonly trigger: Trigger
-  readonly beganAt: number
+  readonly trigger: SyncTrigger
+  readonly startedAt: number
   /** The size of its responses so far. */
   bytes: number
 }
 
 /** What differs from a plain request of this node. */
-type RequestFields = Pick<SyncRequest, 'lasting' | 'buckets' | 'inquiry'>
+type RequestOverrides = Pick<SyncRequest, 'lasting' | 'buckets' | 'inquiry'>
 
-export interface ClientParts {
+export interface SyncClientDependencies {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'onLeft' | 'onSynced'>
   readonly dialler: Pick<Dialler, 'onSynced'>
   readonly receiver: Receiver
   readonly gossip: Pick<Gossip, 'signHead' | 'commitSoon'>
-  readonly exchange: LastingExchange
-  readonly descent: Pick<Descent, 'choose' | 'onSynced' | 'onFailed'>
-  readonly digests: DigestExchange
-  readonly receipts: Receipts
+  readonly lastingExchange: LastingExchange
+  readonly diffPolicy: Pick<MerkleDiffPolicy, 'selectChannelsToDiff' | 'onSynced' | 'onFailed'>
+  readonly digestExchange: DigestExchange
+  readonly acks: Acknowledgements
   readonly network: Pick<Network, 'request'>
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
@@ -61,7 +61,7 @@ export interface ClientParts {
 export class SyncClient {
   #firstSyncAt: number | undefined
 
-  constructor(private readonly parts: ClientParts) {}
+  constructor(private readonly deps: SyncClientDependencies) {}
 
   /** When the first response had arrived whole. */
   get firstSyncAt(): number | undefined {
@@ -71,34 +71,36 @@ export class SyncClient {
   /** Whether a sync was completed with a member that had joined, or only with starting ones. */
   get syncedWith(): 'joined' | 'starting' | 'none' {
     if (this.#firstSyncAt === undefined) return 'none'
-    const hasMetCluster = this.parts.memberlist.others().some(({ sync }) => sync.stage === 'joined')
-    return hasMetCluster ? 'joined' : 'starting'
+    const hasSyncedWithJoined = this.deps.memberlist
+      .others()
+      .some(({ sync }) => sync.stage === 'joined')
+    return hasSyncedWithJoined ? 'joined' : 'starting'
   }
 
   /** Fetches all that a peer has and this node lacks, unless `Descent` postpones it. It never rejects. */
-  sync(peer: string, trigger: Trigger, inquiry: Inquiry = []): Promise<SyncResult> {
-    return this.#run(peer, trigger, (sync) => this.#fetchAll(sync, inquiry))
+  sync(peer: string, trigger: SyncTrigger, stateQuery: StateQuery = []): Promise<SyncResult> {
+    return this.#runSync(peer, trigger, (sync) => this.#fetchAll(sync, stateQuery))
   }
 
   /** Fetches only the feeds of a peer, to learn how much of the own one it has. */
-  syncFeeds(peer: string, trigger: Trigger): Promise<SyncResult> {
-    return this.#run(peer, trigger, (sync) => this.#ask(sync, { lasting: [] }))
+  syncFeeds(peer: string, trigger: SyncTrigger): Promise<SyncResult> {
+    return this.#runSync(peer, trigger, (sync) => this.#performRequest(sync, { lasting: [] }))
   }
 
   onDisconnect({ sync }: Member): void {
     sync.roundTripMs = undefined
   }
 
-  async #run(
+  async #runSync(
     peer: string,
-    trigger: Trigger,
-    fetch: (sync: Sync) => Promise<SyncResponse>,
+    trigger: SyncTrigger,
+    fetch: (sync: OutgoingSync) => Promise<SyncResponse>,
   ): Promise<SyncResult> {
-    const { memberlist, descent, clock, telemetry } = this.parts
-    const sync = { peer, trigger, beganAt: clock.now(), bytes: 0 }
+    const { memberlist, diffPolicy, clock, telemetry } = this.deps
+    const sync = { peer, trigger, startedAt: clock.now(), bytes: 0 }
     const summary = (): string => {
-      const tookMs = Math.round(clock.now() - sync.beganAt)
-      return `sync with ${memberlist.labelOf(peer)} (${trigger}): ${sync.bytes} bytes in ${tookMs} ms`
+      const elapsedMs = Math.round(clock.now() - sync.startedAt)
+      return `sync with ${memberlist.labelOf(peer)} (${trigger}): ${sync.bytes} bytes in ${elapsedMs} ms`
     }
 
     try {
@@ -106,7 +108,7 @@ export class SyncClient {
       telemetry.onSync('completed', summary())
       return { kind: 'completed', header }
     } catch (error) {
-      descent.onFailed(peer, trigger)
+      diffPolicy.onFailed(peer, trigger)
 
       const label = memberlist.labelOf(peer)
       if (error instanceof UndecodableError) telemetry.onDrop('undecodable', label)
@@ -118,40 +120,42 @@ export class SyncClient {
     }
   }
 
-  async #fetchAll(sync: Sync, inquiry: Inquiry): Promise<SyncResponse> {
-    const { memberlist, receiver, exchange, descent, clock } = this.parts
-    const header = await this.#ask(sync, { inquiry })
+  async #fetchAll(sync: OutgoingSync, stateQuery: StateQuery): Promise<SyncResponse> {
+    const { memberlist, receiver, lastingExchange, diffPolicy, clock } = this.deps
+    const header = await this.#performRequest(sync, { inquiry: stateQuery })
     // Most lasting values are in the feeds that have just arrived.
-    if (header.differs === true) await receiver.applied()
+    if (header.differs === true) await receiver.whenApplied()
 
     const responder = memberlist.find(sync.peer)
     const differing = header.groups ?? []
-    const chosen =
-      responder === undefined ? differing : descent.choose(responder, sync.trigger, differing)
-    const buckets = exchange.compareGroups(chosen)
-    if (buckets.length > 0) await this.#ask(sync, { buckets })
+    const channelsToDiff =
+      responder === undefined
+        ? differing
+        : diffPolicy.selectChannelsToDiff(responder, sync.trigger, differing)
+    const buckets = lastingExchange.compareGroups(channelsToDiff)
+    if (buckets.length > 0) await this.#performRequest(sync, { buckets })
 
     this.#firstSyncAt ??= clock.now()
     const member = memberlist.find(sync.peer)
-    if (member !== undefined) this.#recordCompletion(member, header, clock.now() - sync.beganAt)
+    if (member !== undefined) this.#recordCompletion(member, header, clock.now() - sync.startedAt)
     return header
   }
 
-  #recordCompletion(member: Member, header: SyncResponse, tookMs: number): void {
-    const { detector, dialler, descent, events } = this.parts
+  #recordCompletion(member: Member, header: SyncResponse, elapsedMs: number): void {
+    const { detector, dialler, diffPolicy, events } = this.deps
     if (!isSynced(member)) events.emit({ type: 'clock-moved' })
 
     member.sync.isAhead = false
     member.sync.stage = header.stage ?? 'joined'
-    detector.onSynced(member, tookMs)
+    detector.onSynced(member, elapsedMs)
     dialler.onSynced(member)
-    descent.onSynced(member)
+    diffPolicy.onSynced(member)
   }
 
   /** Yields the parts of a response. Whatever the network fails with becomes `peer-unreachable`. */
-  async *#send(sync: Sync, request: Uint8Array): AsyncGenerator<Uint8Array> {
+  async *#send(sync: OutgoingSync, request: Uint8Array): AsyncGenerator<Uint8Array> {
     try {
-      for await (const part of this.parts.network.request(sync.peer, request)) {
+      for await (const part of this.deps.network.request(sync.peer, request)) {
         sync.bytes += part.length
         yield part
       }
@@ -163,47 +167,51 @@ export class SyncClient {
   }
 
   /** One request. Its response is a header, then lasting values, and then the messages of feeds. */
-  async #ask(sync: Sync, fields: RequestFields): Promise<SyncResponse> {
-    const { memberlist, exchange, receipts, clock, events } = this.parts
+  async #performRequest(sync: OutgoingSync, overrides: RequestOverrides): Promise<SyncResponse> {
+    const { memberlist, lastingExchange, acks, clock, events } = this.deps
     const { peer, trigger } = sync
-    const { mark } = receipts
+    const { position } = acks
     const member = memberlist.find(peer)
-    const askedAt = clock.now()
-    const request = { ...this.#request(member, trigger, askedAt), ...fields }
+    const requestedAt = clock.now()
+    const request = { ...this.#createRequest(member, trigger, requestedAt), ...overrides }
 
     let header: SyncResponse | undefined
     let lastingPartsLeft = 0
-    const news: News[] = []
+    const mergedChanges: MergedChange[] = []
     const updates: Uint8Array[] = []
 
-    for await (const sent of this.#send(sync, SyncRequest.encode(request))) {
-      if (member !== undefined) member.sync.partAt = clock.now()
+    for await (const rawPart of this.#send(sync, SyncRequest.encode(request))) {
+      if (member !== undefined) member.sync.lastPartAt = clock.now()
       if (header === undefined) {
-        header = SyncResponse.decode(sent)
+        header = SyncResponse.decode(rawPart)
         lastingPartsLeft = header.lastingParts ?? 0
         const responder = memberlist.getOrAdd(peer)
-        receipts.onLength(responder, lengthIn(header, memberlist.self.peer), mark)
-        this.#takeHeader(responder, header, askedAt)
+        acks.onFeedLength(responder, feedLengthIn(header, memberlist.self.peer), position)
+        this.#handleHeader(responder, header, requestedAt)
         continue
       }
 
-      const part = header.deflate === true ? decompress(sent) : sent
+      const part = header.deflate === true ? decompress(rawPart) : rawPart
       if (lastingPartsLeft === 0) {
-        this.#takeFeedPart(part, updates, { peer, askedAt })
+        this.#handleFeedPart(part, updates, { peer, requestedAt })
         continue
       }
       lastingPartsLeft -= 1
-      await events.finish(exchange.merge(part, news))
+      await events.runToCompletion(lastingExchange.merge(part, mergedChanges))
     }
 
-    if (news.some((each) => !this.#isInLiveFeed(each))) this.#askOtherNeighbours(peer)
+    if (mergedChanges.some((change) => !this.#isInLiveFeed(change))) this.#syncOtherNeighbours(peer)
     if (header === undefined) throw new LampfieldError('peer-unreachable', 'its response is empty')
     return header
   }
 
-  #request(asked: OtherMember | undefined, trigger: Trigger, now: number): Required<SyncRequest> {
-    const { memberlist, gossip, exchange, digests } = this.parts
-    const own = memberlist.self.feed
+  #createRequest(
+    responder: OtherMember | undefined,
+    trigger: SyncTrigger,
+    now: number,
+  ): Required<SyncRequest> {
+    const { memberlist, gossip, lastingExchange, digestExchange } = this.deps
+    const ownFeed = memberlist.self.feed
     const others = memberlist.others()
 
     // An ignored feed is not wanted, so this node claims to have all of it.
@@ -213,26 +221,28 @@ export class SyncClient {
     }))
     return {
       heartbeat: gossip.signHead(),
-      versions: [{ peer: own.peer, length: own.length }, ...copies],
-      lasting: asked === undefined ? [] : digests.askWith(asked),
+      versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...copies],
+      lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
       // At the first sync the pings have not decided yet, and a link can have little bandwidth.
       // A periodic response repeats the updates that wait in the queue of a link, also a near one.
-      deflate: asked?.health.link?.isNear === false || trigger === 'periodic',
+      deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
-      sums: exchange.sums(),
+      sums: lastingExchange.sums(),
       buckets: [],
       isReturn: trigger === 'return',
       inquiry: [],
     }
   }
 
-  #takeHeader(member: OtherMember, header: SyncResponse, askedAt: number): void {
-    const { memberlist, detector, digests } = this.parts
-    if (member.sync.stage !== 'joined' && this.#promisesValues(header)) member.sync.isAhead = true
-    this.#measure(member, header, askedAt)
-    if (header.groups !== undefined) digests.noteLaterRelease(member)
-    this.#noticeRollback(header)
+  #handleHeader(member: OtherMember, header: SyncResponse, requestedAt: number): void {
+    const { memberlist, detector, digestExchange } = this.deps
+    if (member.sync.stage !== 'joined' && this.#indicatesMissingValues(header)) {
+      member.sync.isAhead = true
+    }
+    this.#measureRoundTripAndClock(member, header, requestedAt)
+    if (header.groups !== undefined) digestExchange.markLaterRelease(member)
+    this.#recoverFromRollback(header)
 
     for (const peer of header.left ?? []) {
       const left = memberlist.find(peer)
@@ -244,8 +254,8 @@ export class SyncClient {
    * In a busy cluster the lasting values differ in every sync. More than the writes in flight come
    * only from the first node that has joined, and together with the feed of a new server.
    */
-  #promisesValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
-    const { memberlist } = this.parts
+  #indicatesMissingValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
+    const { memberlist } = this.deps
     if (differs !== true) return false
     if (stage === 'joined' && this.syncedWith !== 'joined') return true
 
@@ -254,20 +264,21 @@ export class SyncClient {
     return feeds.some(({ peer, isActive }) => isActive && isNew(peer))
   }
 
-  #measure({ sync }: Member, { wallMs }: SyncResponse, askedAt: number): void {
-    const { clock, events } = this.parts
-    const roundTripMs = clock.now() - askedAt
+  #measureRoundTripAndClock({ sync }: Member, { wallMs }: SyncResponse, requestedAt: number): void {
+    const { clock, events } = this.deps
+    const roundTripMs = clock.now() - requestedAt
     sync.roundTripMs = Math.round(100 * roundTripMs) / 100
     if (wallMs === undefined) return
 
     // A queue can have delayed the request or the response alone.
-    const errorMs = clockJitterMs + roundTripMs / 2
-    const measuredMs = wallMs + roundTripMs / 2 - clock.now()
-    const ownMs = clock.wallMs() - clock.now()
-    sync.wallBaseMs ??= ownMs
-    if (Math.abs(measuredMs - sync.wallBaseMs) <= errorMs) return
+    const toleranceMs = clockJitterMs + roundTripMs / 2
+    const measuredBaseMs = wallMs + roundTripMs / 2 - clock.now()
+    const ownBaseMs = clock.wallMs() - clock.now()
+    sync.wallClockBaseMs ??= ownBaseMs
+    if (Math.abs(measuredBaseMs - sync.wallClockBaseMs) <= toleranceMs) return
 
-    sync.wallBaseMs = Math.abs(measuredMs - ownMs) <= errorMs ? ownMs : measuredMs
+    sync.wallClockBaseMs =
+      Math.abs(measuredBaseMs - ownBaseMs) <= toleranceMs ? ownBaseMs : measuredBaseMs
     events.emit({ type: 'clock-moved' })
   }
 
@@ -275,23 +286,23 @@ export class SyncClient {
    * Others know more of the own feed than this node if its machine was restored from a snapshot.
    * They would ignore it.
    */
-  #noticeRollback(header: SyncResponse): void {
-    const own = this.parts.memberlist.self.feed
-    const ownHeartbeat = own.head?.heartbeat ?? 0
-    const length = lengthIn(header, own.peer)
-    if (length <= own.length && (header.heartbeat ?? 0) <= ownHeartbeat) return
+  #recoverFromRollback(header: SyncResponse): void {
+    const ownFeed = this.deps.memberlist.self.feed
+    const ownHeartbeat = ownFeed.head?.heartbeat ?? 0
+    const length = feedLengthIn(header, ownFeed.peer)
+    if (length <= ownFeed.length && (header.heartbeat ?? 0) <= ownHeartbeat) return
 
-    own.continueAfter(knownHeartbeatOf(header, ownHeartbeat), length)
-    this.parts.gossip.commitSoon()
+    ownFeed.continueAfter(knownHeartbeatOf(header, ownHeartbeat), length)
+    this.deps.gossip.commitSoon()
   }
 
   /**
    * A long feed comes in parts, and only the whole has a hash. `collected` has the earlier ones.
    */
-  #takeFeedPart(
+  #handleFeedPart(
     data: Uint8Array,
     collected: Uint8Array[],
-    { peer, askedAt }: { readonly peer: string; readonly askedAt: number },
+    { peer, requestedAt }: { readonly peer: string; readonly requestedAt: number },
   ): void {
     const { ageMs, ...part } = PassedOn.decode(data)
     for (const update of part.updates) collected.push(update)
@@ -300,24 +311,24 @@ export class SyncClient {
     const updates = collected.splice(0)
     const message = { ...part, first: part.length - updates.length, updates }
     // The age is reckoned from the request, so evidence never becomes younger on its way.
-    const date = ageMs === undefined ? undefined : askedAt - ageMs
-    this.parts.receiver.receive(message, { from: peer, via: 'sync', date })
+    const date = ageMs === undefined ? undefined : requestedAt - ageMs
+    this.deps.receiver.receive(message, { from: peer, via: 'sync', date })
   }
 
   /** Whether a live member has written a version in its present run, so that gossip spreads it. */
-  #isInLiveFeed(news: News): boolean {
-    if (news.kind === 'range') return false
+  #isInLiveFeed(change: MergedChange): boolean {
+    if (change.kind === 'range') return false
 
-    const { version } = news
-    return this.parts.memberlist.all().some(({ status, description }) => {
+    const { version } = change
+    return this.deps.memberlist.all().some(({ status, description }) => {
       if (status !== 'alive' || description?.entity !== version.entity) return false
       return version.time >= description.incarnation
     })
   }
 
   /** Other neighbours may lack the same lasting values. The request makes them ask back. */
-  #askOtherNeighbours(source: string): void {
-    const { memberlist, events } = this.parts
+  #syncOtherNeighbours(source: string): void {
+    const { memberlist, events } = this.deps
     for (const { peer } of memberlist.neighbours()) {
       if (peer !== source) {
         events.emit({ type: 'sync-wanted', peer, trigger: 'lasting values differ' })
@@ -327,15 +338,17 @@ export class SyncClient {
 }
 
 /** How many updates of a peer's feed the responding node has. */
-export const lengthIn = ({ feeds }: SyncResponse, peer: string): number =>
+export const feedLengthIn = ({ feeds }: SyncResponse, peer: string): number =>
   feeds.find((feed) => feed.peer === peer)?.length ?? 0
 
 /** Whether the responding node has all changes that this node has made so far. */
-export const hasCaughtUp = (header: SyncResponse, own: OwnFeed): boolean =>
-  !own.hasChanges && lengthIn(header, own.peer) >= own.length
+export const hasCaughtUp = (header: SyncResponse, ownFeed: OwnFeed): boolean =>
+  !ownFeed.hasChanges && feedLengthIn(header, ownFeed.peer) >= ownFeed.length
 
 /** Whether this node wants evidence of life of a member that it does not take for dead. */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {
-  if (status === 'alive') return !isConnected && now > health.heardAt + health.intervalMs
+  if (status === 'alive') {
+    return !isConnected && now > health.lastSeenAt + health.heartbeatIntervalMs
+  }
   return status === 'suspect' || status === 'unheard'
 }

@@ -2,8 +2,8 @@
 import type { SyncResponse } from '../../feed/messages.ts'
 
 /** More heartbeats than a node sends between a snapshot and the return to it. */
-const unknownHeartbeats = 1e9
+const heartbeatSafetyMargin = 1e9
 
 /** The heartbeat after which a node that was restored from a snapshot must continue. */
 export const knownHeartbeatOf = ({ heartbeat }: SyncResponse, ownHeartbeat: number): number =>
-  heartbeat ?? ownHeartbeat + unknownHeartbeats
+  heartbeat ?? ownHeartbeat + heartbeatSafetyMargin

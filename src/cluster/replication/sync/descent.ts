@@ -11,42 +11,45 @@
  *
  * It then descends into all groups that differ, since `Buckets.delta` takes the others for equal.
  */
-import { Differences } from '../../../model/crdt/differences.ts'
+import { ChecksumDifferences } from '../../../model/crdt/differences.ts'
 import type { Clock } from '../../environment.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
-import type { Trigger } from '../events.ts'
+import type { SyncTrigger } from '../events.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
-import type { Groups } from './lasting-exchange.ts'
+import type { GroupChecksums } from './lasting-exchange.ts'
 
 /** Two looks are at least this far apart, or both could see the same writes in flight. */
-const lookIntervalMs = 3000
+const minSampleIntervalMs = 3000
 
 /** With a look in each periodic sync, this is a minute. */
-const looksMax = 12
+const maxSamples = 12
 
-const routineTriggers = new Set<Trigger>(['periodic', 'gap', 'late heartbeat', 'clocks differ'])
+const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat', 'clocks differ'])
 
 /** Whether such a sync is part of normal operation, and no caller waits for its lasting values. */
-export const isRoutine = (trigger: Trigger): boolean => routineTriggers.has(trigger)
+export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
 /** A difference with one neighbour in one channel, into which no sync has descended yet. */
-interface Postponed {
-  readonly groups: Differences
-  lookCount: number
-  nextLookAt: number
+interface PostponedDifference {
+  readonly groups: ChecksumDifferences
+  sampleCount: number
+  nextSampleAt: number
 }
 
 /** The number of the last change in the hash tree, by channel. */
-type Marks = ReadonlyMap<string, number>
+type ChangeNumbers = ReadonlyMap<string, number>
 
-export class Descent {
+export class MerkleDiffPolicy {
   /** By neighbour, the oldest first, and then by channel. */
-  readonly #postponed = new Map<Member, ReadonlyMap<string, Postponed>>()
+  readonly #postponed = new Map<Member, ReadonlyMap<string, PostponedDifference>>()
   /** This node's view of the live members after its last sync with each neighbour. */
-  readonly #views = new WeakMap<Member, number>()
+  readonly #viewDigests = new WeakMap<Member, number>()
   /** When the last two periods began. A change after the older mark can still be in flight. */
-  #marks: { readonly older: Marks; readonly newer: Marks } = { older: new Map(), newer: new Map() }
+  #changeNumbers: { readonly older: ChangeNumbers; readonly newer: ChangeNumbers } = {
+    older: new Map(),
+    newer: new Map(),
+  }
 
   constructor(
     private readonly memberlist: Memberlist,
@@ -61,9 +64,11 @@ export class Descent {
 
   /** Call it before each periodic sync. */
   beginPeriod(): void {
-    const marks = new Map<string, number>()
-    for (const [channel, { buckets }] of this.lasting.registers) marks.set(channel, buckets.mark)
-    this.#marks = { older: this.#marks.newer, newer: marks }
+    const changeNumbers = new Map<string, number>()
+    for (const [channel, { merkleTree }] of this.lasting.registers) {
+      changeNumbers.set(channel, merkleTree.lastChangeNumber)
+    }
+    this.#changeNumbers = { older: this.#changeNumbers.newer, newer: changeNumbers }
 
     for (const member of this.#postponed.keys()) {
       if (!member.isConnected) this.#postponed.delete(member)
@@ -71,61 +76,73 @@ export class Descent {
   }
 
   onSynced(member: Member): void {
-    this.#views.set(member, this.memberlist.view)
+    this.#viewDigests.set(member, this.memberlist.viewDigest)
   }
 
   /** Unless the failed sync was routine, the next one descends at once in its place. */
-  onFailed(peer: string, trigger: Trigger): void {
+  onFailed(peer: string, trigger: SyncTrigger): void {
     const member = this.memberlist.find(peer)
-    if (member !== undefined && !isRoutine(trigger)) this.#views.delete(member)
+    if (member !== undefined && !isRoutine(trigger)) this.#viewDigests.delete(member)
   }
 
   /** Takes the channels that differ in a response, and returns those to descend into now. */
-  choose(member: Member, trigger: Trigger, differing: Groups): Groups {
+  selectChannelsToDiff(
+    member: Member,
+    trigger: SyncTrigger,
+    differing: GroupChecksums,
+  ): GroupChecksums {
     // A join or a healed partition brings values that are in no feed, also through a relay.
     const isStable =
-      member.sync.stage === 'joined' && this.#views.get(member) === this.memberlist.view
+      member.sync.stage === 'joined' && this.#viewDigests.get(member) === this.memberlist.viewDigest
     if (!isStable || !isRoutine(trigger)) {
       this.#postponed.delete(member)
       return differing
     }
 
-    const chosen: Groups[number][] = []
-    const postponed = new Map<string, Postponed>()
-    for (const theirs of differing) {
-      const difference = this.#postponed.get(member)?.get(theirs.channel) ?? {
-        groups: new Differences(),
-        lookCount: 0,
-        nextLookAt: this.clock.now(),
+    const selected: GroupChecksums[number][] = []
+    const postponed = new Map<string, PostponedDifference>()
+    for (const remote of differing) {
+      const difference = this.#postponed.get(member)?.get(remote.channel) ?? {
+        groups: new ChecksumDifferences(),
+        sampleCount: 0,
+        nextSampleAt: this.clock.now(),
       }
-      if (this.#takeLook(difference, theirs) === 'real') chosen.push(theirs)
-      else if (difference.groups.open.length > 0) postponed.set(theirs.channel, difference)
+      if (this.#sampleDifference(difference, remote) === 'real') selected.push(remote)
+      else if (difference.groups.differingIndexes.length > 0) {
+        postponed.set(remote.channel, difference)
+      }
     }
 
     if (postponed.size > 0) this.#postponed.set(member, postponed)
     else this.#postponed.delete(member)
-    return chosen
+    return selected
   }
 
-  #takeLook(difference: Postponed, { channel, sums }: Groups[number]): 'real' | 'in-flight' {
-    const buckets = this.lasting.registers.get(channel)?.buckets
-    if (buckets === undefined) return 'real'
+  #sampleDifference(
+    difference: PostponedDifference,
+    { channel, sums }: GroupChecksums[number],
+  ): 'real' | 'in-flight' {
+    const merkleTree = this.lasting.registers.get(channel)?.merkleTree
+    if (merkleTree === undefined) return 'real'
 
-    const mark = this.#marks.older.get(channel) ?? 0
-    const differsAtRest = buckets.groupSums.some(
-      (sum, group) => sum !== sums[group] && buckets.groupMarks[group]! <= mark,
+    const settledChangeNumber = this.#changeNumbers.older.get(channel) ?? 0
+    const differsAtRest = merkleTree.groupChecksums.some(
+      (checksum, group) =>
+        checksum !== sums[group] && merkleTree.groupChangeNumbers[group]! <= settledChangeNumber,
     )
     if (differsAtRest) return 'real'
 
     const now = this.clock.now()
-    if (now < difference.nextLookAt) return 'in-flight'
+    if (now < difference.nextSampleAt) return 'in-flight'
 
     const { groups } = difference
-    groups.take(buckets.groupSums, sums)
-    difference.lookCount += 1
-    difference.nextLookAt = now + lookIntervalMs
+    groups.addSample(merkleTree.groupChecksums, sums)
+    difference.sampleCount += 1
+    difference.nextSampleAt = now + minSampleIntervalMs
 
-    const isOverdue = difference.lookCount >= looksMax
-    return groups.open.some((group) => isOverdue || groups.isSteady(group)) ? 'real' : 'in-flight'
+    const isOverdue = difference.sampleCount >= maxSamples
+    return groups.differingIndexes.some((group) => isOverdue || groups.isSteady(group))
+      ? 'real'
+      : 'in-flight'
   }
 }

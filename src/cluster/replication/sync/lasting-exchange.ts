@@ -4,19 +4,24 @@
  * differ, and gets the content of the buckets that differ.
  */
 import { fanOut } from '../../../model/crdt/buckets.ts'
-import type { Range } from '../../../model/crdt/retired.ts'
+import type { DotRange } from '../../../model/crdt/retired.ts'
 import {
-  isWrittenAs,
-  versionOf,
-  writtenOf,
+  matchesEntry,
+  createVersion,
+  toWrittenEntry,
   type Expiry,
   type Ttl,
   type Version,
 } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
 import type { Work } from '../../event-queue.ts'
-import { decodeWith } from '../../feed/codec.ts'
-import { rangeTupleOf, readRange, readStamp, stampTupleOf } from '../../feed/entry.ts'
+import { decodeUntrusted } from '../../feed/codec.ts'
+import {
+  toDotRangeTuple,
+  readDotRange,
+  readWriteMetadata,
+  toWriteMetadataTuple,
+} from '../../feed/entry.ts'
 import type { Feed } from '../../feed/feed.ts'
 import {
   LastingItems,
@@ -24,19 +29,19 @@ import {
   type SyncRequest,
   type SyncResponse,
 } from '../../feed/messages.ts'
-import type { Key } from '../../feed/segment.ts'
+import type { ChannelKey } from '../../feed/segment.ts'
 import { expiresAtOf } from '../lasting/compat-0.5.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 
-type Sums = NonNullable<SyncRequest['sums']>
-export type Groups = NonNullable<SyncResponse['groups']>
-type Buckets = NonNullable<SyncRequest['buckets']>
+type RootChecksums = NonNullable<SyncRequest['sums']>
+export type GroupChecksums = NonNullable<SyncResponse['groups']>
+type BucketChecksums = NonNullable<SyncRequest['buckets']>
 
 /** With the largest values a part has 1.2 MB. */
 const keysPerPart = 100
 
 /** The parts of a response. Each is encoded when it is sent. */
-export interface Parts extends Iterable<Uint8Array> {
+export interface ResponseParts extends Iterable<Uint8Array> {
   readonly count: number
 }
 
@@ -47,14 +52,14 @@ export interface MissingUpdates {
 }
 
 /** The share of lasting values in a response. */
-export interface LastingAnswer {
+export interface LastingResponse {
   readonly differs: boolean
-  readonly groups: Groups
-  readonly parts: Parts
+  readonly groups: GroupChecksums
+  readonly parts: ResponseParts
 }
 
 /** A version in a response. Releases up to 0.4 send and read only the first three fields. */
-interface Sent {
+interface WireVersion {
   readonly entity: unknown
   readonly value: unknown
   readonly time: unknown
@@ -64,7 +69,7 @@ interface Sent {
 }
 
 /** What a part has brought that this node lacked. */
-export type News =
+export type MergedChange =
   | { readonly kind: 'version'; readonly version: Version }
   | { readonly kind: 'range' }
 
@@ -74,55 +79,59 @@ export class LastingExchange {
     private readonly clock: Clock,
   ) {}
 
-  sums(): Sums {
-    const all = [...this.lasting.registers].map(([channel, { buckets }]) => ({
+  sums(): RootChecksums {
+    const all = [...this.lasting.registers].map(([channel, { merkleTree }]) => ({
       channel,
-      sum: buckets.sum,
+      sum: merkleTree.rootChecksum,
     }))
     return all.filter(({ sum }) => sum !== 0)
   }
 
   /** The groups of the channels in which another node has other sums. */
-  compareSums(theirs: Sums): Groups {
-    for (const { channel } of theirs) this.lasting.open(channel)
+  compareRootChecksums(remote: RootChecksums): GroupChecksums {
+    for (const { channel } of remote) this.lasting.openChannel(channel)
 
-    return [...this.lasting.registers].flatMap(([channel, { buckets }]) => {
-      const theirSum = theirs.find((each) => each.channel === channel)?.sum ?? 0
-      return buckets.sum === theirSum
+    return [...this.lasting.registers].flatMap(([channel, { merkleTree }]) => {
+      const remoteChecksum = remote.find((root) => root.channel === channel)?.sum ?? 0
+      return merkleTree.rootChecksum === remoteChecksum
         ? []
-        : { channel, mark: buckets.mark, sums: [...buckets.groupSums] }
+        : { channel, mark: merkleTree.lastChangeNumber, sums: [...merkleTree.groupChecksums] }
     })
   }
 
   /** The buckets of the groups in which another node has other sums. */
-  compareGroups(theirs: Groups): Buckets {
-    return theirs.flatMap(({ channel, mark, sums }) => {
-      const buckets = this.lasting.open(channel)?.buckets
-      if (buckets === undefined) return []
+  compareGroups(remote: GroupChecksums): BucketChecksums {
+    return remote.flatMap(({ channel, mark, sums }) => {
+      const merkleTree = this.lasting.openChannel(channel)?.merkleTree
+      if (merkleTree === undefined) return []
 
       const groups = sums
         .slice(0, fanOut)
         .flatMap((sum, group) =>
-          buckets.groupSums[group] === sum ? [] : { group, sums: buckets.bucketSums(group) },
+          merkleTree.groupChecksums[group] === sum
+            ? []
+            : { group, sums: merkleTree.bucketChecksums(group) },
         )
       return groups.length === 0 ? [] : { channel, mark, groups }
     })
   }
 
   /** What a node with these buckets may lack. */
-  partsFor(theirs: Buckets): Parts {
-    const lists = theirs.flatMap(({ channel, mark, groups }) => {
-      const sums = new Map(groups.map((each) => [each.group, each.sums]))
-      const delta = this.lasting.registers.get(channel)?.buckets.delta(sums, mark)
+  partsFor(remote: BucketChecksums): ResponseParts {
+    const partLists = remote.flatMap(({ channel, mark, groups }) => {
+      const checksumsByGroup = new Map(
+        groups.map((remoteGroup) => [remoteGroup.group, remoteGroup.sums]),
+      )
+      const delta = this.lasting.registers.get(channel)?.merkleTree.delta(checksumsByGroup, mark)
       if (delta === undefined) return []
 
-      const versionParts = inParts(delta.versions, ([key, versions]) =>
+      const versionParts = splitIntoParts(delta.versions, ([key, versions]) =>
         this.#itemsOf({ channel, key }, versions),
       )
-      return [versionParts, inParts(delta.ranges, (range) => [rangeItem(channel, range)])]
+      return [versionParts, splitIntoParts(delta.ranges, (range) => [toRangeItem(channel, range)])]
     })
 
-    return joinParts(lists)
+    return concatParts(partLists)
   }
 
   /**
@@ -133,81 +142,116 @@ export class LastingExchange {
    * 2. B writes `day`, and is removed. Only the registers have `day` now.
    * 3. C joins, and gets the feed of A. It would show `night` until it has walked the hash tree.
    */
-  winnersOver(missing: readonly MissingUpdates[], channel: string): Parts {
-    const sent = new Set<string>()
-    const lists = missing.map(({ feed, since }) => {
+  supersedingPartsFor(missing: readonly MissingUpdates[], channel: string): ResponseParts {
+    const sentKeys = new Set<string>()
+    const partLists = missing.map(({ feed, since }) => {
       const keys = feed
         .keysSince(since, channel)
-        .filter((key) => this.lasting.concerns({ channel, key }))
+        .filter((key) => this.lasting.canBeLasting({ channel, key }))
 
-      return inParts(keys, (key) => this.#winnersOverEntry(feed, { channel, key }, sent))
+      return splitIntoParts(keys, (key) =>
+        this.#supersedingItemsFor(feed, { channel, key }, sentKeys),
+      )
     })
-    return joinParts(lists)
+    return concatParts(partLists)
   }
 
   /** Returns the work that merges a part, and adds to `news`. Throws if the part is malformed. */
-  merge(part: Uint8Array, news: News[]): Work {
+  merge(part: Uint8Array, mergedChanges: MergedChange[]): Work {
     const items = LastingItems.decode(part).map((item) => ({
       ...item,
-      json: decodeWith<unknown>(() => JSON.parse(item.entry)),
+      json: decodeUntrusted<unknown>(() => JSON.parse(item.entry)),
     }))
-    return this.#mergeItems(items, news)
+    return this.#mergeItems(items, mergedChanges)
   }
 
-  *#mergeItems(items: readonly (LastingItem & { readonly json: unknown })[], news: News[]): Work {
+  *#mergeItems(
+    items: readonly (LastingItem & { readonly json: unknown })[],
+    mergedChanges: MergedChange[],
+  ): Work {
     for (const { channel, key, json } of items) {
-      const range = readRange(json)
+      const range = readDotRange(json)
       if (range !== undefined) {
-        if (yield* this.lasting.retire(channel, range)) news.push({ kind: 'range' })
+        if (yield* this.lasting.supersedeRange(channel, range)) {
+          mergedChanges.push({ kind: 'range' })
+        }
         continue
       }
 
-      const version = this.#received(key, json ?? {})
+      const version = this.#fromWireVersion(key, json ?? {})
       if (version === undefined) continue
-      if (this.lasting.merge({ channel, key }, version)) news.push({ kind: 'version', version })
+      if (this.lasting.merge({ channel, key }, version)) {
+        mergedChanges.push({ kind: 'version', version })
+      }
       yield
     }
   }
 
   /** `sent` has the keys whose versions the response contains so far. */
-  #winnersOverEntry(feed: Feed, { channel, key }: Key, sent: Set<string>): LastingItem[] {
+  #supersedingItemsFor(
+    feed: Feed,
+    { channel, key }: ChannelKey,
+    sentKeys: Set<string>,
+  ): LastingItem[] {
     const registers = this.lasting.registers.get(channel)
-    const entry = feed.committed(channel, key)
+    const entry = feed.getCommitted(channel, key)
     if (registers === undefined || entry === undefined) return []
 
     const versions = registers.get(key)
-    const hasRival = versions.some((each) => each.time >= entry.time && !isWrittenAs(each, entry))
-    const items = hasRival && !sent.has(key) ? this.#itemsOf({ channel, key }, versions) : []
-    if (hasRival) sent.add(key)
+    const hasRival = versions.some(
+      (version) => version.time >= entry.time && !matchesEntry(version, entry),
+    )
+    const items = hasRival && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
+    if (hasRival) sentKeys.add(key)
 
     // Either node can forget a tombstone at any time, so the dot that it has retired goes along.
-    const { stamp } = entry
+    const { metadata } = entry
     const isDeleted =
-      stamp !== undefined && versions[0]?.kind !== 'value' && registers.hasRetired(stamp)
+      metadata !== undefined && versions[0]?.kind !== 'value' && registers.isDotSuperseded(metadata)
     if (isDeleted) {
       items.push(
-        rangeItem(channel, { writer: stamp.writer, first: stamp.serial, last: stamp.serial }),
+        toRangeItem(channel, {
+          writer: metadata.writer,
+          first: metadata.serial,
+          last: metadata.serial,
+        }),
       )
     }
     return items
   }
 
-  #itemsOf({ channel, key }: Key, versions: readonly Version[]): LastingItem[] {
-    return versions.map((version) => ({ channel, key, entry: JSON.stringify(this.#sent(version)) }))
+  #itemsOf({ channel, key }: ChannelKey, versions: readonly Version[]): LastingItem[] {
+    return versions.map((version) => ({
+      channel,
+      key,
+      entry: JSON.stringify(this.#toWireVersion(version)),
+    }))
   }
 
-  #sent(version: Version): Sent {
-    const { value, time, stamp } = writtenOf(version)
+  #toWireVersion(version: Version): WireVersion {
+    const { value, time, metadata } = toWrittenEntry(version)
     const expiry = version.kind === 'value' ? version.expiry : undefined
-    const sent = { entity: version.entity, value, time, stamp: stampTupleOf(stamp), end: undefined }
-    if (expiry === undefined) return sent
+    const wireVersion = {
+      entity: version.entity,
+      value,
+      time,
+      stamp: toWriteMetadataTuple(metadata),
+      end: undefined,
+    }
+    if (expiry === undefined) return wireVersion
 
-    const endAt = expiry.isLoose ? this.lasting.expiryClock.hiddenAt(expiry) : expiry.ceilingAt
-    return { ...sent, end: [Math.max(0, Math.ceil(endAt - this.clock.now())), expiry.isLoose] }
+    const endAt = expiry.isLoose ? this.lasting.expiryClock.hiddenAt(expiry) : expiry.upperBoundAt
+    return {
+      ...wireVersion,
+      end: [Math.max(0, Math.ceil(endAt - this.clock.now())), expiry.isLoose],
+    }
   }
 
   /** Another node wrote it, so it can be anything. */
-  #received(key: string, { entity, value, time, stamp, end }: Partial<Sent>): Version | undefined {
+  #fromWireVersion(
+    key: string,
+    { entity, value, time, stamp, end }: Partial<WireVersion>,
+  ): Version | undefined {
     if (typeof entity !== 'string' || value === undefined) return undefined
     if (typeof time !== 'number' || !Number.isFinite(time)) return undefined
 
@@ -217,34 +261,37 @@ export class LastingExchange {
       return {
         ttlMs: ttl.ms,
         expiresAt: expiresAtOf(ttl, time, this.clock.wallMs() + remainingMs),
-        ceilingAt: this.clock.now() + (isLoose ? ttl.ms : remainingMs),
+        upperBoundAt: this.clock.now() + (isLoose ? ttl.ms : remainingMs),
         isLoose,
       }
     }
-    return versionOf(key, entity, { value, time, stamp: readStamp(stamp) }, expiryOf)
+    return createVersion(key, entity, { value, time, metadata: readWriteMetadata(stamp) }, expiryOf)
   }
 }
 
-export function inParts<Item>(all: readonly Item[], itemsOf: (each: Item) => LastingItem[]): Parts {
+export function splitIntoParts<TItem>(
+  items: readonly TItem[],
+  itemsOf: (item: TItem) => LastingItem[],
+): ResponseParts {
   return {
-    count: Math.ceil(all.length / keysPerPart),
+    count: Math.ceil(items.length / keysPerPart),
     *[Symbol.iterator]() {
-      for (let first = 0; first < all.length; first += keysPerPart) {
-        yield LastingItems.encode(all.slice(first, first + keysPerPart).flatMap(itemsOf))
+      for (let first = 0; first < items.length; first += keysPerPart) {
+        yield LastingItems.encode(items.slice(first, first + keysPerPart).flatMap(itemsOf))
       }
     },
   }
 }
 
-export function joinParts(lists: readonly Parts[]): Parts {
+export function concatParts(partLists: readonly ResponseParts[]): ResponseParts {
   return {
-    count: lists.reduce((sum, { count }) => sum + count, 0),
+    count: partLists.reduce((sum, { count }) => sum + count, 0),
     *[Symbol.iterator]() {
-      for (const list of lists) yield* list
+      for (const list of partLists) yield* list
     },
   }
 }
 
-function rangeItem(channel: string, range: Range): LastingItem {
-  return { channel, key: '', entry: JSON.stringify(rangeTupleOf(range)) }
+function toRangeItem(channel: string, range: DotRange): LastingItem {
+  return { channel, key: '', entry: JSON.stringify(toDotRangeTuple(range)) }
 }

@@ -6,18 +6,18 @@ import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Member } from '../../membership/member.ts'
 
 /** A copy of the own feed with this length contains this many lasting writes. */
-export interface Mark {
+export interface FeedPosition {
   readonly length: number
   readonly writeCount: number
 }
 
-export class Receipts {
+export class Acknowledgements {
   /**
    * How many writes each member has confirmed.
    *
    * Invariant: no count exceeds `#confirmedMax`, or a stop would warn of writes that have arrived.
    */
-  readonly #confirmedCounts = new WeakMap<Member, number>()
+  readonly #acknowledgedCounts = new WeakMap<Member, number>()
   /** The number of lasting writes since this node started. */
   #writeCount = 0
   /**
@@ -25,22 +25,25 @@ export class Receipts {
    *
    * Invariant: it does not exceed `#writeCount`, or the next write would count as confirmed.
    */
-  #confirmedMax = 0
+  #maxAcknowledged = 0
 
-  constructor(private readonly own: OwnFeed) {}
+  constructor(private readonly ownFeed: OwnFeed) {}
 
   /** How many writes no other node is known to have. */
-  get unconfirmedCount(): number {
-    return this.#writeCount - this.#confirmedMax
+  get unacknowledgedCount(): number {
+    return this.#writeCount - this.#maxAcknowledged
   }
 
   /** The present end of the own feed. It proves nothing while changes wait for their commit. */
-  get mark(): Mark {
-    return { length: this.own.length, writeCount: this.own.hasChanges ? 0 : this.#writeCount }
+  get position(): FeedPosition {
+    return {
+      length: this.ownFeed.length,
+      writeCount: this.ownFeed.hasChanges ? 0 : this.#writeCount,
+    }
   }
 
-  hasConfirmedAll(member: Member): boolean {
-    return (this.#confirmedCounts.get(member) ?? 0) === this.#writeCount
+  hasAcknowledgedAll(member: Member): boolean {
+    return (this.#acknowledgedCounts.get(member) ?? 0) === this.#writeCount
   }
 
   onWrite(): void {
@@ -48,21 +51,21 @@ export class Receipts {
   }
 
   /** A member has told the length of its copy. `mark` is from the beginning of that sync. */
-  onLength(member: Member, length: number, mark: Mark): void {
-    if (length < mark.length) return
+  onFeedLength(member: Member, length: number, position: FeedPosition): void {
+    if (length < position.length) return
 
-    const count = Math.max(this.#confirmedCounts.get(member) ?? 0, mark.writeCount)
-    this.#confirmedCounts.set(member, count)
-    this.#confirmedMax = Math.max(this.#confirmedMax, count)
+    const count = Math.max(this.#acknowledgedCounts.get(member) ?? 0, position.writeCount)
+    this.#acknowledgedCounts.set(member, count)
+    this.#maxAcknowledged = Math.max(this.#maxAcknowledged, count)
   }
 
   /** Describes each invariant of the fields that does not hold. Only tests call it. */
   *invariantViolations(members: readonly Member[]): Generator<string> {
-    const max = this.#confirmedMax
+    const max = this.#maxAcknowledged
     if (max > this.#writeCount) yield `${max} of ${this.#writeCount} writes are confirmed`
 
     for (const member of members) {
-      const count = this.#confirmedCounts.get(member) ?? 0
+      const count = this.#acknowledgedCounts.get(member) ?? 0
       if (count > max) {
         yield `${member.peer} has confirmed ${count} writes, and the maximum is ${max}`
       }

@@ -3,7 +3,7 @@ import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
 import { compress } from '../../feed/codec.ts'
-import { PassedOn, SyncRequest, SyncResponse, type Stage } from '../../feed/messages.ts'
+import { PassedOn, SyncRequest, SyncResponse, type JoinStage } from '../../feed/messages.ts'
 import { isLive } from '../../membership/liveness/health.ts'
 import type { Member, OtherMember } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
@@ -11,35 +11,35 @@ import type { ReplicationEvent } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
 import type { Receiver } from '../receiver.ts'
 import type { DigestExchange } from './compat-0.4.ts'
-import { joinParts, type LastingAnswer, type LastingExchange } from './lasting-exchange.ts'
-import { answerInquiry } from './state-inquiry.ts'
+import { concatParts, type LastingResponse, type LastingExchange } from './lasting-exchange.ts'
+import { runStateQuery } from './state-inquiry.ts'
 
-export interface ServerParts {
+export interface SyncServerDependencies {
   readonly memberlist: Memberlist
   readonly receiver: Pick<Receiver, 'receiveHead'>
   readonly gossip: Pick<Gossip, 'signHead'>
   readonly states: ReadonlyMap<string, ClusterState>
-  readonly exchange: LastingExchange
-  readonly digests: DigestExchange
+  readonly lastingExchange: LastingExchange
+  readonly digestExchange: DigestExchange
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
 }
 
 /** A request, with what was decided when it arrived. */
-interface Sync {
-  readonly asker: OtherMember
+interface IncomingSync {
+  readonly requester: OtherMember
   readonly request: SyncRequest
   /** The version vector of the request, by peer. */
   readonly lengths: ReadonlyMap<string, number>
   /** The members whose feeds the response can pass on. */
-  readonly passedOn: readonly OtherMember[]
-  readonly stage: Stage
+  readonly relayable: readonly OtherMember[]
+  readonly stage: JoinStage
 }
 
 export class SyncServer {
   readonly #claimedLengths = new WeakMap<Member, number>()
 
-  constructor(private readonly parts: ServerParts) {}
+  constructor(private readonly deps: SyncServerDependencies) {}
 
   /**
    * How much of this node's feed a member claimed to have in its last request. This is not an
@@ -50,107 +50,118 @@ export class SyncServer {
   }
 
   /** Takes a request. Each part of the response is made when the network is ready to send it. */
-  respond(peer: string, data: Uint8Array, stage: Stage): Iterable<Uint8Array> {
-    const { memberlist, receiver } = this.parts
+  respond(peer: string, data: Uint8Array, stage: JoinStage): Iterable<Uint8Array> {
+    const { memberlist, receiver } = this.deps
     const request = SyncRequest.decode(data)
-    const asker = memberlist.getOrAdd(peer)
+    const requester = memberlist.getOrAdd(peer)
     if (request.heartbeat.peer === peer) {
-      receiver.receiveHead(asker, request.heartbeat, { from: peer })
+      receiver.receiveHead(requester, request.heartbeat, { from: peer })
     }
 
-    const lengths = new Map(request.versions.map((each) => [each.peer, each.length]))
-    this.#claimedLengths.set(asker, lengths.get(memberlist.self.peer) ?? 0)
+    const lengths = new Map(
+      request.versions.map((feedVersion) => [feedVersion.peer, feedVersion.length]),
+    )
+    this.#claimedLengths.set(requester, lengths.get(memberlist.self.peer) ?? 0)
 
-    const passedOn = memberlist.others().filter((member) => member !== asker && canPassOn(member))
-    const sync = { asker, request, lengths, passedOn, stage }
-    return this.#response(sync, this.#compareLasting(sync))
+    const relayable = memberlist
+      .others()
+      .filter((member) => member !== requester && canRelay(member))
+    const sync = { requester, request, lengths, relayable, stage }
+    return this.#streamResponse(sync, this.#compareLasting(sync))
   }
 
   /** The first request has a checksum for each channel, and a second one also those of buckets. */
-  #compareLasting({ asker, request, lengths, passedOn }: Sync): LastingAnswer {
-    const { memberlist, exchange, digests, events } = this.parts
+  #compareLasting({ requester, request, lengths, relayable }: IncomingSync): LastingResponse {
+    const { memberlist, lastingExchange, digestExchange, events } = this.deps
     const { sums, buckets = [], isReturn } = request
-    if (sums === undefined) return digests.answer(asker, request)
-    digests.noteLaterRelease(asker)
+    if (sums === undefined) return digestExchange.respond(requester, request)
+    digestExchange.markLaterRelease(requester)
 
-    const groups = exchange.compareSums(sums)
+    const groups = lastingExchange.compareRootChecksums(sums)
     const differs = groups.length > 0
-    const isSecond = buckets.length > 0
-    if (isSecond && differs && isReturn !== true) {
-      events.emit({ type: 'sync-wanted', peer: asker.peer, trigger: 'return' })
+    const isSecondRequest = buckets.length > 0
+    if (isSecondRequest && differs && isReturn !== true) {
+      events.emit({ type: 'sync-wanted', peer: requester.peer, trigger: 'return' })
     }
 
-    const missing = [memberlist.self, ...passedOn].map(({ feed, peer }) => ({
+    const missing = [memberlist.self, ...relayable].map(({ feed, peer }) => ({
       feed,
       since: lengths.get(peer) ?? 0,
     }))
-    const winners = groups.map(({ channel }) => exchange.winnersOver(missing, channel))
-    const parts = joinParts([exchange.partsFor(buckets), ...winners])
-    return { differs, groups: isSecond ? [] : groups, parts }
+    const winners = groups.map(({ channel }) =>
+      lastingExchange.supersedingPartsFor(missing, channel),
+    )
+    const parts = concatParts([lastingExchange.partsFor(buckets), ...winners])
+    return { differs, groups: isSecondRequest ? [] : groups, parts }
   }
 
-  *#response(sync: Sync, lasting: LastingAnswer): Generator<Uint8Array> {
-    const packed = (part: Uint8Array): Uint8Array =>
+  *#streamResponse(sync: IncomingSync, lasting: LastingResponse): Generator<Uint8Array> {
+    const compressIfRequested = (part: Uint8Array): Uint8Array =>
       sync.request.deflate === true ? compress(part) : part
 
-    this.parts.gossip.signHead()
-    yield SyncResponse.encode(this.#header(sync, lasting))
-    for (const part of lasting.parts) yield packed(part)
-    for (const message of this.#missingUpdates(sync)) yield packed(PassedOn.encode(message))
+    this.deps.gossip.signHead()
+    yield SyncResponse.encode(this.#createHeader(sync, lasting))
+    for (const part of lasting.parts) yield compressIfRequested(part)
+    for (const message of this.#missingUpdates(sync)) {
+      yield compressIfRequested(PassedOn.encode(message))
+    }
   }
 
-  #header({ asker, request, stage }: Sync, lasting: LastingAnswer): Required<SyncResponse> {
-    const { memberlist, states, clock } = this.parts
+  #createHeader(
+    { requester, request, stage }: IncomingSync,
+    lasting: LastingResponse,
+  ): Required<SyncResponse> {
+    const { memberlist, states, clock } = this.deps
     const feeds = memberlist.all().map(({ feed }) => feed)
     const hasLeft = (peer: string): boolean => memberlist.find(peer)?.status === 'left'
     return {
       feeds: feeds.map(({ peer, length, isActive }) => ({ peer, length, isActive })),
-      heartbeat: Math.max(asker.health.heartbeat, asker.feed.passedOnHeartbeat),
+      heartbeat: Math.max(requester.health.heartbeat, requester.feed.newestRelayedHeartbeat),
       wallMs: Math.max(0, clock.wallMs()),
       lastingParts: lasting.parts.count,
       deflate: request.deflate === true,
       differs: lasting.differs,
-      left: [...doubtedIn(request)].filter(hasLeft),
+      left: [...doubtedPeersIn(request)].filter(hasLeft),
       groups: lasting.groups,
-      shown: answerInquiry(states, request.inquiry ?? []),
+      shown: runStateQuery(states, request.inquiry ?? []),
       stage,
     }
   }
 
-  *#missingUpdates({ request, lengths, passedOn }: Sync): Generator<PassedOn> {
-    const { memberlist } = this.parts
+  *#missingUpdates({ request, lengths, relayable }: IncomingSync): Generator<PassedOn> {
+    const { memberlist } = this.deps
     // Releases before 0.5 do not tell who is overdue, and cannot use evidence of life.
-    const wantsEvidence = request.overdue === undefined ? new Set() : doubtedIn(request)
+    const wantsEvidence = request.overdue === undefined ? new Set() : doubtedPeersIn(request)
 
     // The own feed is always included, because its head is a heartbeat.
-    const own = memberlist.self.feed
-    for (const message of own.since(lengths.get(own.peer) ?? 0)) {
+    const ownFeed = memberlist.self.feed
+    for (const message of ownFeed.messagesSince(lengths.get(ownFeed.peer) ?? 0)) {
       yield { ...message, ageMs: undefined }
     }
 
-    for (const member of passedOn) {
+    for (const member of relayable) {
       const { feed, peer } = member
       // The member can have died while the earlier parts were sent.
-      if (!canPassOn(member)) continue
+      if (!canRelay(member)) continue
 
       const length = lengths.get(peer) ?? 0
       if (feed.length <= length && !wantsEvidence.has(peer)) continue
 
       const ageMs = this.#evidenceAgeOf(member)
-      for (const message of feed.since(length)) yield { ...message, ageMs }
+      for (const message of feed.messagesSince(length)) yield { ...message, ageMs }
     }
   }
 
   /** This node gives no evidence of a member that it doubts, or whose copy has old values. */
   #evidenceAgeOf({ health, feed }: OtherMember): number | undefined {
-    const isTrusted = health.status === 'alive' || health.returnsAt !== undefined
+    const isTrusted = health.status === 'alive' || health.restartDeadline !== undefined
     if (!isTrusted || !feed.isComplete) return undefined
-    return Math.max(0, Math.ceil(this.parts.clock.now() - health.heardAt))
+    return Math.max(0, Math.ceil(this.deps.clock.now() - health.lastSeenAt))
   }
 }
 
-const canPassOn = (member: OtherMember): boolean => isLive(member) && member.feed.canBePassedOn
+const canRelay = (member: OtherMember): boolean => isLive(member) && member.feed.canBeRelayed
 
 /** The peers that the asking node takes for dead, or has not heard in time. */
-const doubtedIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>
+const doubtedPeersIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>
   new Set([...missed, ...overdue])

@@ -1,30 +1,35 @@
 /** A check adds an inquiry to a sync: what does the other node show in these channels? */
 import type { ClusterState } from '../../../model/cluster-state.ts'
-import { comparableText, slotOf } from '../../../model/state-digest.ts'
+import { toComparableString, digestSlotOf } from '../../../model/state-digest.ts'
 import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
 
-export type Inquiry = NonNullable<SyncRequest['inquiry']>
-export type Shown = NonNullable<SyncResponse['shown']>
+export type StateQuery = NonNullable<SyncRequest['inquiry']>
+export type StateQueryResult = NonNullable<SyncResponse['shown']>
 
 /** An inquiry gets the values of this many slots of a channel. */
-export const slotsMax = 3
+export const maxQuerySlots = 3
 
 /** Longer values are cut, which keeps the response within the size of a part. */
-export const textMaxLength = 200
+export const maxQueryValueLength = 200
 
 /** The checksums of each channel that this node has, and its values in the slots that are asked. */
-export function answerInquiry(states: ReadonlyMap<string, ClusterState>, inquiry: Inquiry): Shown {
-  return inquiry.flatMap(({ channel, slots }) => {
+export function runStateQuery(
+  states: ReadonlyMap<string, ClusterState>,
+  query: StateQuery,
+): StateQueryResult {
+  return query.flatMap(({ channel, slots }) => {
     const state = states.get(channel)
     if (state === undefined) return []
 
-    const wanted = slots.slice(0, slotsMax)
+    const requestedSlots = slots.slice(0, maxQuerySlots)
     const keys =
-      wanted.length === 0 ? [] : [...state.keys()].filter((key) => wanted.includes(slotOf(key)))
+      requestedSlots.length === 0
+        ? []
+        : [...state.keys()].filter((key) => requestedSlots.includes(digestSlotOf(key)))
     const values = keys.map((key) => ({
       key,
-      text: comparableText(state.get(key)).slice(0, textMaxLength),
+      text: toComparableString(state.get(key)).slice(0, maxQueryValueLength),
     }))
-    return { channel, sums: [...state.digest.sums], values }
+    return { channel, sums: [...state.digest.checksums], values }
   })
 }

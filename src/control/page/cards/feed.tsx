@@ -2,50 +2,52 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { StreamedEvent } from '../../schemas.ts'
-import { Name } from '../marks.tsx'
-import type { Findable } from '../search.ts'
-import { clockTime, statusText, valueText } from '../words.ts'
-import { List, type SearchedProps } from './list.tsx'
+import { IsolatedText } from '../marks.tsx'
+import type { Searchable } from '../search.ts'
+import { formatTime, formatStatus, formatValue } from '../words.ts'
+import { PagedList, type SearchableCardProps } from './list.tsx'
 
-export function Feed({ live, search }: SearchedProps): JSX.Element {
-  const [paused, setPaused] = useState<readonly StreamedEvent[]>()
-  const events = (paused ?? live.feed).filter((event) => search(partsOf(event)))
+export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
+  const [pausedEvents, setPausedEvents] = useState<readonly StreamedEvent[]>()
+  const events = (pausedEvents ?? live.recentEvents).filter((event) => search(toSearchable(event)))
   return (
     <section class="card" id="feed">
       <h2>
         Live feed
         <button
           type="button"
-          aria-pressed={paused !== undefined}
-          onClick={() => setPaused(paused === undefined ? live.feed : undefined)}
+          aria-pressed={pausedEvents !== undefined}
+          onClick={() =>
+            setPausedEvents(pausedEvents === undefined ? live.recentEvents : undefined)
+          }
         >
           Pause
         </button>
       </h2>
-      <List
+      <PagedList
         label="Live feed"
         items={events}
-        nothing={live.feed.length === 0 ? 'No events yet.' : 'No event matches.'}
+        emptyMessage={live.recentEvents.length === 0 ? 'No events yet.' : 'No event matches.'}
       >
         {(event) => (
-          <li key={keyOf(event)}>
-            <time>{clockTime(event.timestamp)}</time> {describeEvent(event)}
+          <li key={ensureRenderKey(event)}>
+            <time>{formatTime(event.timestamp)}</time> {describeEvent(event)}
           </li>
         )}
-      </List>
+      </PagedList>
     </section>
   )
 }
 
 /** Each event keeps its line, so a new one costs one line. */
-const keys = new WeakMap<StreamedEvent, number>()
-let lastKey = 0
-function keyOf(event: StreamedEvent): number {
-  if (!keys.has(event)) keys.set(event, (lastKey += 1))
-  return keys.get(event)!
+const renderKeys = new WeakMap<StreamedEvent, number>()
+let lastRenderKey = 0
+function ensureRenderKey(event: StreamedEvent): number {
+  if (!renderKeys.has(event)) renderKeys.set(event, (lastRenderKey += 1))
+  return renderKeys.get(event)!
 }
 
-function partsOf(event: StreamedEvent): Findable {
+function toSearchable(event: StreamedEvent): Searchable {
   if (event.type === 'alarm') return { names: [event.sentence] }
   if (event.type === 'member') return { names: [event.name] }
   return event.type === 'change'
@@ -61,22 +63,22 @@ function describeEvent(event: StreamedEvent): JSX.Element {
     return (
       <span data-tone={event.to === 'dead' ? 'bad' : undefined}>
         <b>
-          <Name>{event.name}</Name>
+          <IsolatedText>{event.name}</IsolatedText>
         </b>{' '}
-        {event.to === 'left' ? 'has left' : `is ${statusText(event.to, event.reason)}`}
+        {event.to === 'left' ? 'has left' : `is ${formatStatus(event.to, event.reason)}`}
       </span>
     )
   }
 
-  const { names, server, state } = partsOf(event)
+  const { names, server, state } = toSearchable(event)
   return (
     <span>
       <b>
-        <Name>{names[0]!}</Name>
+        <IsolatedText>{names[0]!}</IsolatedText>
       </b>{' '}
-      <Name>{valueText(event.channel, state)}</Name>{' '}
+      <IsolatedText>{formatValue(event.channel, state)}</IsolatedText>{' '}
       <small>
-        <Name>{server!}</Name>
+        <IsolatedText>{server!}</IsolatedText>
       </small>
     </span>
   )

@@ -1,36 +1,36 @@
 /** The card of the hints: extensions, and what phones show for them. */
 import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../../model/device-state.ts'
-import { hintState } from '../../../model/hint.ts'
-import { Name } from '../marks.tsx'
-import { cardClassOf, countOf, List, type SearchedProps } from './list.tsx'
+import { extensionStateOf } from '../../../model/hint.ts'
+import { IsolatedText } from '../marks.tsx'
+import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
-export function Hints({
+export function HintsCard({
   live,
   search,
   onChoose,
-}: SearchedProps & { readonly onChoose: (device: string) => void }): JSX.Element {
-  const all = live.hints.map(({ extension, devices }) => {
+}: SearchableCardProps & { readonly onChoose: (device: string) => void }): JSX.Element {
+  const hints = live.hints.map(({ extension, devices }) => {
     const names = devices.map(({ name }) => name)
     const states = names.map((name) => live.states.devices.get(name)?.value)
     return { extension, names, states }
   })
-  const found = all.filter(({ extension, names, states }) =>
+  const matching = hints.filter(({ extension, names, states }) =>
     search({
       names: [extension, ...names],
       state: combineDeviceStates(states.filter((state) => state !== undefined)),
     }),
   )
   return (
-    <section class={cardClassOf(found)} id="hints">
+    <section class={cardClassOf(matching)} id="hints">
       <h2>
-        Hints <small>{countOf(found, all)}</small>
+        Hints <small>{formatMatchCount(matching, hints)}</small>
       </h2>
-      <List
+      <PagedList
         label="Hints"
-        items={found}
-        nothing={
-          all.length === 0
+        items={matching}
+        emptyMessage={
+          hints.length === 0
             ? 'Add hints to lampfield.conf in the section [hints].'
             : 'No hint matches.'
         }
@@ -38,19 +38,19 @@ export function Hints({
         {({ extension, names, states }) => (
           <li key={extension}>
             <b>
-              <Name>{extension}</Name>
+              <IsolatedText>{extension}</IsolatedText>
             </b>{' '}
-            <span>{hintState(states).text}</span>
+            <span>{extensionStateOf(states).text}</span>
             <small>
               {names.map((name) => (
                 <button type="button" class="link" key={name} onClick={() => onChoose(name)}>
-                  <Name>{name}</Name>
+                  <IsolatedText>{name}</IsolatedText>
                 </button>
               ))}
             </small>
           </li>
         )}
-      </List>
+      </PagedList>
     </section>
   )
 }

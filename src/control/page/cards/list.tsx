@@ -1,50 +1,55 @@
 /** What the cards share whose lists the search field filters. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { Live } from '../live.ts'
-import type { Search } from '../search.ts'
+import type { LiveCluster } from '../live.ts'
+import type { SearchFilter } from '../search.ts'
 
 /** A long list grows by this many lines. */
-const listStep = 50
+const pageSize = 50
 
-export interface SearchedProps {
-  readonly live: Live
-  readonly search: Search
+export interface SearchableCardProps {
+  readonly live: LiveCluster
+  readonly search: SearchFilter
 }
 
-interface ListProps<Item> {
+interface PagedListProps<Item> {
   readonly label: string
   readonly items: readonly Item[]
   readonly children: (item: Item) => JSX.Element
   /** What an empty list says. */
-  readonly nothing: ComponentChildren
+  readonly emptyMessage: ComponentChildren
 }
 
 /** The first lines of a list, and how many more there are. */
-export function List<Item>({ label, items, children, nothing }: ListProps<Item>): JSX.Element {
-  const [max, setMax] = useState(listStep)
+export function PagedList<Item>({
+  label,
+  items,
+  children,
+  emptyMessage,
+}: PagedListProps<Item>): JSX.Element {
+  const [shownCount, setShownCount] = useState(pageSize)
   return (
     <ul tabIndex={0} aria-label={label}>
-      {items.slice(0, max).map((item) => children(item))}
-      {items.length > max && (
+      {items.slice(0, shownCount).map((item) => children(item))}
+      {items.length > shownCount && (
         <li class="more">
-          <span>{`${max.toLocaleString()} of ${items.length.toLocaleString()}`}</span>
-          <button type="button" onClick={() => setMax(max + listStep)}>
+          <span>{`${shownCount.toLocaleString()} of ${items.length.toLocaleString()}`}</span>
+          <button type="button" onClick={() => setShownCount(shownCount + pageSize)}>
             Show more
           </button>
         </li>
       )}
-      {items.length === 0 && <li>{nothing}</li>}
+      {items.length === 0 && <li>{emptyMessage}</li>}
     </ul>
   )
 }
 
 /** How many lines a search has found. */
-export const countOf = (found: readonly unknown[], all: readonly unknown[]): string =>
-  found.length === all.length
+export const formatMatchCount = (matching: readonly unknown[], all: readonly unknown[]): string =>
+  matching.length === all.length
     ? all.length.toLocaleString()
-    : `${found.length.toLocaleString()} found`
+    : `${matching.length.toLocaleString()} found`
 
 /** The style sheet moves a card with hits to the top during a search. */
-export const cardClassOf = (found: readonly unknown[]): string =>
-  found.length > 0 ? 'card hits' : 'card'
+export const cardClassOf = (matching: readonly unknown[]): string =>
+  matching.length > 0 ? 'card hits' : 'card'

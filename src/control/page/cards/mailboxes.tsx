@@ -1,39 +1,41 @@
 /** The card of the mailboxes. Those with new messages are first. */
 import type { JSX } from 'preact'
-import { Name } from '../marks.tsx'
-import { valueText } from '../words.ts'
-import { cardClassOf, countOf, List, type SearchedProps } from './list.tsx'
+import { IsolatedText } from '../marks.tsx'
+import { formatValue } from '../words.ts'
+import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
-export function Mailboxes({ live, search }: SearchedProps): JSX.Element {
-  const all = live.states
-    .sorted('mwi')
+export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Element {
+  const mailboxes = live.states
+    .sortedEntries('mwi')
     .map(({ key, value, by }) => ({ name: key, counts: value, server: live.nameOf(by) }))
-  const found = all.filter(({ name, server }) => search({ names: [name], server }))
-  const waiting = found.filter(({ counts }) => counts.newMessages > 0)
-  const others = found.filter(({ counts }) => counts.newMessages === 0)
+  const matching = mailboxes.filter(({ name, server }) => search({ names: [name], server }))
+  const withNewMessages = matching.filter(({ counts }) => counts.newMessages > 0)
+  const withoutNewMessages = matching.filter(({ counts }) => counts.newMessages === 0)
   return (
-    <section class={cardClassOf(found)} id="mailboxes">
+    <section class={cardClassOf(matching)} id="mailboxes">
       <h2>
         Mailboxes{' '}
-        <small>{`${countOf(found, all)}, ${waiting.length.toLocaleString()} with new messages`}</small>
+        <small>{`${formatMatchCount(matching, mailboxes)}, ${withNewMessages.length.toLocaleString()} with new messages`}</small>
       </h2>
-      <List
+      <PagedList
         label="Mailboxes"
-        items={[...waiting, ...others]}
-        nothing={all.length === 0 ? 'No server reports a mailbox.' : 'No mailbox matches.'}
+        items={[...withNewMessages, ...withoutNewMessages]}
+        emptyMessage={
+          mailboxes.length === 0 ? 'No server reports a mailbox.' : 'No mailbox matches.'
+        }
       >
         {({ name, counts, server }) => (
           <li key={name}>
             <b>
-              <Name>{name}</Name>
+              <IsolatedText>{name}</IsolatedText>
             </b>{' '}
-            <span>{valueText('mwi', counts)}</span>{' '}
+            <span>{formatValue('mwi', counts)}</span>{' '}
             <small>
-              <Name>{server}</Name>
+              <IsolatedText>{server}</IsolatedText>
             </small>
           </li>
         )}
-      </List>
+      </PagedList>
     </section>
   )
 }

@@ -2,29 +2,33 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../../model/device-state.ts'
-import { pathOf } from '../../client/path.ts'
-import { send } from '../api.ts'
-import { wordOf, words } from '../words.ts'
+import { encodeKeyForPath } from '../../client/path.ts'
+import { sendRequest } from '../api.ts'
+import { stateLabelOf, stateLabels } from '../words.ts'
 
-export function SetState({ tell }: { readonly tell: (sentence: string) => void }): JSX.Element {
+export function SetStateCard({
+  showNotice,
+}: {
+  readonly showNotice: (message: string) => void
+}): JSX.Element {
   const [name, setName] = useState('')
   const [state, setState] = useState<DeviceState>('INUSE')
   // People also type or paste the whole name.
   const device = `Custom:${name.trim().replace(/^custom:/i, '')}`
-  const path = `/deviceStates/${pathOf(device)}`
+  const path = `/deviceStates/${encodeKeyForPath(device)}`
 
-  const set = async (): Promise<void> => {
-    await send(path, { method: 'PUT', form: { deviceState: state } })
-    tell(`This server reports ${device}: ${wordOf(state)}`)
+  const publishState = async (): Promise<void> => {
+    await sendRequest(path, { method: 'PUT', form: { deviceState: state } })
+    showNotice(`This server reports ${device}: ${stateLabelOf(state)}`)
   }
   const withdraw = async (): Promise<void> => {
-    await send(path, { method: 'DELETE' })
-    tell(`This server no longer reports ${device}`)
+    await sendRequest(path, { method: 'DELETE' })
+    showNotice(`This server no longer reports ${device}`)
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
-    const action = event.submitter?.id === 'unset' ? withdraw : set
-    action().catch(({ message }: Error) => tell(`That failed: ${message}`))
+    const action = event.submitter?.id === 'unset' ? withdraw : publishState
+    action().catch(({ message }: Error) => showNotice(`That failed: ${message}`))
   }
 
   return (
@@ -48,9 +52,9 @@ export function SetState({ tell }: { readonly tell: (sentence: string) => void }
           value={state}
           onChange={({ currentTarget }) => setState(currentTarget.value as DeviceState)}
         >
-          {Object.entries(words).map(([value, word]) => (
+          {Object.entries(stateLabels).map(([value, label]) => (
             <option key={value} value={value}>
-              {word}
+              {label}
             </option>
           ))}
         </select>

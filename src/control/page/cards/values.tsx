@@ -3,51 +3,55 @@ import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DatabaseValue } from '../../schemas.ts'
 import { ValueEditor } from '../dialogs/value-editor.tsx'
-import { Name } from '../marks.tsx'
-import { expiryNote } from '../words.ts'
-import { cardClassOf, countOf, List, type SearchedProps } from './list.tsx'
+import { IsolatedText } from '../marks.tsx'
+import { formatExpiryNote } from '../words.ts'
+import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
-export function Values({
+export function ValuesCard({
   live,
   search,
-  tell,
-}: SearchedProps & { readonly tell: (sentence: string) => void }): JSX.Element {
-  const [edited, setEdited] = useState<DatabaseValue>()
-  const all = live.states
-    .sorted('shared_db')
+  showNotice,
+}: SearchableCardProps & { readonly showNotice: (message: string) => void }): JSX.Element {
+  const [editedValue, setEditedValue] = useState<DatabaseValue>()
+  const values = live.states
+    .sortedEntries('shared_db')
     .map(({ key, value, by }) => ({ key, value, server: live.nameOf(by) }))
-  const found = all.filter(({ key, value, server }) => search({ names: [key, value], server }))
+  const matching = values.filter(({ key, value, server }) =>
+    search({ names: [key, value], server }),
+  )
 
   return (
-    <section class={cardClassOf(found)} id="values">
+    <section class={cardClassOf(matching)} id="values">
       <h2>
-        Values <small>{countOf(found, all)}</small>
+        Values <small>{formatMatchCount(matching, values)}</small>
         {live.canWrite && (
           <button
             type="button"
             aria-label="Add a value"
-            onClick={() => setEdited({ key: '', value: '' })}
+            onClick={() => setEditedValue({ key: '', value: '' })}
           >
             Add
           </button>
         )}
       </h2>
-      <List
+      <PagedList
         label="Values"
-        items={found}
-        nothing={all.length === 0 ? 'The cluster has no shared values.' : 'No value matches.'}
+        items={matching}
+        emptyMessage={
+          values.length === 0 ? 'The cluster has no shared values.' : 'No value matches.'
+        }
       >
         {({ key, value, server }) => (
           <li key={key}>
             <b>
-              <Name>{key}</Name>
+              <IsolatedText>{key}</IsolatedText>
             </b>{' '}
             <span>
-              <Name>{value}</Name>
+              <IsolatedText>{value}</IsolatedText>
             </span>{' '}
             <small>
-              <Name>{server}</Name>
-              {expiryNote(live.states.expiries.get(key))}
+              <IsolatedText>{server}</IsolatedText>
+              {formatExpiryNote(live.states.expiries.get(key))}
               {live.canWrite && (
                 <>
                   {' · '}
@@ -55,7 +59,7 @@ export function Values({
                     type="button"
                     class="link"
                     aria-label={`Edit ${key}`}
-                    onClick={() => setEdited({ key, value })}
+                    onClick={() => setEditedValue({ key, value })}
                   >
                     Edit
                   </button>
@@ -64,13 +68,13 @@ export function Values({
             </small>
           </li>
         )}
-      </List>
-      {edited && (
+      </PagedList>
+      {editedValue && (
         <ValueEditor
-          initial={edited}
+          initialValue={editedValue}
           live={live}
-          tell={tell}
-          onClose={() => setEdited(undefined)}
+          showNotice={showNotice}
+          onClose={() => setEditedValue(undefined)}
         />
       )}
     </section>

@@ -1,43 +1,41 @@
 /** The dialog with the result of a comparison with all other servers. */
 import type { JSX } from 'preact'
 import type { Check } from '../../schemas.ts'
-import type { Result } from '../api.ts'
-import { Failure, Sheet } from './sheet.tsx'
+import type { QueryResult } from '../api.ts'
+import { ErrorMessage, Dialog } from './sheet.tsx'
 
-function titleOf({ answer, error }: Result<Check>): string {
+function titleOf({ data, error }: QueryResult<Check>): string {
   if (error !== undefined) return 'Comparison failed'
-  if (answer === undefined) return 'Comparing servers…'
-  return answer.agreed ? 'All reachable servers agree' : 'The check found a problem'
+  if (data === undefined) return 'Comparing servers…'
+  return data.agreed ? 'All reachable servers agree' : 'The check found a problem'
 }
 
-export function CheckResult({
+export function CheckDialog({
   onClose,
   ...result
-}: Result<Check> & { readonly onClose: () => void }): JSX.Element {
-  const { answer, error } = result
+}: QueryResult<Check> & { readonly onClose: () => void }): JSX.Element {
+  const { data, error } = result
   return (
-    <Sheet id="check" title={titleOf(result)} onClose={onClose}>
-      <Failure error={error} />
-      {answer?.alarms.map((alarm) => (
+    <Dialog id="check" title={titleOf(result)} onClose={onClose}>
+      <ErrorMessage error={error} />
+      {data?.alarms.map((alarm) => (
         <p class="rule" key={alarm}>
           {alarm}
         </p>
       ))}
       <ul>
-        {answer?.members.map(({ entity, name, verdict, findings }) => (
+        {data?.members.map(({ entity, name, verdict, findings }) => (
           <li key={entity}>
             <b>{name}</b> <span>{verdict}</span> <small>{findings.join(' · ')}</small>
           </li>
         ))}
       </ul>
-      {answer?.members.length === 0 && (
-        <p class="rule">There is no other server to compare with.</p>
-      )}
-      {answer?.notes.map((note) => (
+      {data?.members.length === 0 && <p class="rule">There is no other server to compare with.</p>}
+      {data?.notes.map((note) => (
         <p key={note}>
           <small>{note}</small>
         </p>
       ))}
-    </Sheet>
+    </Dialog>
   )
 }

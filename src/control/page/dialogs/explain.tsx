@@ -1,71 +1,73 @@
 /** The dialog of a lamp: why it shows its state, now and during the last hour. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { isCustom } from '../../../model/name.ts'
-import { pathOf } from '../../client/path.ts'
+import { isCustomDevice } from '../../../model/name.ts'
+import { encodeKeyForPath } from '../../client/path.ts'
 import type { Explanation, History } from '../../schemas.ts'
-import { useAnswer } from '../api.ts'
-import type { Live } from '../live.ts'
-import { colourOf, Mark, Name } from '../marks.tsx'
-import { clockTime, expiryNote, shortTime, wordOf } from '../words.ts'
-import { Failure, Sheet } from './sheet.tsx'
-import { Switch } from './switch.tsx'
+import { useQuery } from '../api.ts'
+import type { LiveCluster } from '../live.ts'
+import { stateColourStyle, StateIcon, IsolatedText } from '../marks.tsx'
+import { formatTime, formatExpiryNote, formatShortTime, stateLabelOf } from '../words.ts'
+import { ErrorMessage, Dialog } from './sheet.tsx'
+import { LampSwitch } from './switch.tsx'
 
 const hourMs = 3_600_000
-const reportsMax = 200
+const maxReportsShown = 200
 
-interface ExplainProps {
+interface ExplainDialogProps {
   readonly device: string
-  readonly live: Live
+  readonly live: LiveCluster
   readonly onClose: () => void
 }
 
-export function Explain({ device, live, onClose }: ExplainProps): JSX.Element {
+export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JSX.Element {
   const state = live.states.devices.get(device)?.value
-  const lastAt = live.states.lamp(device)?.lastAt
-  const path = pathOf(device)
+  const lastKnownAt = live.states.lampStateOf(device)?.lastKnownAt
+  const path = encodeKeyForPath(device)
 
   // `live.node` is replaced at each poll, which finds reports that leave the lamp as it is.
-  const { answer, error } = useAnswer<Explanation>(`/explain/${path}`, {
+  const { data, error } = useQuery<Explanation>(`/explain/${path}`, {
     refreshOn: [state, live.node],
   })
   const [since] = useState(() => new Date(Date.now() - hourMs).toISOString())
-  const past = useAnswer<History>(`/history/${path}?since=${since}`, {
-    refreshOn: [state, JSON.stringify(answer?.entries)],
+  const historyResult = useQuery<History>(`/history/${path}?since=${since}`, {
+    refreshOn: [state, JSON.stringify(data?.entries)],
   })
 
   const title = (
     <>
-      <Mark state={state} />
+      <StateIcon state={state} />
       <span>
-        <Name>{device}</Name>{' '}
+        <IsolatedText>{device}</IsolatedText>{' '}
         <small>
-          {lastAt === undefined ? wordOf(state) : `No state since ${shortTime(lastAt)}`}
+          {lastKnownAt === undefined
+            ? stateLabelOf(state)
+            : `No state since ${formatShortTime(lastKnownAt)}`}
         </small>
       </span>
     </>
   )
   return (
-    <Sheet id="explain" title={title} onClose={onClose}>
-      <Failure error={error} />
-      {answer && live.canWrite && isCustom(device) && <Switch explanation={answer} />}
-      {answer && <p class="rule">{answer.rule}</p>}
+    <Dialog id="explain" title={title} onClose={onClose}>
+      <ErrorMessage error={error} />
+      {data && live.canWrite && isCustomDevice(device) && <LampSwitch explanation={data} />}
+      {data && <p class="rule">{data.rule}</p>}
       <ul>
-        {answer?.entries.map(({ entity, name, value, time, status, counted, expiresAt }) => (
+        {data?.entries.map(({ entity, name, value, time, status, counted, expiresAt }) => (
           <li key={entity} class={counted ? '' : 'ignored'}>
-            <Mark state={value} /> <b>{name}</b> <span>{wordOf(value)}</span>
+            <StateIcon state={value} /> <b>{name}</b> <span>{stateLabelOf(value)}</span>
             <small>
               {time === 0
                 ? 'since before it joined'
                 : `since ${new Date(time).toLocaleString(undefined, { hour12: false })}`}
-              {expiryNote(expiresAt)}
+              {formatExpiryNote(expiresAt)}
               {counted ? '' : ` · ignored (${status})`}
             </small>
           </li>
         ))}
       </ul>
-      {past.answer && <Timeline history={past.answer} state={state} />}
-    </Sheet>
+      {historyResult.data && <Timeline history={historyResult.data} state={state} />}
+    </Dialog>
   )
 }
 
@@ -80,35 +82,38 @@ function Timeline({
   const start = Date.parse(since)
   const end = Date.now()
   const changes = events.filter((event) => event.type === 'change')
-  const parts = [
+  const intervals = [
     { from: start, state: changes[0]?.before ?? (changes.length === 0 ? state : null) },
   ]
   for (const { timestamp, after } of changes) {
-    parts.push({ from: Date.parse(timestamp), state: after })
+    intervals.push({ from: Date.parse(timestamp), state: after })
   }
   const reports = events
     .filter((event) => event.type === 'entry')
     .reverse()
-    .slice(0, reportsMax)
+    .slice(0, maxReportsShown)
   return (
     <section id="history">
       <h3>
-        Since {clockTime(since)} <small>{reports.length === 0 ? 'nothing changed' : ''}</small>
+        Since {formatTime(since)} <small>{reports.length === 0 ? 'nothing changed' : ''}</small>
       </h3>
       <div class="timeline" aria-hidden="true">
-        {parts.map(({ from, state }, index) => (
+        {intervals.map(({ from, state }, index) => (
           <i
             key={from}
-            title={`${clockTime(from)}: ${wordOf(state)}`}
-            style={{ ...colourOf(state), flexGrow: (parts[index + 1]?.from ?? end) - from }}
+            title={`${formatTime(from)}: ${stateLabelOf(state)}`}
+            style={{
+              ...stateColourStyle(state),
+              flexGrow: (intervals[index + 1]?.from ?? end) - from,
+            }}
           />
         ))}
       </div>
       <ul>
         {reports.map(({ timestamp, entityName, value }, index) => (
           <li key={index}>
-            <time>{clockTime(timestamp)}</time> <b>{entityName}</b>{' '}
-            <span>{value === null ? 'no longer reports it' : wordOf(value)}</span>
+            <time>{formatTime(timestamp)}</time> <b>{entityName}</b>{' '}
+            <span>{value === null ? 'no longer reports it' : stateLabelOf(value)}</span>
           </li>
         ))}
       </ul>

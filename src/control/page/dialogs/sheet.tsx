@@ -2,29 +2,29 @@
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 
-interface SheetProps {
+interface DialogProps {
   readonly id: string
   readonly title: ComponentChildren
   readonly onClose: () => void
   readonly children: ComponentChildren
 }
 
-export function Sheet({ id, title, onClose, children }: SheetProps): JSX.Element {
-  const dialog = useRef<HTMLDialogElement>(null)
-  useEffect(() => dialog.current!.showModal(), [])
+export function Dialog({ id, title, onClose, children }: DialogProps): JSX.Element {
+  const dialogRef = useRef<HTMLDialogElement>(null)
+  useEffect(() => dialogRef.current!.showModal(), [])
   return (
     // A click beside the sheet lands on the dialog itself.
     <dialog
       id={id}
-      ref={dialog}
+      ref={dialogRef}
       aria-labelledby={`${id}-title`}
       onClose={onClose}
-      onClick={({ target }) => target === dialog.current && dialog.current!.close()}
+      onClick={({ target }) => target === dialogRef.current && dialogRef.current!.close()}
     >
       <div>
         <h2 id={`${id}-title`}>
           {title}
-          <button type="button" aria-label="Close" onClick={() => dialog.current!.close()}>
+          <button type="button" aria-label="Close" onClick={() => dialogRef.current!.close()}>
             ✕
           </button>
         </h2>
@@ -34,7 +34,11 @@ export function Sheet({ id, title, onClose, children }: SheetProps): JSX.Element
   )
 }
 
-export function Failure({ error }: { readonly error: string | undefined }): JSX.Element | null {
+export function ErrorMessage({
+  error,
+}: {
+  readonly error: string | undefined
+}): JSX.Element | null {
   if (error === undefined) return null
   return (
     <p class="rule" role="alert" data-tone="bad">
@@ -46,14 +50,14 @@ export function Failure({ error }: { readonly error: string | undefined }): JSX.
 interface Action {
   /** Why the last attempt failed. */
   readonly error: string | undefined
-  readonly attempt: (request: () => Promise<unknown>) => void
+  readonly runAction: (request: () => Promise<unknown>) => void
 }
 
 export function useAction(): Action {
   const [error, setError] = useState<string>()
-  const attempt: Action['attempt'] = (request) => {
+  const runAction: Action['runAction'] = (request) => {
     setError(undefined)
     request().catch(({ message }: Error) => setError(message))
   }
-  return { error, attempt }
+  return { error, runAction }
 }

@@ -1,50 +1,56 @@
 /** The dialog that adds, changes or deletes a shared value. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { pathOf } from '../../client/path.ts'
+import { encodeKeyForPath } from '../../client/path.ts'
 import type { DatabaseValue } from '../../schemas.ts'
-import { send } from '../api.ts'
-import type { Live } from '../live.ts'
-import { Name } from '../marks.tsx'
-import { clockTime } from '../words.ts'
-import { Failure, Sheet, useAction } from './sheet.tsx'
+import { sendRequest } from '../api.ts'
+import type { LiveCluster } from '../live.ts'
+import { IsolatedText } from '../marks.tsx'
+import { formatTime } from '../words.ts'
+import { ErrorMessage, Dialog, useAction } from './sheet.tsx'
 
 interface ValueEditorProps {
   /** The value to edit. A new one has an empty key. */
-  readonly initial: DatabaseValue
-  readonly live: Live
-  readonly tell: (sentence: string) => void
+  readonly initialValue: DatabaseValue
+  readonly live: LiveCluster
+  readonly showNotice: (message: string) => void
   readonly onClose: () => void
 }
 
-export function ValueEditor({ initial, live, tell, onClose }: ValueEditorProps): JSX.Element {
-  const [typedKey, setTypedKey] = useState(initial.key)
-  const [value, setValue] = useState(initial.value)
-  const { error, attempt } = useAction()
+export function ValueEditor({
+  initialValue,
+  live,
+  showNotice,
+  onClose,
+}: ValueEditorProps): JSX.Element {
+  const [typedKey, setTypedKey] = useState(initialValue.key)
+  const [value, setValue] = useState(initialValue.value)
+  const { error, runAction } = useAction()
 
-  const isNew = initial.key === ''
-  const key = isNew ? typedKey.trim() : initial.key
-  const present = live.states.stateOf('shared_db').get(key)?.value
-  const replacesUnseenValue = present !== undefined && (isNew || present !== initial.value)
+  const isNew = initialValue.key === ''
+  const key = isNew ? typedKey.trim() : initialValue.key
+  const currentValue = live.states.stateOf('shared_db').get(key)?.value
+  const replacesUnseenValue =
+    currentValue !== undefined && (isNew || currentValue !== initialValue.value)
   const expiresAt = live.states.expiries.get(key)
 
   const save = async (): Promise<void> => {
-    await send(`/db/${pathOf(key)}`, { method: 'PUT', form: { value } })
-    tell(`${key} is saved`)
+    await sendRequest(`/db/${encodeKeyForPath(key)}`, { method: 'PUT', form: { value } })
+    showNotice(`${key} is saved`)
     onClose()
   }
   const remove = async (): Promise<void> => {
-    await send(`/db/${pathOf(key)}`, { method: 'DELETE' })
-    tell(`${key} is deleted. Its value was "${present}".`)
+    await sendRequest(`/db/${encodeKeyForPath(key)}`, { method: 'DELETE' })
+    showNotice(`${key} is deleted. Its value was "${currentValue}".`)
     onClose()
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
-    attempt(save)
+    runAction(save)
   }
 
   return (
-    <Sheet id="value" title={isNew ? 'Add a value' : 'Edit a value'} onClose={onClose}>
+    <Dialog id="value" title={isNew ? 'Add a value' : 'Edit a value'} onClose={onClose}>
       <form onSubmit={submit}>
         <label>
           Family and key
@@ -70,22 +76,22 @@ export function ValueEditor({ initial, live, tell, onClose }: ValueEditorProps):
         </label>
         {replacesUnseenValue && (
           <p class="rule">
-            Saving replaces its present value: <Name>{present}</Name>
+            Saving replaces its present value: <IsolatedText>{currentValue}</IsolatedText>
           </p>
         )}
         {expiresAt !== undefined && (
-          <p class="rule">It expires at {clockTime(expiresAt)}. Saving makes it permanent.</p>
+          <p class="rule">It expires at {formatTime(expiresAt)}. Saving makes it permanent.</p>
         )}
-        <Failure error={error} />
+        <ErrorMessage error={error} />
         <div class="bar">
           <button class="main">Save</button>
           {!isNew && (
-            <button type="button" data-tone="bad" onClick={() => attempt(remove)}>
+            <button type="button" data-tone="bad" onClick={() => runAction(remove)}>
               Delete
             </button>
           )}
         </div>
       </form>
-    </Sheet>
+    </Dialog>
   )
 }

@@ -1,41 +1,41 @@
 /** Random faults of networks and servers, which overlap. */
 import type { RandomHistory } from '../random-history.ts'
-import type { End, Host } from './host.ts'
+import type { EndFault, Host } from './host.ts'
 import type { Topology } from './topology.ts'
 
-interface Target {
+interface FaultTarget {
   readonly history: RandomHistory
   readonly topology: Topology
   readonly host: Host
-  readonly other: Host
+  readonly otherHost: Host
 }
 
 /** Each function begins a fault. It returns undefined if this host cannot have it. */
-const ofNetwork: Record<string, (target: Target) => End | undefined> = {
-  outage({ host: { line } }) {
-    if (line === undefined) return undefined
-    line.isOut = true
+const networkFaults: Record<string, (target: FaultTarget) => EndFault | undefined> = {
+  outage({ host: { wanLink } }) {
+    if (wanLink === undefined) return undefined
+    wanLink.isOut = true
     return () => {
-      line.isOut = false
+      wanLink.isOut = false
     }
   },
 
-  delay({ history, topology, host: { line } }) {
-    if (line === undefined) return undefined
-    line.delayMs = history.pick([300, 1000, 2000])
+  delay({ history, topology, host: { wanLink } }) {
+    if (wanLink === undefined) return undefined
+    wanLink.delayMs = history.pick([300, 1000, 2000])
     return () => {
-      if (line !== topology.slowLine) line.delayMs = 0
+      if (wanLink !== topology.slowLink) wanLink.delayMs = 0
     }
   },
 
-  cut({ history, host, other }) {
-    const peer = history.chance(0.5) ? (host.parent ?? other) : other
+  cut({ history, host, otherHost }) {
+    const peer = history.chance(0.5) ? (host.parent ?? otherHost) : otherHost
     history.hub.cut(host.name, peer.name)
     return () => history.hub.heal()
   },
 
-  'one-way cut'({ history, host, other }) {
-    history.hub.cut(host.name, (host.parent ?? other).name, { oneWay: true })
+  'one-way cut'({ history, host, otherHost }) {
+    history.hub.cut(host.name, (host.parent ?? otherHost).name, { oneWay: true })
     return () => history.hub.heal()
   },
 
@@ -47,7 +47,7 @@ const ofNetwork: Record<string, (target: Target) => End | undefined> = {
 }
 
 /** A server has one of these at a time. */
-const ofServer: Record<string, (target: Target) => End | Promise<End>> = {
+const serverFaults: Record<string, (target: FaultTarget) => EndFault | Promise<EndFault>> = {
   pause: ({ host }) => host.pause(),
 
   'regular stalls': ({ host }) => host.stallRegularly(),
@@ -74,54 +74,57 @@ const ofServer: Record<string, (target: Target) => End | Promise<End>> = {
 
   takeover({ host }) {
     if (host.partner?.state === 'running') {
-      host.changeRole()
-      host.partner.changeRole()
+      host.toggleStandby()
+      host.partner.toggleStandby()
     }
     return () => {}
   },
 }
 
-const kinds = Object.keys({ ...ofNetwork, ...ofServer })
+const faultKinds = Object.keys({ ...networkFaults, ...serverFaults })
 
-interface OpenFault {
+interface ActiveFault {
   readonly kind: string
   readonly host: Host
   readonly endsAt: number
-  readonly end: End
+  readonly end: EndFault
 }
 
 /** Resolves when the last fault has ended. A lamp changes before each beginning and each end. */
 export async function runFaults(history: RandomHistory, topology: Topology): Promise<void> {
-  const open: OpenFault[] = []
-  let left = history.pick([1, 3, 6, 10])
+  const activeFaults: ActiveFault[] = []
+  let remainingFaults = history.pick([1, 3, 6, 10])
 
-  while (left > 0 || open.length > 0) {
-    const endsAt = open[0]?.endsAt ?? Infinity
-    const beginsAt = left > 0 ? history.now + 6000 * history.random() ** 2 : Infinity
+  while (remainingFaults > 0 || activeFaults.length > 0) {
+    const endsAt = activeFaults[0]?.endsAt ?? Infinity
+    const beginsAt = remainingFaults > 0 ? history.now + 6000 * history.random() ** 2 : Infinity
     await history.pass(Math.max(0, Math.min(beginsAt, endsAt) - history.now))
     history.pick(topology.hosts).changeLamp()
 
     if (endsAt <= beginsAt) {
-      const { kind, host, end } = open.shift()!
+      const { kind, host, end } = activeFaults.shift()!
       history.log('== end of', kind, host.name)
       await end()
       continue
     }
 
     const host = history.pick(topology.hosts)
-    const other = history.pick(topology.hosts)
-    const kind = history.pick(kinds)
-    const isBusy = open.some((fault) => fault.host === host && fault.kind in ofServer)
-    if (kind in ofServer && isBusy) continue
+    const otherHost = history.pick(topology.hosts)
+    const kind = history.pick(faultKinds)
+    const hasServerFault = activeFaults.some(
+      (fault) => fault.host === host && fault.kind in serverFaults,
+    )
+    if (kind in serverFaults && hasServerFault) continue
 
-    const target = { history, topology, host, other }
-    const end = kind in ofServer ? await ofServer[kind]!(target) : ofNetwork[kind]!(target)
+    const target = { history, topology, host, otherHost }
+    const end =
+      kind in serverFaults ? await serverFaults[kind]!(target) : networkFaults[kind]!(target)
     if (end === undefined) continue
 
-    history.log('==', kind, host.name, other.name)
-    const lastsMs = history.pick([2000, 8000, 25_000]) * history.random()
-    open.push({ kind, host, end, endsAt: history.now + lastsMs })
-    open.sort((a, b) => a.endsAt - b.endsAt)
-    left -= 1
+    history.log('==', kind, host.name, otherHost.name)
+    const durationMs = history.pick([2000, 8000, 25_000]) * history.random()
+    activeFaults.push({ kind, host, end, endsAt: history.now + durationMs })
+    activeFaults.sort((a, b) => a.endsAt - b.endsAt)
+    remainingFaults -= 1
   }
 }

@@ -13,10 +13,10 @@ import { Topology } from './topology.ts'
  * The cluster heals within this time: the longest timeout, the longest pause between two dials, and
  * a handshake that fails.
  */
-const healMs = 150_000
+const healTimeoutMs = 150_000
 
 /** The cluster must then stay right for this time. */
-const calmMs = 12_000
+const stablePeriodMs = 12_000
 
 /** Throws if invariant 1, 5, 8, 10, 14, 15, 20 or 21 does not hold. */
 export async function simulateTopology(seed: number, options: HistoryOptions = {}): Promise<void> {
@@ -29,7 +29,7 @@ class TopologyHistory extends RandomHistory {
   readonly #topology: Topology = new Topology(this)
 
   async run(): Promise<void> {
-    await this.#topology.draw()
+    await this.#topology.generate()
     await this.#startAll()
     await this.#slowDownDuringOutage()
     await runFaults(this, this.#topology)
@@ -46,20 +46,20 @@ class TopologyHistory extends RandomHistory {
 
     const { hosts, leaves } = this.#topology
     const victim = this.pick(leaves)
-    const staller = this.pick(hosts)
-    const restarter = leaves
+    const stallingHost = this.pick(hosts)
+    const restartingHost = leaves
       .filter(({ release, partner }) => release === undefined && partner === undefined)
-      .find((host) => host !== victim && host !== staller)
-    await this.#expectDropAfterPowerFailure(victim, staller, restarter)
-    if (restarter !== undefined) await this.#expectCompleteJoin(restarter)
-    await this.#expectAlarmUntilForgotten(victim, restarter)
+      .find((host) => host !== victim && host !== stallingHost)
+    await this.#expectDropAfterPowerFailure(victim, stallingHost, restartingHost)
+    if (restartingHost !== undefined) await this.#expectCompleteJoin(restartingHost)
+    await this.#expectAlarmUntilForgotten(victim, restartingHost)
   }
 
   /** The link of a site can come up last. */
   async #startAll(): Promise<void> {
     const { hosts } = this.#topology
-    const lines = hosts.flatMap(({ line }) => line ?? [])
-    for (const line of lines) line.isOut = this.chance(0.3)
+    const wanLinks = hosts.flatMap(({ wanLink }) => wanLink ?? [])
+    for (const wanLink of wanLinks) wanLink.isOut = this.chance(0.3)
 
     for (const host of hosts.toSorted(() => this.random() - 0.5)) {
       await host.start()
@@ -67,19 +67,19 @@ class TopologyHistory extends RandomHistory {
     }
     await this.pass(this.pick([1000, 8000]))
 
-    for (const line of lines) line.isOut = false
+    for (const wanLink of wanLinks) wanLink.isOut = false
     await this.pass(this.pick([0, 5000, 15_000]))
   }
 
   async #slowDownDuringOutage(): Promise<void> {
-    const { slowLine } = this.#topology
-    if (slowLine === undefined) return
+    const { slowLink } = this.#topology
+    if (slowLink === undefined) return
 
     this.log('== a link becomes slow during an outage')
-    slowLine.isOut = true
-    slowLine.delayMs = this.pick([0, 2000, 2000])
+    slowLink.isOut = true
+    slowLink.delayMs = this.pick([0, 2000, 2000])
     await this.pass(5000)
-    slowLine.isOut = false
+    slowLink.isOut = false
   }
 
   // Convergence
@@ -87,15 +87,16 @@ class TopologyHistory extends RandomHistory {
   /** Waits until all has been right for some time, in which no lamp has gone out. */
   async #converge(): Promise<void> {
     const stepMs = 1000
-    const endAt = this.now + healMs
-    let rightSince = this.now
+    const endAt = this.now + healTimeoutMs
+    let convergedSince = this.now
 
-    while (this.now < rightSince + calmMs) {
+    while (this.now < convergedSince + stablePeriodMs) {
       const lost = this.#takeLostLamp()
-      const found = this.#wrongLamps() ?? this.#wrongMembers() ?? this.#wrongLeaders() ?? lost
-      if (found !== undefined) {
-        if (this.now >= endAt) this.fail(found.invariant, found.problem)
-        rightSince = this.now + stepMs
+      const violation =
+        this.#findWrongLamps() ?? this.#findWrongMembers() ?? this.#findWrongLeaders() ?? lost
+      if (violation !== undefined) {
+        if (this.now >= endAt) this.fail(violation.invariant, violation.problem)
+        convergedSince = this.now + stepMs
       }
       await this.pass(stepMs)
     }
@@ -105,14 +106,14 @@ class TopologyHistory extends RandomHistory {
   async #expectIdleSyncRate(): Promise<void> {
     if (!this.hub.isForwarding) return
 
-    const { current } = this.#topology
-    const syncsOf = ({ node }: Host): number => node.stats()['syncs_completed']!
+    const { upToDateHosts } = this.#topology
+    const completedSyncsOf = ({ node }: Host): number => node.stats()['syncs_completed']!
     const startedAt = this.now
-    for (let busy = current; busy.length > 0;) {
+    for (let busy = upToDateHosts; busy.length > 0;) {
       if (this.now > startedAt + 15_000) this.fail(14, `${namesOf(busy).join()} keep syncing`)
-      const before = busy.map(syncsOf)
+      const before = busy.map(completedSyncsOf)
       await this.pass(5000)
-      busy = busy.filter((host, index) => syncsOf(host) - before[index]! > 2)
+      busy = busy.filter((host, index) => completedSyncsOf(host) - before[index]! > 2)
     }
   }
 
@@ -123,33 +124,41 @@ class TopologyHistory extends RandomHistory {
     return problem === undefined ? undefined : { invariant: 10, problem }
   }
 
-  #wrongLamps(): Violation | undefined {
+  #findWrongLamps(): Violation | undefined {
     const { active, running } = this.#topology
     const lamps = active.map(({ entity, lamp }) => `${entity},${lamp}`)
-    const right = lamps.sort().join(' ')
+    const expected = lamps.sort().join(' ')
 
-    const host = running.find(({ shownLamps }) => shownLamps !== right)
+    const host = running.find(({ shownLamps }) => shownLamps !== expected)
     if (host === undefined) return undefined
-    return { invariant: 1, problem: `${host.name} shows ${host.shownLamps} in place of ${right}` }
+    return {
+      invariant: 1,
+      problem: `${host.name} shows ${host.shownLamps} in place of ${expected}`,
+    }
   }
 
-  #wrongMembers(): Violation | undefined {
-    const { running, current } = this.#topology
-    const right = namesOf(running).sort().join()
+  #findWrongMembers(): Violation | undefined {
+    const { running, upToDateHosts } = this.#topology
+    const expected = namesOf(running).sort().join()
 
-    for (const { name, liveNames, node } of current) {
-      if (liveNames.join() !== right) {
-        return { invariant: 14, problem: `${name} lists ${liveNames.join()} in place of ${right}` }
+    for (const { name, liveNames, node } of upToDateHosts) {
+      if (liveNames.join() !== expected) {
+        return {
+          invariant: 14,
+          problem: `${name} lists ${liveNames.join()} in place of ${expected}`,
+        }
       }
       if (!node.hasJoined()) return { invariant: 14, problem: `${name} has not joined` }
     }
     return undefined
   }
 
-  #wrongLeaders(): Violation | undefined {
-    const { hosts, running, current, entityCount } = this.#topology
+  #findWrongLeaders(): Violation | undefined {
+    const { hosts, running, upToDateHosts, entityCount } = this.#topology
     const servers = running.length === hosts.length ? entityCount : 1
-    const names = new Set(current.map(({ node }) => node.leader('device_state', { servers })?.name))
+    const names = new Set(
+      upToDateHosts.map(({ node }) => node.leader('device_state', { servers })?.name),
+    )
 
     if (names.size <= 1 && !names.has(undefined)) return undefined
     return { invariant: 14, problem: `the leaders are ${[...names].map(String).join()}` }
@@ -158,18 +167,18 @@ class TopologyHistory extends RandomHistory {
   // The check
 
   async #expectNoFalseAgreement(): Promise<void> {
-    const { hosts, current } = this.#topology
+    const { hosts, upToDateHosts } = this.#topology
     const stateOf = ({ name, node, shownLamps }: Host): string =>
       node.hasJoined() ? shownLamps : `${name} has not joined`
-    const before = current.map(stateOf)
+    const before = upToDateHosts.map(stateOf)
 
     // Servers that have never met cannot miss each other.
     if (!hosts.every(({ hasMetParent }) => hasMetParent) || new Set(before).size <= 1) return
-    const dissenters = await this.#dissenters()
+    const disagreeingHosts = await this.#findDisagreeingHosts()
 
     // The checks take their time, and say nothing of a change that arrives meanwhile.
-    const isUnchanged = current.map(stateOf).join() === before.join()
-    if (dissenters.length === 0 && isUnchanged) {
+    const isUnchanged = upToDateHosts.map(stateOf).join() === before.join()
+    if (disagreeingHosts.length === 0 && isUnchanged) {
       this.fail(15, `all checks agree, and the servers differ: ${before.join('; ')}`)
     }
   }
@@ -177,45 +186,50 @@ class TopologyHistory extends RandomHistory {
   async #expectAgreement(): Promise<void> {
     if (this.#topology.hosts.length > 12) return
 
-    const [dissenter] = await this.#dissenters()
-    if (dissenter === undefined) return
-    this.fail(15, `all servers show the same, and the check of ${dissenter.name} does not agree`)
+    const [disagreeingHost] = await this.#findDisagreeingHosts()
+    if (disagreeingHost === undefined) return
+    this.fail(
+      15,
+      `all servers show the same, and the check of ${disagreeingHost.name} does not agree`,
+    )
   }
 
   async #expectHealthUnderLoad(): Promise<void> {
-    const { hosts, active, current } = this.#topology
+    const { hosts, active, upToDateHosts } = this.#topology
     if (hosts.length > 12) return
 
     // Without forwarding, a change takes a heartbeat for each hop. No real network is like that.
     const writers = this.hub.isForwarding ? active : []
-    const endWrites = every(this.clock, 100, () => {
-      for (const host of writers) if (this.chance(0.5)) host.work()
+    const stopWrites = every(this.clock, 100, () => {
+      for (const host of writers) if (this.chance(0.5)) host.writeLampAndMailbox()
     })
     await this.pass(500)
-    const [dissenter] = await this.#dissenters()
-    endWrites()
-    if (dissenter !== undefined) this.fail(20, `the check of ${dissenter.name} fails under load`)
+    const [disagreeingHost] = await this.#findDisagreeingHosts()
+    stopWrites()
+    if (disagreeingHost !== undefined) {
+      this.fail(20, `the check of ${disagreeingHost.name} fails under load`)
+    }
 
-    for (const { name, openAlarms } of current) {
-      if (openAlarms.size > 0) this.fail(20, `${name} has the alarms ${[...openAlarms].join()}`)
+    for (const { name, activeAlarms } of upToDateHosts) {
+      if (activeAlarms.size > 0) this.fail(20, `${name} has the alarms ${[...activeAlarms].join()}`)
     }
     await this.pass(5000)
   }
 
-  async #expectAlarmUntilForgotten(victim: Host, restarter?: Host): Promise<void> {
+  async #expectAlarmUntilForgotten(victim: Host, restartingHost?: Host): Promise<void> {
     const { hosts } = this.#topology
     // Without a disk, a restarted node does not remember that the victim existed.
-    const current = this.#topology.current.filter(
-      (host) => host !== restarter || hasDisk(host.server.options),
+    const current = this.#topology.upToDateHosts.filter(
+      (host) => host !== restartingHost || hasDisk(host.server.options),
     )
     if (hosts.length > 12 || victim.partner !== undefined || victim.release !== undefined) return
 
     const expectAlarm = async (isExpected: boolean): Promise<void> => {
-      const isWrong = ({ node, openAlarms }: Host): boolean =>
+      const isWrong = ({ node, activeAlarms }: Host): boolean =>
         node.monitor
           .conditions()
           .some(({ kind, server }) => kind === 'server-dead' && server === victim.name) !==
-          isExpected || openAlarms.has(`server-dead ${victim.name}`) !== isExpected
+          isExpected || activeAlarms.has(`server-dead ${victim.name}`) !== isExpected
       const tookMs = await this.until(() => !current.some(isWrong), 100_000, 1000)
       if (tookMs !== undefined) return
       this.fail(
@@ -229,43 +243,46 @@ class TopologyHistory extends RandomHistory {
   }
 
   /** The hosts whose check does not agree, or does not end. */
-  async #dissenters(): Promise<Host[]> {
-    const { current } = this.#topology
+  async #findDisagreeingHosts(): Promise<Host[]> {
+    const { upToDateHosts } = this.#topology
     const verdicts = new Map<Host, boolean>()
-    for (const host of current) {
+    for (const host of upToDateHosts) {
       void host.node.check().then(({ agreed }) => verdicts.set(host, agreed))
     }
 
-    await this.until(() => verdicts.size === current.length, 60_000, 50)
-    return current.filter((host) => verdicts.get(host) !== true)
+    await this.until(() => verdicts.size === upToDateHosts.length, 60_000, 50)
+    return upToDateHosts.filter((host) => verdicts.get(host) !== true)
   }
 
   // Events in a cluster that has converged
 
   async #expectQuickGossip(): Promise<void> {
-    const { active, current, slowLine } = this.#topology
+    const { active, upToDateHosts, slowLink } = this.#topology
     const writer = this.pick(active)
-    const lacksIt = (host: Host): boolean => host.lampOf(writer) !== writer.lamp
-    const limitMs = this.hub.isForwarding ? 800 + 2 * (slowLine?.delayMs ?? 0) : 60_000
+    const lacksChange = (host: Host): boolean => host.lampOf(writer) !== writer.lamp
+    const limitMs = this.hub.isForwarding ? 800 + 2 * (slowLink?.delayMs ?? 0) : 60_000
 
     writer.changeLamp()
-    const tookMs = await this.until(() => !current.some(lacksIt), limitMs, 50)
+    const tookMs = await this.until(() => !upToDateHosts.some(lacksChange), limitMs, 50)
     if (tookMs !== undefined) return
-    this.fail(8, `a change of ${writer.name} is late on ${namesOf(current.filter(lacksIt)).join()}`)
+    this.fail(
+      8,
+      `a change of ${writer.name} is late on ${namesOf(upToDateHosts.filter(lacksChange)).join()}`,
+    )
   }
 
   /** A pair gives no two sides of a partition a majority, also when its standby takes over. */
   async #expectOneLeaderInSplitPair(): Promise<void> {
-    const { hosts, current, entityCount: servers } = this.#topology
-    const standby = current.find(({ isStandby }) => isStandby)
-    if (standby === undefined || current.length < hosts.length || hosts.length > 8) return
+    const { hosts, upToDateHosts, entityCount: servers } = this.#topology
+    const standby = upToDateHosts.find(({ isStandby }) => isStandby)
+    if (standby === undefined || upToDateHosts.length < hosts.length || hosts.length > 8) return
 
     const side = hosts.filter(
       (host) => host === standby || (host !== standby.partner && this.chance(0.5)),
     )
     this.log('== partition', namesOf(side))
     this.hub.partition(namesOf(side))
-    standby.changeRole()
+    standby.toggleStandby()
     await this.pass(45_000)
 
     const leaders = hosts.filter(
@@ -273,38 +290,49 @@ class TopologyHistory extends RandomHistory {
     )
     if (servers > 1 && leaders.length > 1) this.fail(14, `${namesOf(leaders).join(' and ')} lead`)
 
-    standby.changeRole()
+    standby.toggleStandby()
     this.hub.heal()
     await this.#converge()
   }
 
   /** All drop the victim, although one host stalls again and again, and another one restarts. */
-  async #expectDropAfterPowerFailure(victim: Host, staller: Host, restarter?: Host): Promise<void> {
-    this.log('== power failure', victim.name, 'stalls', staller.name, 'restart', restarter?.name)
-    if (restarter !== undefined) {
-      await restarter.stop({ returnMs: 60_000 })
+  async #expectDropAfterPowerFailure(
+    victim: Host,
+    stallingHost: Host,
+    restartingHost?: Host,
+  ): Promise<void> {
+    this.log(
+      '== power failure',
+      victim.name,
+      'stalls',
+      stallingHost.name,
+      'restart',
+      restartingHost?.name,
+    )
+    if (restartingHost !== undefined) {
+      await restartingHost.stop({ returnMs: 60_000 })
       await this.pass(5000)
     }
-    const endStalls = staller === victim ? undefined : staller.stallRegularly()
+    const stopStalls = stallingHost === victim ? undefined : stallingHost.stallRegularly()
     victim.kill({ power: true })
 
-    const { current, slowLine } = this.#topology
-    const listsIt = ({ liveNames }: Host): boolean => liveNames.includes(victim.name)
-    const limitMs = slowLine?.delayMs ? 120_000 : 45_000
-    const tookMs = await this.until(() => !current.some(listsIt), limitMs, 1000)
+    const { upToDateHosts, slowLink } = this.#topology
+    const listsVictim = ({ liveNames }: Host): boolean => liveNames.includes(victim.name)
+    const limitMs = slowLink?.delayMs ? 120_000 : 45_000
+    const tookMs = await this.until(() => !upToDateHosts.some(listsVictim), limitMs, 1000)
     if (tookMs === undefined) {
-      this.fail(5, `${current.find(listsIt)?.name} has not dropped ${victim.name}`)
+      this.fail(5, `${upToDateHosts.find(listsVictim)?.name} has not dropped ${victim.name}`)
     }
 
-    endStalls?.()
-    if (restarter !== undefined) await restarter.start()
+    stopStalls?.()
+    if (restartingHost !== undefined) await restartingHost.start()
     await this.#converge()
   }
 
   /** A host that has joined has all lamps, also those of busy hosts that it cannot reach. */
   async #expectCompleteJoin(host: Host): Promise<void> {
     const topology = this.#topology
-    if (topology.current.length < topology.running.length) return
+    if (topology.upToDateHosts.length < topology.running.length) return
 
     await host.stop({ returnMs: 0 })
     await this.pass(5000)
@@ -314,10 +342,10 @@ class TopologyHistory extends RandomHistory {
     }
 
     await host.start()
-    await this.until(() => host.node.hasJoined(), healMs, 10)
-    const lacking = topology.active.find((other) => host.lampOf(other) === undefined)
-    if (lacking !== undefined && host.node.members().length > 1) {
-      this.fail(14, `${host.name} has joined without the lamp of ${lacking.name}`)
+    await this.until(() => host.node.hasJoined(), healTimeoutMs, 10)
+    const missingHost = topology.active.find((other) => host.lampOf(other) === undefined)
+    if (missingHost !== undefined && host.node.members().length > 1) {
+      this.fail(14, `${host.name} has joined without the lamp of ${missingHost.name}`)
     }
   }
 }

@@ -7,13 +7,13 @@ import { hasDisk } from '../settings.ts'
 import type { Release } from '../../../support/releases.ts'
 
 /** Ends a fault. */
-export type End = () => unknown
+export type EndFault = () => unknown
 
-interface Place {
+interface HostOptions {
   readonly name: string
   readonly entityId: string
   readonly peers: readonly string[]
-  readonly line: VirtualLine | undefined
+  readonly wanLink: VirtualLine | undefined
   readonly parent: Host | undefined
 }
 
@@ -23,7 +23,7 @@ export class Host {
   /** The entity ID is also the key of its lamp. */
   readonly entity: string
   /** The WAN link of its site. The first site has none. */
-  readonly line: VirtualLine | undefined
+  readonly wanLink: VirtualLine | undefined
   /** A host can always connect with its parent, so the graph is connected. */
   readonly parent: Host | undefined
   readonly depth: number
@@ -36,12 +36,12 @@ export class Host {
   /** The keys of the lamps that have gone out here, until the history takes them. */
   readonly lostLamps: string[] = []
   /** The alarms that a hook has seen begin and not end, over all runs, as kind and server. */
-  readonly openAlarms = new Set<string>()
+  readonly activeAlarms = new Set<string>()
   readonly #history: RandomHistory
 
   constructor(
     history: RandomHistory,
-    { name, entityId, peers, line, parent }: Place,
+    { name, entityId, peers, wanLink, parent }: HostOptions,
     settings: NodeOptions,
   ) {
     this.#history = history
@@ -49,11 +49,11 @@ export class Host {
       ...settings,
       entityId,
       peers,
-      log: history.logOf(name),
+      log: history.createNodeLog(name),
     })
     this.name = name
     this.entity = entityId
-    this.line = line
+    this.wanLink = wanLink
     this.parent = parent
     this.depth = parent === undefined ? 0 : parent.depth + 1
   }
@@ -73,8 +73,8 @@ export class Host {
   }
 
   get hasMetParent(): boolean {
-    const known = JSON.stringify(this.server.disk.get('servers') ?? [])
-    return this.parent === undefined || known.includes(`"${this.parent.name}"`)
+    const knownServersJson = JSON.stringify(this.server.disk.get('servers') ?? [])
+    return this.parent === undefined || knownServersJson.includes(`"${this.parent.name}"`)
   }
 
   lampOf(other: Host): unknown {
@@ -88,7 +88,7 @@ export class Host {
       if (this.isStandby) this.node.standBy(true)
       await this.#publishLamp()
     }
-    await this.server.start({ prepare }, (node) => this.#watch(node))
+    await this.server.start({ prepare }, (node) => this.#recordEvents(node))
     this.state = 'running'
   }
 
@@ -105,7 +105,7 @@ export class Host {
   /** Its next run cannot know which alarms had begun. */
   loseDisk(): void {
     this.server.disk.clear()
-    this.openAlarms.clear()
+    this.activeAlarms.clear()
   }
 
   changeLamp(): void {
@@ -114,7 +114,7 @@ export class Host {
   }
 
   /** Changes its lamp, and a lasting value if it has the channel. */
-  work(): void {
+  writeLampAndMailbox(): void {
     this.changeLamp()
     if (this.server.options.channels?.length === 1) return
 
@@ -122,12 +122,12 @@ export class Host {
     void this.node.set('mwi', `${this.name}@default`, { newMessages, oldMessages: 0 })
   }
 
-  changeRole(): void {
+  toggleStandby(): void {
     this.isStandby = !this.isStandby
     this.node.standBy(this.isStandby)
   }
 
-  pause(): End {
+  pause(): EndFault {
     const { hub } = this.#history
     this.state = 'paused'
     hub.pause(this.name)
@@ -139,7 +139,7 @@ export class Host {
   }
 
   /** Blocks its event loop for 0.8 s of every 2. */
-  stallRegularly(): End {
+  stallRegularly(): EndFault {
     const { clock, hub } = this.#history
     const stall = (): void => {
       hub.pause(this.name)
@@ -161,15 +161,15 @@ export class Host {
     return this.node.set('device_state', this.entity, this.lamp)
   }
 
-  #watch(node: Node): void {
+  #recordEvents(node: Node): void {
     node.addEventListener('change', ({ detail: { key, after } }) => {
       if (after === undefined && this.release === undefined) this.lostLamps.push(key)
     })
     if (this.release !== undefined) return
 
     node.monitorPlugins.observers.add(({ kind, server, severity }, phase) => {
-      if (phase === 'over') this.openAlarms.delete(`${kind} ${server}`)
-      else if (severity === 'alarm') this.openAlarms.add(`${kind} ${server}`)
+      if (phase === 'over') this.activeAlarms.delete(`${kind} ${server}`)
+      else if (severity === 'alarm') this.activeAlarms.add(`${kind} ${server}`)
     })
   }
 }

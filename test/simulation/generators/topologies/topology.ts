@@ -7,7 +7,7 @@ import { describeSettings, withLaterReleases, type Choices } from '../settings.t
 import { Host } from './host.ts'
 
 /** No server is further from the first one, so the graph has at most the stated diameter. */
-const depthMax = 3
+const maxDepth = 3
 
 /** Each server has room for the lamps and mailboxes of 40 servers. */
 const choices: Choices = {
@@ -24,7 +24,7 @@ const choices: Choices = {
 export class Topology {
   readonly hosts: Host[] = []
   /** This link keeps a delay that it gets. */
-  slowLine: VirtualLine | undefined
+  slowLink: VirtualLine | undefined
   readonly #history: RandomHistory
 
   constructor(history: RandomHistory) {
@@ -36,7 +36,7 @@ export class Topology {
   }
 
   /** The running hosts with today's release. */
-  get current(): Host[] {
+  get upToDateHosts(): Host[] {
     return this.running.filter(({ release }) => release === undefined)
   }
 
@@ -55,13 +55,13 @@ export class Topology {
   }
 
   /** Creates the hosts, and starts none. */
-  async draw(): Promise<void> {
+  async generate(): Promise<void> {
     const history = this.#history
-    for (const size of this.#drawSiteSizes()) this.#addSite(size)
+    for (const size of this.#pickSiteSizes()) this.#addSite(size)
     this.#addFirewalls()
 
     // Earlier releases need forwarding.
-    if (history.hub.isForwarding && history.chance(0.2)) await this.#drawReleases()
+    if (history.hub.isForwarding && history.chance(0.2)) await this.#assignEarlierReleases()
     const isAllCurrent = this.hosts.every(({ release }) => release === undefined)
 
     // With a small mesh, small clusters have the gaps that large ones have with the real size.
@@ -69,18 +69,18 @@ export class Topology {
 
     // Releases before 0.4 do not connect over a slow link.
     if (history.chance(0.3) && isAllCurrent) {
-      const near = this.hosts.find(({ line }) => line?.roundTripMs === 3)
-      this.slowLine = (near ?? history.pick(this.hosts)).line
+      const nearHost = this.hosts.find(({ wanLink }) => wanLink?.roundTripMs === 3)
+      this.slowLink = (nearHost ?? history.pick(this.hosts)).wanLink
     }
   }
 
-  #drawSiteSizes(): number[] {
+  #pickSiteSizes(): number[] {
     const { random } = this.#history
     const count = 2 + Math.floor(39 * random() ** 4)
     const length = this.#history.pick([0, 1, 1, 2, 3])
-    const borders = Array.from({ length }, () => 1 + Math.floor(random() * (count - 1)))
+    const siteBoundaries = Array.from({ length }, () => 1 + Math.floor(random() * (count - 1)))
 
-    const starts = [0, ...new Set(borders)].sort((a, b) => a - b)
+    const starts = [0, ...new Set(siteBoundaries)].sort((a, b) => a - b)
     return starts.map((first, site) => (starts[site + 1] ?? count) - first)
   }
 
@@ -88,15 +88,17 @@ export class Topology {
     const history = this.#history
     const first = this.hosts.length + 1
     const names = Array.from({ length: size }, (_, index) => `server${first + index}`)
-    const { line, uplink } = first === 1 ? {} : this.#drawLink(names)
+    const { wanLink, uplink } = first === 1 ? {} : this.#addWanLink(names)
     const hasManyPeers = history.chance(0.5)
 
     for (const name of names) {
-      const local = this.hosts.filter((host) => host.line === line)
-      const isFirst = local.length === 0
-      const parent = isFirst ? uplink : history.pick(local.filter(({ depth }) => depth < depthMax))
-      const single = local.find((host) => host.partner === undefined)
-      const partner = history.chance(0.1) ? single : undefined
+      const siteHosts = this.hosts.filter((host) => host.wanLink === wanLink)
+      const isFirst = siteHosts.length === 0
+      const parent = isFirst
+        ? uplink
+        : history.pick(siteHosts.filter(({ depth }) => depth < maxDepth))
+      const unpairedHost = siteHosts.find((host) => host.partner === undefined)
+      const partner = history.chance(0.1) ? unpairedHost : undefined
       const peers = uplink !== undefined && (isFirst || hasManyPeers) ? [`${uplink.name}:4001`] : []
       const entityId = partner?.entity ?? entityIdOf(this.hosts.length + 1)
       history.log(name, 'parent', parent?.name, 'peers', peers, 'partner', partner?.name)
@@ -104,8 +106,8 @@ export class Topology {
       const settings = this.#drawSettings()
       history.log(name, describeSettings(settings))
 
-      const host = new Host(history, { name, entityId, peers, line, parent }, settings)
-      if (partner !== undefined) pair(partner, host)
+      const host = new Host(history, { name, entityId, peers, wanLink, parent }, settings)
+      if (partner !== undefined) formStandbyPair(partner, host)
       this.hosts.push(host)
       history.servers.push(host.server)
     }
@@ -118,35 +120,37 @@ export class Topology {
     return heartbeatMs === undefined ? settings : { ...settings, heartbeatMs }
   }
 
-  #drawLink(names: readonly string[]): { line: VirtualLine; uplink: Host } {
+  #addWanLink(names: readonly string[]): { wanLink: VirtualLine; uplink: Host } {
     const history = this.#history
     const options = { roundTripMs: history.pick([3, 20, 40, 100]), nat: history.chance(0.5) }
     history.log('site', names, JSON.stringify(options))
 
-    const open = this.hosts.filter(({ line, depth }) => line?.nat !== true && depth < depthMax - 1)
-    return { line: history.hub.line(names, options), uplink: history.pick(open) }
+    const uplinkCandidates = this.hosts.filter(
+      ({ wanLink, depth }) => wanLink?.nat !== true && depth < maxDepth - 1,
+    )
+    return { wanLink: history.hub.line(names, options), uplink: history.pick(uplinkCandidates) }
   }
 
   #addFirewalls(): void {
     const history = this.#history
-    const shareInSite = history.pick([0, 0, 0, 0.3, 0.8, 1])
-    const shareAcross = history.pick([0, 0, 0.5, 1, 1])
-    const isStrict = shareInSite === 1 || shareAcross === 1
-    history.log('firewalls', shareInSite, shareAcross)
+    const blockedShareInSite = history.pick([0, 0, 0, 0.3, 0.8, 1])
+    const blockedShareAcrossSites = history.pick([0, 0, 0.5, 1, 1])
+    const blocksBothDirections = blockedShareInSite === 1 || blockedShareAcrossSites === 1
+    history.log('firewalls', blockedShareInSite, blockedShareAcrossSites)
 
     for (const [index, a] of this.hosts.entries()) {
       for (const b of this.hosts.slice(0, index)) {
-        const share = a.line === b.line ? shareInSite : shareAcross
+        const share = a.wanLink === b.wanLink ? blockedShareInSite : blockedShareAcrossSites
         if (a.parent === b || !history.chance(share)) continue
 
         history.hub.firewall(a.name, b.name)
-        if (isStrict || history.chance(0.8)) history.hub.firewall(b.name, a.name)
+        if (blocksBothDirections || history.chance(0.8)) history.hub.firewall(b.name, a.name)
       }
     }
   }
 
   /** Earlier releases do not relay reliably, and those before 0.4 do not know pairs. */
-  async #drawReleases(): Promise<void> {
+  async #assignEarlierReleases(): Promise<void> {
     const history = this.#history
     const hasPairs = this.hosts.some(({ partner }) => partner !== undefined)
     const releases: Release[] = hasPairs
@@ -162,7 +166,7 @@ export class Topology {
   }
 }
 
-function pair(active: Host, standby: Host): void {
+function formStandbyPair(active: Host, standby: Host): void {
   active.partner = standby
   standby.partner = active
   standby.isStandby = true

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import {
-  entryTupleOf,
+  toEntryTuple,
   parseEntry,
-  rangeTupleOf,
-  readRange,
+  toDotRangeTuple,
+  readDotRange,
 } from '../../../../src/cluster/feed/entry.ts'
 import {
   GossipMessage,
@@ -14,7 +14,7 @@ import {
   SyncRequest,
   SyncResponse,
 } from '../../../../src/cluster/feed/messages.ts'
-import { ttlMaxMs } from '../../../../src/model/crdt/version.ts'
+import { maxTtlMs } from '../../../../src/model/crdt/version.ts'
 import { anyString as text, fc, json, optional } from '../../../support/properties.ts'
 
 const uint = fc.maxSafeNat()
@@ -43,15 +43,15 @@ const message = { ...head, signature: bytes, first: uint, updates: list(bytes) }
 type Fields = Record<string, fc.Arbitrary<unknown>>
 
 /** A message as any release sends it: the later fields end where its knowledge does. */
-function withLater(fields: Fields, later: Fields): fc.Arbitrary<unknown> {
-  const all = Object.entries(later)
+function withExtensionFields(fields: Fields, extensionFields: Fields): fc.Arbitrary<unknown> {
+  const extensions = Object.entries(extensionFields)
   return fc
-    .nat(all.length)
-    .chain((count) => fc.record({ ...fields, ...Object.fromEntries(all.slice(0, count)) }))
+    .nat(extensions.length)
+    .chain((count) => fc.record({ ...fields, ...Object.fromEntries(extensions.slice(0, count)) }))
 }
 
 const group = fc.record({ group: uint, sums: list(uint) })
-const syncRequest = withLater(
+const syncRequest = withExtensionFields(
   { heartbeat: fc.record(message), versions: list(fc.record({ peer: text, length: uint })) },
   {
     lasting: list(fc.record({ channel: text, digest: uint })),
@@ -65,8 +65,8 @@ const syncRequest = withLater(
   },
 )
 
-const shownValue = fc.record({ key: text, text })
-const syncResponse = withLater(
+const queriedValue = fc.record({ key: text, text })
+const syncResponse = withExtensionFields(
   { feeds: list(fc.record({ peer: text, length: uint, isActive: flag })) },
   {
     heartbeat: uint,
@@ -76,7 +76,7 @@ const syncResponse = withLater(
     differs: flag,
     left: list(text),
     groups: list(fc.record({ channel: text, mark: uint, sums: list(uint) })),
-    shown: list(fc.record({ channel: text, sums: list(uint), values: list(shownValue) })),
+    shown: list(fc.record({ channel: text, sums: list(uint), values: list(queriedValue) })),
     stage: fc.constantFrom('joined', 'fetching', 'searching'),
   },
 )
@@ -90,8 +90,8 @@ describe('the wire format', () => {
   test.for<[string, Codec, fc.Arbitrary<unknown>]>([
     ['a head', Head, fc.record(head)],
     ['a message', Message, fc.record(message)],
-    ['a gossip message', GossipMessage, withLater(message, { view: uint })],
-    ['a relayed message', PassedOn, withLater(message, { ageMs: uint })],
+    ['a gossip message', GossipMessage, withExtensionFields(message, { view: uint })],
+    ['a relayed message', PassedOn, withExtensionFields(message, { ageMs: uint })],
     ['a sync request', SyncRequest, syncRequest],
     ['a sync response', SyncResponse, syncResponse],
     ['lasting values', LastingItems, list(fc.record({ channel: text, key: text, entry: text }))],
@@ -104,8 +104,8 @@ describe('the wire format', () => {
   })
 
   test('round-trips an entry', () => {
-    const ttl = fc.record({ ms: fc.integer({ min: 1, max: ttlMaxMs }), expiresAt: optional(uint) })
-    const stamp = fc.record({
+    const ttl = fc.record({ ms: fc.integer({ min: 1, max: maxTtlMs }), expiresAt: optional(uint) })
+    const metadata = fc.record({
       writer: fc.string({ minLength: 12 }),
       serial: uint,
       ttl: optional(ttl),
@@ -113,8 +113,8 @@ describe('the wire format', () => {
     })
 
     fc.assert(
-      fc.property(fc.record({ value: json, time: uint, stamp: optional(stamp) }), (entry) => {
-        expect(parseEntry(JSON.stringify(entryTupleOf(entry)))).toEqual(entry)
+      fc.property(fc.record({ value: json, time: uint, metadata: optional(metadata) }), (entry) => {
+        expect(parseEntry(JSON.stringify(toEntryTuple(entry)))).toEqual(entry)
       }),
     )
   })
@@ -123,7 +123,7 @@ describe('the wire format', () => {
     fc.assert(
       fc.property(text, uint, fc.nat(), (writer, last, length) => {
         const range = { writer, first: last - length, last }
-        expect(readRange(JSON.parse(JSON.stringify(rangeTupleOf(range))))).toEqual(range)
+        expect(readDotRange(JSON.parse(JSON.stringify(toDotRangeTuple(range))))).toEqual(range)
       }),
     )
   })

@@ -7,7 +7,7 @@ import { keepOnlyHeaders } from '../../../support/sync-faults.ts'
 const channels = ['device_state', 'shared_db']
 
 /** Three sites at 80 ms. Each changes lamps and shared values among this many keys. */
-async function startSites(perSecond: number, keyCount: number, options: NodeOptions[] = []) {
+async function startSites(writesPerSecond: number, keyCount: number, options: NodeOptions[] = []) {
   const cluster = new VirtualCluster({ seed: 1 })
   for (const name of ['server2', 'server3']) cluster.hub.line([name], { roundTripMs: 80 })
   for (const index of [0, 1, 2]) {
@@ -15,21 +15,23 @@ async function startSites(perSecond: number, keyCount: number, options: NodeOpti
   }
   await cluster.pass(5000)
 
-  const work = (server: VirtualServer, turn: number): void => {
+  const keepWriting = (server: VirtualServer, turn: number): void => {
     const key = `${server.name}/${Math.floor(cluster.random() * keyCount)}`
     if (server.node.status === 'running') {
       void server.node.set('device_state', key, turn % 2 === 0 ? 'INUSE' : 'RINGING')
       void server.node.set('shared_db', key, String(turn))
     }
-    cluster.clock.after((2000 * cluster.random()) / perSecond, () => work(server, turn + 1))
+    cluster.clock.after((2000 * cluster.random()) / writesPerSecond, () =>
+      keepWriting(server, turn + 1),
+    )
   }
-  for (const server of cluster.servers) work(server, 0)
+  for (const server of cluster.servers) keepWriting(server, 0)
   await cluster.pass(2000)
   return cluster.servers as [VirtualServer, VirtualServer, VirtualServer]
 }
 
 /** The findings of this many checks, which overlap. */
-async function findingsOf({ cluster, node }: VirtualServer, count: number): Promise<string[]> {
+async function runChecks({ cluster, node }: VirtualServer, count: number): Promise<string[]> {
   const checks = []
   while (checks.length < count) {
     checks.push(node.check())
@@ -50,16 +52,16 @@ describe('invariant 20: a healthy cluster', () => {
     'passes 100 checks with %i writes a second to %i keys on each server',
     async (load) => {
       const [, branch] = await startSites(load[0], load[1])
-      expect(await findingsOf(branch, 100)).toEqual([])
+      expect(await runChecks(branch, 100)).toEqual([])
     },
   )
 
   test('passes its checks during a planned restart', async () => {
     const [office, branch] = await startSites(5, 200)
     await branch.stop({ returnMs: 15_000 })
-    expect(await findingsOf(office, 10)).toEqual([])
+    expect(await runChecks(office, 10)).toEqual([])
     await branch.start()
-    expect(await findingsOf(office, 20)).toEqual([])
+    expect(await runChecks(office, 20)).toEqual([])
   })
 
   test('is settled when the earlier writes have arrived', async () => {
@@ -70,7 +72,7 @@ describe('invariant 20: a healthy cluster', () => {
     }
 
     await cluster.letRun(node.settled())
-    for (const each of servers) expect(each.node.list('shared_db', 'book/*')).toHaveLength(3000)
+    for (const site of servers) expect(site.node.list('shared_db', 'book/*')).toHaveLength(3000)
   })
 })
 
@@ -81,7 +83,7 @@ describe('invariant 15: each check of a busy cluster finds', () => {
     keepOnlyHeaders(branch)
     await office.cluster.pass(500)
 
-    expect(await findingsOf(office, 20)).toEqual(
+    expect(await runChecks(office, 20)).toEqual(
       Array(20).fill(expect.stringMatching(/it lacks \d+ updates/)),
     )
   })
@@ -97,19 +99,22 @@ describe('invariant 15: each check of a busy cluster finds', () => {
     await cluster.pass(1000)
     await job!.stop()
 
-    expect(await findingsOf(office, 50)).toEqual(
+    expect(await runChecks(office, 50)).toEqual(
       Array(50).fill(expect.stringMatching(/desk\/104|lasting values/)),
     )
   })
 
   test('one key that a server shows differently', async () => {
-    const accepting = (max: number): NodeOptions => {
+    const optionsAcceptingUpTo = (max: number): NodeOptions => {
       const value = (calls: unknown): calls is number => isFiniteNumber(calls) && calls <= max
       return { channels: [...channels, defineChannel({ name: 'calls', value })] }
     }
-    const [office] = await startSites(30, 200, [accepting(100), accepting(10)])
+    const [office] = await startSites(30, 200, [
+      optionsAcceptingUpTo(100),
+      optionsAcceptingUpTo(10),
+    ])
     await office.node.set('calls', 'sales', 50)
 
-    expect(await findingsOf(office, 20)).toEqual(Array(20).fill(expect.stringContaining('"sales"')))
+    expect(await runChecks(office, 20)).toEqual(Array(20).fill(expect.stringContaining('"sales"')))
   })
 })

@@ -11,7 +11,7 @@ async function startPair(optionsOfFirst = {}) {
   return { cluster, a: a!, b: b! }
 }
 
-async function findingsOf({ cluster, node }: VirtualServer): Promise<string[]> {
+async function runFailingCheck({ cluster, node }: VirtualServer): Promise<string[]> {
   const { agreed, members } = await cluster.letRun(node.check())
   expect(agreed).toBe(false)
   return members.flatMap(({ findings }) => findings)
@@ -21,7 +21,7 @@ describe('check() reports', () => {
   test('a neighbour whose syncs fail, with the cause', async () => {
     const { a } = await startPair()
     failSyncs(a)
-    expect(await findingsOf(a)).toEqual([
+    expect(await runFailingCheck(a)).toEqual([
       expect.stringMatching(/does not answer.*stream was reset/),
     ])
   })
@@ -31,8 +31,10 @@ describe('check() reports', () => {
     for (const number of [1, 2, 3]) await b.node.set('device_state', `PJSIP/${number}`, 'INUSE')
     await cluster.pass(100)
 
-    expect(await findingsOf(a)).toContain('it uses the states of server2, and this node does not')
-    expect(await findingsOf(b)).toContain('it ignores the states of server2')
+    expect(await runFailingCheck(a)).toContain(
+      'it uses the states of server2, and this node does not',
+    )
+    expect(await runFailingCheck(b)).toContain('it ignores the states of server2')
   })
 
   test('the updates and lasting values that a neighbour lacks', async () => {
@@ -41,7 +43,7 @@ describe('check() reports', () => {
     failSyncs(b)
     await a.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
 
-    const findings = await findingsOf(a)
+    const findings = await runFailingCheck(a)
     expect(findings).toContain('it lacks 1 update of server1')
     expect(findings).toContain('it has other lasting values in mwi than this node')
   })
@@ -52,7 +54,7 @@ describe('check() reports', () => {
     keepOnlyHeaders(a)
     await b.node.set('device_state', 'PJSIP/100', 'INUSE')
 
-    expect(await findingsOf(a)).toContain('this node lacks 1 update of server2')
+    expect(await runFailingCheck(a)).toContain('this node lacks 1 update of server2')
   })
 
   test('a server that only its neighbour knows', async () => {
@@ -63,7 +65,7 @@ describe('check() reports', () => {
     await cluster.add(1)
     await cluster.pass(500)
 
-    expect(await findingsOf(a)).toContain(
+    expect(await runFailingCheck(a)).toContain(
       'it uses the states of servers that this node does not know (1)',
     )
   })
@@ -73,7 +75,7 @@ describe('check() reports', () => {
     await alone!.cluster.pass(3000)
     alone!.network.handlers!.onDiscover('peer-2', ['/dns/server2/tcp/4001'])
 
-    expect(await findingsOf(alone!)).toEqual([
+    expect(await runFailingCheck(alone!)).toEqual([
       'it was discovered, and its states have not arrived yet',
     ])
   })

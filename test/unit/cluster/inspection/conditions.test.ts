@@ -2,17 +2,17 @@
 import type { MemberEvent, Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { remoteProblems } from '../../../../src/asterisk/problems.ts'
+import { findRemoteAsteriskProblems } from '../../../../src/asterisk/problems.ts'
 import { silentLog } from '../../../../src/cluster/environment.ts'
 import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
 
-type Three = [VirtualServer, VirtualServer, VirtualServer]
+type ThreeServers = [VirtualServer, VirtualServer, VirtualServer]
 
 const conditionsOn = ({ node }: { readonly node: Node }): string[] =>
   node.conditions().map(({ severity, kind, server }) => `${severity} ${kind} ${server}`)
 
 /** What `on_alarm` gets from the nodes that `watch` is called for. */
-function hook() {
+function createAlarmRecorder() {
   const calls: string[] = []
   const watch = (node: Node): void => {
     node.monitorPlugins.observers.add(({ kind, server }, phase) =>
@@ -24,8 +24,8 @@ function hook() {
 
 async function startWithDeadServer() {
   const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b, dead] = (await cluster.add(3)) as Three
-  const { calls, watch } = hook()
+  const [a, b, dead] = (await cluster.add(3)) as ThreeServers
+  const { calls, watch } = createAlarmRecorder()
   watch(a.node)
   await cluster.pass(3000)
   dead.kill({ power: true })
@@ -51,7 +51,7 @@ describe('the health of a node, as an application reads it', () => {
 
   test('counts no alarm for a single node, which still emits the event "unheard"', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [{ node }] = (await cluster.add(1)) as Three
+    const [{ node }] = (await cluster.add(1)) as ThreeServers
     const kinds: string[] = []
     node.addEventListener('alarm', ({ detail }) => kinds.push(detail.kind))
     await cluster.pass(60_000)
@@ -113,7 +113,7 @@ describe('invariant 21: the alarm for a dead server', () => {
 describe('invariant 20: there is no alarm', () => {
   test('for a clone that has been given its own entity ID', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [original, clone] = (await cluster.add(2, { entityId: entityIdOf(1) })) as Three
+    const [original, clone] = (await cluster.add(2, { entityId: entityIdOf(1) })) as ThreeServers
     clone.node.standBy(true)
     await cluster.pass(5000)
 
@@ -154,13 +154,13 @@ describe('a server and a standby pair, with their bridges', () => {
     await cluster.add(2, { entityId: entityIdOf(2) })
     for (const server of cluster.servers) await server.stop()
 
-    const { calls, watch } = hook()
+    const { calls, watch } = createAlarmRecorder()
     const start = async (site: VirtualSite): Promise<void> => {
       await site.startNode(watch)
       const { node, bridge } = site
-      node.monitorPlugins.rules.add(() => remoteProblems(node))
+      node.monitorPlugins.rules.add(() => findRemoteAsteriskProblems(node))
       await cluster.pass(500)
-      node.introduce(() => bridge!.facts())
+      node.introduce(() => bridge!.memberMetadata())
     }
     const [single, active, standby] = cluster.servers.map((server) => new VirtualSite(server))
     for (const site of [single!, active!]) await site.asterisk.start()

@@ -4,31 +4,31 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { within } from '../../../support/virtual-wait.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer, VirtualServer, ...VirtualServer[]]
-const namesOf = (first: number, last: number): string[] =>
+const serverNames = (first: number, last: number): string[] =>
   Array.from({ length: last - first + 1 }, (_, index) => `server${first + index}`)
-const shows = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
+const seesDeviceOf = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
   node.get('device_state', name) !== undefined
-const showAll = (servers: readonly VirtualServer[]): boolean =>
-  servers.every((viewer) => servers.every((server) => shows(viewer, server)))
-const light = ({ node, name }: VirtualServer): Promise<void> =>
+const allSeeEachOther = (servers: readonly VirtualServer[]): boolean =>
+  servers.every((viewer) => servers.every((server) => seesDeviceOf(viewer, server)))
+const publishOwnDevice = ({ node, name }: VirtualServer): Promise<void> =>
   node.set('device_state', name, 'INUSE')
-const start = (server: VirtualServer): Promise<void> =>
-  server.start({ prepare: () => light(server) })
+const startAndPublish = (server: VirtualServer): Promise<void> =>
+  server.start({ prepare: () => publishOwnDevice(server) })
 
 /** The lamps that go out from now on. */
-function lossesOf(servers: readonly VirtualServer[]): string[] {
-  const losses: string[] = []
+function recordLostStates(servers: readonly VirtualServer[]): string[] {
+  const lostStates: string[] = []
   for (const { node, name } of servers) {
     node.addEventListener(
       'change',
       ({ detail }) =>
-        void (detail.after === undefined && losses.push(`${name} lost ${detail.key}`)),
+        void (detail.after === undefined && lostStates.push(`${name} lost ${detail.key}`)),
     )
   }
-  return losses
+  return lostStates
 }
 
 /** Only these pairs of servers, by their numbers from 0, can connect. */
@@ -39,28 +39,28 @@ async function startGraph(
 ): Promise<VirtualCluster> {
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.isForwarding = isForwarding
-  const names = namesOf(1, count)
+  const names = serverNames(1, count)
   for (const [a, from] of names.entries()) {
     for (const [b, to] of names.entries()) {
       if (!isEdge(Math.min(a, b), Math.max(a, b))) cluster.hub.firewall(from, to)
     }
   }
-  for (const server of await cluster.add(count)) void light(server)
+  for (const server of await cluster.add(count)) void publishOwnDevice(server)
   return cluster
 }
 
 /** A head office, and branches of one server behind NAT. Each server has a lamp with its name. */
 async function startBranches(officeCount: number, branchCount: number, roundTripMs = 40) {
   const cluster = new VirtualCluster({ seed: 1 })
-  const lines = namesOf(officeCount + 1, officeCount + branchCount).map((name) =>
+  const wanLinks = serverNames(officeCount + 1, officeCount + branchCount).map((name) =>
     cluster.hub.line([name], { nat: true, roundTripMs }),
   )
   const offices = (await cluster.add(officeCount)) as Servers
   const branches = (await cluster.add(branchCount, { peers: ['server1'] })) as Servers
-  for (const server of cluster.servers) void light(server)
+  for (const server of cluster.servers) void publishOwnDevice(server)
   await cluster.pass(20_000)
-  expect(showAll(cluster.servers)).toBe(true)
-  return { cluster, offices, branches, line: lines[0]! }
+  expect(allSeeEachOther(cluster.servers)).toBe(true)
+  return { cluster, offices, branches, wanLink: wanLinks[0]! }
 }
 
 describe('a partly connected cluster', () => {
@@ -68,12 +68,12 @@ describe('a partly connected cluster', () => {
     'converges over the one link between two sites of %i (invariants 1 and 14)',
     async (size) => {
       const cluster = new VirtualCluster({ seed: 1 })
-      const [here, there] = [namesOf(1, size), namesOf(size + 1, 2 * size)]
-      const line = cluster.hub.line(there)
-      line.isOut = true
-      for (const a of here) {
-        for (const b of there) {
-          if (a !== here[0] || b !== there[0]) cluster.hub.firewall(b, a)
+      const [firstSite, secondSite] = [serverNames(1, size), serverNames(size + 1, 2 * size)]
+      const wanLink = cluster.hub.line(secondSite)
+      wanLink.isOut = true
+      for (const a of firstSite) {
+        for (const b of secondSite) {
+          if (a !== firstSite[0] || b !== secondSite[0]) cluster.hub.firewall(b, a)
           cluster.hub.firewall(a, b)
         }
       }
@@ -81,11 +81,11 @@ describe('a partly connected cluster', () => {
       await cluster.add(1, { peers: ['server1'] })
       await cluster.add(size - 1)
       const { servers } = cluster
-      for (const server of servers) void light(server)
+      for (const server of servers) void publishOwnDevice(server)
       await cluster.pass(10_000)
-      line.isOut = false
-      await within(cluster, () => showAll(servers), 15_000, 100)
-      const losses = lossesOf(servers)
+      wanLink.isOut = false
+      await waitUntil(cluster, () => allSeeEachOther(servers), 15_000, 100)
+      const lostStates = recordLostStates(servers)
       // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched hop by
       // hop, after each heartbeat of its author.
       await cluster.pass(250 + 3 * 200 * size)
@@ -97,7 +97,7 @@ describe('a partly connected cluster', () => {
         }
       }
       await cluster.pass(30_000)
-      expect(losses).toEqual([])
+      expect(lostStates).toEqual([])
       expect(
         new Set(
           servers.map(({ node }) => node.leader('device_state', { servers: 2 * size })?.name),
@@ -121,9 +121,9 @@ describe('a partly connected cluster', () => {
     async ([, count, isEdge]) => {
       const cluster = await startGraph(count, isEdge, false)
       const { servers } = cluster
-      await within(cluster, () => showAll(servers), 40_000, 100)
+      await waitUntil(cluster, () => allSeeEachOther(servers), 40_000, 100)
       await cluster.pass(5000)
-      const losses = lossesOf(servers)
+      const lostStates = recordLostStates(servers)
       const statuses = new Set<string>()
       for (const { node } of servers) {
         node.addEventListener('member', ({ detail }) => statuses.add(detail.to))
@@ -131,13 +131,13 @@ describe('a partly connected cluster', () => {
       const last = servers.at(-1)!
       void last.node.set('device_state', last.name, 'RINGING')
       await cluster.pass(30_000)
-      expect([losses, [...statuses]]).toEqual([[], []])
+      expect([lostStates, [...statuses]]).toEqual([[], []])
       for (const { node } of servers) expect(node.get('device_state', last.name)).toBe('RINGING')
       last.kill({ power: true })
       const others = servers.slice(0, -1)
-      await within(
+      await waitUntil(
         cluster,
-        () => !others.some((each) => shows(each, last)),
+        () => !others.some((viewer) => seesDeviceOf(viewer, last)),
         2500 + 250 * Math.max(10, count),
         100,
       )
@@ -152,7 +152,7 @@ describe('an overloaded server', () => {
       const cluster = await startGraph(count, () => true)
       const [leader, observer] = cluster.servers as Servers
       await cluster.pass(5000)
-      const losses = lossesOf(cluster.servers.slice(1))
+      const lostStates = recordLostStates(cluster.servers.slice(1))
       for (let round = 0; round < 9; round += 1) {
         if (round === 5) leader.kill({ power: true })
         cluster.hub.pause(observer.name)
@@ -160,8 +160,8 @@ describe('an overloaded server', () => {
         cluster.hub.resume(observer.name)
         await cluster.pass(1200)
       }
-      expect(losses.sort()).toEqual(
-        namesOf(2, count)
+      expect(lostStates.sort()).toEqual(
+        serverNames(2, count)
           .map((name) => `${name} lost server1`)
           .sort(),
       )
@@ -177,42 +177,45 @@ describe('an overloaded server', () => {
 async function startBranchWithRelay(roundTripMs: number) {
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.line(['server2'], { nat: true, roundTripMs: 20 })
-  const line = cluster.hub.line(['server3', 'server4'], { nat: true, roundTripMs })
+  const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true, roundTripMs })
   cluster.hub.firewall('server4', 'server1')
   const servers = [
     ...(await cluster.add(1)),
     ...(await cluster.add(3, { peers: ['server1'] })),
   ] as Servers
-  for (const server of servers) void light(server)
+  for (const server of servers) void publishOwnDevice(server)
   await cluster.pass(30_000)
-  expect(showAll(servers)).toBe(true)
-  return { cluster, servers, line }
+  expect(allSeeEachOther(servers)).toBe(true)
+  return { cluster, servers, wanLink }
 }
 
 describe('the states of an unreachable branch (invariant 5)', () => {
   test('are dropped after 15 s beyond a relay', async () => {
-    const { cluster, servers, line } = await startBranchWithRelay(100)
+    const { cluster, servers, wanLink } = await startBranchWithRelay(100)
     const [, otherBranch, , relayed] = servers
     for (let round = 0; round < 10; round += 1) {
-      line.isOut = true
+      wanLink.isOut = true
       await cluster.pass(15_500)
-      expect([shows(otherBranch, relayed), shows(relayed, otherBranch)]).toEqual([false, false])
-      line.isOut = false
+      expect([seesDeviceOf(otherBranch, relayed), seesDeviceOf(relayed, otherBranch)]).toEqual([
+        false,
+        false,
+      ])
+      wanLink.isOut = false
       await cluster.pass(30_000 + 2000 * cluster.random())
-      expect(showAll(servers)).toBe(true)
+      expect(allSeeEachOther(servers)).toBe(true)
     }
   })
 
   test('are dropped after 15 s, although an outage has delayed pings on another link', async () => {
-    const { cluster, branches, line } = await startBranches(1, 3)
+    const { cluster, branches, wanLink } = await startBranches(1, 3)
     const [, dead, viewer] = branches
     dead.kill({ power: true })
     await cluster.pass(6000)
-    line.isOut = true
+    wanLink.isOut = true
     await cluster.pass(5000)
-    line.isOut = false
+    wanLink.isOut = false
     await cluster.pass(4500)
-    expect(shows(viewer, dead)).toBe(false)
+    expect(seesDeviceOf(viewer, dead)).toBe(false)
   })
 
   test('are dropped after 15 s, although a neighbour announces a restart of a minute', async () => {
@@ -222,7 +225,10 @@ describe('the states of an unreachable branch (invariant 5)', () => {
     await offices[1].stop({ returnMs: 60_000 })
     await cluster.pass(14_500)
     for (const viewer of [offices[0], branches[1]]) {
-      expect([shows(viewer, branches[0]), shows(viewer, offices[1])]).toEqual([false, true])
+      expect([seesDeviceOf(viewer, branches[0]), seesDeviceOf(viewer, offices[1])]).toEqual([
+        false,
+        true,
+      ])
     }
   })
 })
@@ -234,11 +240,11 @@ describe('a joining server', () => {
     await cluster.pass(5000)
     await a.stop({ returnMs: 30_000 })
     await b.stop({ returnMs: 5000 })
-    await start(b)
-    await within(cluster, () => b.node.hasJoined(), 10_000, 10)
-    expect(shows(b, a)).toBe(true)
+    await startAndPublish(b)
+    await waitUntil(cluster, () => b.node.hasJoined(), 10_000, 10)
+    expect(seesDeviceOf(b, a)).toBe(true)
     await cluster.pass(31_000)
-    expect([shows(b, a), shows(c, a)]).toEqual([false, false])
+    expect([seesDeviceOf(b, a), seesDeviceOf(c, a)]).toEqual([false, false])
   })
 
   test.for([
@@ -261,8 +267,8 @@ describe('a joining server', () => {
         )
       }
       const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
-      await within(cluster, () => joiner.node.hasJoined(), 10_000, 5)
-      expect(shows(joiner, busy)).toBe(true)
+      await waitUntil(cluster, () => joiner.node.hasJoined(), 10_000, 5)
+      expect(seesDeviceOf(joiner, busy)).toBe(true)
     },
   )
 
@@ -272,7 +278,7 @@ describe('a joining server', () => {
     const onConnect = vi
       .spyOn(first.network.handlers!, 'onConnect')
       .mockImplementation(() => first.kill({ power: true }))
-    await within(cluster, () => joiner.node.hasJoined(), 10_000, 100)
+    await waitUntil(cluster, () => joiner.node.hasJoined(), 10_000, 100)
     expect(onConnect).toHaveBeenCalledOnce()
   })
 })
@@ -282,10 +288,10 @@ describe('a planned restart', () => {
     'of the head office and then a branch does not delay changes among %i servers',
     async (count) => {
       const { cluster, offices, branches } = await startBranches(1, count - 1)
-      const losses = lossesOf(branches.slice(1))
+      const lostStates = recordLostStates(branches.slice(1))
       for (const server of [offices[0], branches[0]]) {
         await server.stop({ returnMs: 5000 })
-        await start(server)
+        await startAndPublish(server)
         await cluster.pass(3000)
       }
       for (let round = 0; round < 20; round += 1) {
@@ -297,23 +303,23 @@ describe('a planned restart', () => {
         }
         await cluster.pass(1300)
       }
-      expect(losses).toEqual([])
+      expect(lostStates).toEqual([])
     },
   )
 
   test('is not taken for a crash when a ping after the goodbye finds the port closed (invariant 10)', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [stays, restarts] = (await cluster.add(2)) as Servers
-    await light(restarts)
+    const [survivor, restarting] = (await cluster.add(2)) as Servers
+    await publishOwnDevice(restarting)
     await cluster.pass(5000)
-    const losses = lossesOf([stays])
-    vi.spyOn(stays.network, 'isRefused').mockResolvedValue(true)
+    const lostStates = recordLostStates([survivor])
+    vi.spyOn(survivor.network, 'isRefused').mockResolvedValue(true)
     // A busy machine takes its time to close the connections.
-    const close = restarts.network.stop.bind(restarts.network)
-    vi.spyOn(restarts.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
-    await restarts.stop({ returnMs: 10_000 })
+    const close = restarting.network.stop.bind(restarting.network)
+    vi.spyOn(restarting.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
+    await restarting.stop({ returnMs: 10_000 })
     await cluster.pass(5000)
-    expect(losses).toEqual([])
+    expect(lostStates).toEqual([])
   })
 
   test('is reported as suspect, then alive', async () => {
@@ -323,7 +329,7 @@ describe('a planned restart', () => {
     const statuses: string[] = []
     b.node.addEventListener('member', ({ detail }) => statuses.push(detail.to))
     await a.stop({ returnMs: 5000 })
-    await start(a)
+    await startAndPublish(a)
     await cluster.pass(5000)
     expect(statuses).toEqual(['suspect', 'alive'])
   })
@@ -331,15 +337,15 @@ describe('a planned restart', () => {
 
 describe('a WAN link', () => {
   test('reconnects after its round trip grows from 3 ms to 2 s', async () => {
-    const { cluster, offices, line } = await startBranches(1, 1, 3)
+    const { cluster, offices, wanLink } = await startBranches(1, 1, 3)
     expect(offices[0].node.members()[1]!.distance).toBe('near')
-    ;[line.isOut, line.delayMs] = [true, 2000]
+    ;[wanLink.isOut, wanLink.delayMs] = [true, 2000]
     await cluster.pass(5000)
-    line.isOut = false
-    await within(cluster, () => showAll(cluster.servers), 60_000, 100)
-    const losses = lossesOf(cluster.servers)
+    wanLink.isOut = false
+    await waitUntil(cluster, () => allSeeEachOther(cluster.servers), 60_000, 100)
+    const lostStates = recordLostStates(cluster.servers)
     await cluster.pass(60_000)
-    expect([losses, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
+    expect([lostStates, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
   })
 
   // The round trip decides when TCP retransmits. With 100 and 400 ms it just misses the end of an
@@ -355,18 +361,18 @@ describe('a WAN link', () => {
     [5000, 2000, 400],
   ] as const)(
     'loses no state in an outage of %i ms followed by %i ms of delay, at %i ms (invariant 10)',
-    async ([outMs, delayMs, roundTripMs]) => {
-      const { cluster, line } = await startBranches(2, 2, roundTripMs)
-      const losses = lossesOf(cluster.servers)
+    async ([outageMs, delayMs, roundTripMs]) => {
+      const { cluster, wanLink } = await startBranches(2, 2, roundTripMs)
+      const lostStates = recordLostStates(cluster.servers)
       for (let round = 0; round < 8; round += 1) {
-        line.isOut = true
-        await cluster.pass(outMs)
-        ;[line.isOut, line.delayMs] = [false, delayMs]
+        wanLink.isOut = true
+        await cluster.pass(outageMs)
+        ;[wanLink.isOut, wanLink.delayMs] = [false, delayMs]
         await cluster.pass(30_000)
-        line.delayMs = 0
+        wanLink.delayMs = 0
         await cluster.pass(20_000 + 2000 * cluster.random())
       }
-      expect(losses).toEqual([])
+      expect(lostStates).toEqual([])
     },
   )
 
@@ -375,34 +381,34 @@ describe('a WAN link', () => {
     ['beyond a relay', () => startBranchWithRelay(250), 25_000],
   ] as const)(
     'loses no state between branches in an outage of 10 s, %s (invariant 10)',
-    async ([, startCluster, calmMs]) => {
-      const { cluster, line } = await startCluster()
-      const losses = lossesOf(cluster.servers)
+    async ([, startCluster, recoveryMs]) => {
+      const { cluster, wanLink } = await startCluster()
+      const lostStates = recordLostStates(cluster.servers)
       // A timeout ends before the new connection only if the outage begins at certain moments
       // between two heartbeats.
       for (let round = 0; round < 30; round += 1) {
-        line.isOut = true
+        wanLink.isOut = true
         await cluster.pass(10_000)
-        line.isOut = false
-        await cluster.pass(calmMs + 2000 * cluster.random())
+        wanLink.isOut = false
+        await cluster.pass(recoveryMs + 2000 * cluster.random())
       }
-      expect(losses).toEqual([])
+      expect(lostStates).toEqual([])
     },
   )
 
   test('heals after days, although only one side can dial and its seed is gone', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const options = { heartbeatMs: 60_000, mdns: false }
-    const line = cluster.hub.line(['server3', 'server4'], { nat: true })
+    const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true })
     cluster.hub.line(['server2'])
-    const [guide, office] = [
+    const [seedServer, office] = [
       ...(await cluster.add(1, options)),
       ...(await cluster.add(1, { ...options, peers: ['server1'] })),
     ] as Servers
     const branches = (await cluster.add(2, { ...options, peers: ['server1'] })) as Servers
     await cluster.pass(300_000)
-    await guide.stop()
-    line.isOut = true
+    await seedServer.stop()
+    wanLink.isOut = true
     await cluster.pass(2 * 86_400_000)
     // Each side knows that it misses the other.
     for (const { node } of [office, branches[0]]) {
@@ -410,11 +416,11 @@ describe('a WAN link', () => {
     }
     for (const server of [office, ...branches]) {
       server.kill()
-      await start(server)
+      await startAndPublish(server)
     }
     await cluster.pass(60_000)
-    line.isOut = false
-    await within(cluster, () => showAll([office, ...branches]), 60_000, 100)
+    wanLink.isOut = false
+    await waitUntil(cluster, () => allSeeEachOther([office, ...branches]), 60_000, 100)
   })
 })
 
@@ -436,7 +442,7 @@ describe('check', () => {
     const [a, , c] = cluster.servers as Servers
     await cluster.pass(5000)
     cluster.hub.pause(c.name)
-    await within(cluster, () => a.node.members()[2]!.status === 'suspect', 3000, 10)
+    await waitUntil(cluster, () => a.node.members()[2]!.status === 'suspect', 3000, 10)
     const report = a.node.check()
     await cluster.pass(10)
     cluster.hub.resume(c.name)
@@ -456,7 +462,7 @@ describe('check', () => {
     }
     a.kill()
     a.disk.clear()
-    await start(a)
+    await startAndPublish(a)
     await cluster.pass(10_000)
     const { agreed, members } = await cluster.letRun(a.node.check())
     expect(agreed).toBe(false)

@@ -1,13 +1,13 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive, within } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('forget', () => {
   test('removes a dead server and its mailboxes everywhere, until it returns', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
-    await allAlive(cluster)
-    const namesAt = (server = a): string[] => server!.node.members().map(({ name }) => name)
+    await waitUntilAllAlive(cluster)
+    const memberNamesOn = (server = a): string[] => server!.node.members().map(({ name }) => name)
     await expect(a!.node.forget('server3')).rejects.toThrow('server3 is alive')
     expect(await a!.node.forget('server9')).toBe(false)
     void c!.node.set('device_state', 'PJSIP/carol', 'INUSE')
@@ -16,8 +16,8 @@ describe('forget', () => {
     await cluster.pass(100)
     c!.kill()
     await cluster.pass(10_000)
-    const boxesAt = (server = a): string[] => server!.node.list('mwi').map(({ key }) => key)
-    expect(boxesAt(b)).toEqual(['100@default', '200@default'])
+    const mailboxesOn = (server = a): string[] => server!.node.list('mwi').map(({ key }) => key)
+    expect(mailboxesOn(b)).toEqual(['100@default', '200@default'])
     // The same mail is stored for two servers.
     void b!.node.set('mwi', '200@default', { newMessages: 2, oldMessages: 0 })
     await cluster.pass(100)
@@ -33,34 +33,42 @@ describe('forget', () => {
 
     expect(await a!.node.forget('Server3')).toBe(true)
     await cluster.pass(1000)
-    expect([namesAt(a), namesAt(b)]).toEqual([
+    expect([memberNamesOn(a), memberNamesOn(b)]).toEqual([
       ['server1', 'server2'],
       ['server2', 'server1'],
     ])
-    expect([boxesAt(a), boxesAt(b)]).toEqual([['200@default'], ['200@default']])
+    expect([mailboxesOn(a), mailboxesOn(b)]).toEqual([['200@default'], ['200@default']])
     expect((await cluster.letRun(b!.node.check())).agreed).toBe(true)
 
     await c!.start()
-    await allAlive(cluster)
-    expect(namesAt(b)).toEqual(['server2', 'server1', 'server3'])
+    await waitUntilAllAlive(cluster)
+    expect(memberNamesOn(b)).toEqual(['server2', 'server1', 'server3'])
   })
 
   test('has no lasting effect on a server that was only behind a partition', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
-    await allAlive(cluster)
-    const seenAt = (server = a): string | undefined =>
+    await waitUntilAllAlive(cluster)
+    const server3StatusOn = (server = a): string | undefined =>
       server!.node.members().find(({ name }) => name === 'server3')?.status
     cluster.hub.partition(['server1', 'server2'], ['server3'])
-    await within(cluster, () => seenAt(a) === 'dead' && seenAt(b) === 'dead', 30_000)
+    await waitUntil(
+      cluster,
+      () => server3StatusOn(a) === 'dead' && server3StatusOn(b) === 'dead',
+      30_000,
+    )
     await a!.node.forget('server3')
     await cluster.pass(1000)
-    expect([seenAt(a), seenAt(b)]).toEqual([undefined, undefined])
+    expect([server3StatusOn(a), server3StatusOn(b)]).toEqual([undefined, undefined])
     cluster.hub.heal()
-    await within(cluster, () => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000)
+    await waitUntil(
+      cluster,
+      () => server3StatusOn(a) === 'alive' && server3StatusOn(b) === 'alive',
+      60_000,
+    )
     await cluster.pass(5000)
     c!.kill()
     await cluster.pass(10_000)
-    expect([seenAt(a), seenAt(b)]).toEqual(['dead', 'dead'])
+    expect([server3StatusOn(a), server3StatusOn(b)]).toEqual(['dead', 'dead'])
   })
 })

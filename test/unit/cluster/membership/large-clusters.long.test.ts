@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
-import { within } from '../../../support/virtual-wait.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('a large cluster', () => {
   // To connect all pairs of 200 servers takes minutes, so one cluster serves all checks.
@@ -9,14 +9,14 @@ describe('a large cluster', () => {
     async (count) => {
       const cluster = await expectDropWithLittleTraffic(count)
       const [silent, first, ...others] = cluster.servers
-      const areAll = (state: string | undefined): boolean =>
+      const allOthersShow = (state: string | undefined): boolean =>
         others.every(({ node }) => node.get('device_state', 'PJSIP/bob') === state)
       void first!.node.set('device_state', 'PJSIP/bob', 'INUSE')
-      await within(cluster, () => areAll('INUSE'), 2000, 10)
+      await waitUntil(cluster, () => allOthersShow('INUSE'), 2000, 10)
       expect(await cluster.letRun(first!.node.forget(silent!.name))).toBe(true)
       expect(await cluster.letRun(first!.node.check())).toMatchObject({ agreed: true })
       first!.kill()
-      await within(cluster, () => areAll(undefined), 60_000, 500)
+      await waitUntil(cluster, () => allOthersShow(undefined), 60_000, 500)
     },
   )
 })

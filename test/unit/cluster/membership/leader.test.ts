@@ -1,6 +1,6 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 describe('leader() with a quorum', () => {
   test.for([1, 2, 3])(
@@ -9,10 +9,10 @@ describe('leader() with a quorum', () => {
       const cluster = new VirtualCluster({ seed })
       const servers = await cluster.add(3)
       const { node, name } = servers[2]!
-      await allAlive(cluster)
+      await waitUntilAllAlive(cluster)
       cluster.hub.partition([name])
       await cluster.pass(10_000)
-      for (const each of servers) await each.node.set('device_state', each.name, 'INUSE')
+      for (const server of servers) await server.node.set('device_state', server.name, 'INUSE')
       await cluster.pass(1000)
 
       const leaders = new Set<string | undefined>()

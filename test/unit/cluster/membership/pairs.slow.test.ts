@@ -17,19 +17,19 @@ async function startPair(prepare?: (cluster: VirtualCluster) => void, peers: str
   return { cluster, x: x!, y: y!, active: active!, standby: standby! }
 }
 
-const listOf = ({ node }: VirtualServer): string[] =>
+const describeMembers = ({ node }: VirtualServer): string[] =>
   node.members().map(({ name, status, standby }) => `${name} ${status}${standby ? ' standby' : ''}`)
 
 describe('a standby pair', () => {
   test('behind NAT does not keep another branch from joining (invariant 14)', async () => {
-    const lines = ({ hub }: VirtualCluster): void => {
+    const addWanLinks = ({ hub }: VirtualCluster): void => {
       for (const site of [['server2'], ['server3', 'server4']]) hub.line(site, { nat: true })
     }
-    const { cluster, y } = await startPair(lines, ['server1'])
+    const { cluster, y } = await startPair(addWanLinks, ['server1'])
     await y.stop()
     await y.start()
     expect(await cluster.letRun(y.node.settled())).toMatchObject({ agreed: true })
-    expect(listOf(y)).toEqual([
+    expect(describeMembers(y)).toEqual([
       'server2 self',
       'server1 alive',
       'server3 alive',
@@ -39,14 +39,14 @@ describe('a standby pair', () => {
 
   test.for(['stands by', 'takes over', 'takes over after a restart of its side'])(
     'leaves one leader when a partition splits it and the standby %s',
-    async (what) => {
+    async (scenario) => {
       const { cluster, x, y, active, standby } = await startPair()
       cluster.hub.partition([x.name, active.name], [y.name, standby.name])
-      for (const server of what.includes('restart') ? [y, standby] : []) {
+      for (const server of scenario.includes('restart') ? [y, standby] : []) {
         server.kill()
         await server.start()
       }
-      standby.node.standBy(what === 'stands by')
+      standby.node.standBy(scenario === 'stands by')
       await cluster.pass(10_000)
       const leaders = cluster.servers.map(
         ({ node }) => node.leader('device_state', { servers: 3 })?.name,
@@ -85,20 +85,23 @@ describe('a standby', () => {
   test('is reported as dead from a power loss until it returns', async () => {
     const { cluster, x, y, active, standby } = await startPair()
     const events = [x, active].map(({ node }) => {
-      const seen: string[] = []
+      const serverEvents: string[] = []
       node.addEventListener(
         'member',
-        ({ detail }) => void (detail.to === 'suspect' || seen.push(`${detail.name} ${detail.to}`)),
+        ({ detail }) =>
+          void (detail.to === 'suspect' || serverEvents.push(`${detail.name} ${detail.to}`)),
       )
-      node.addEventListener('alarm', ({ detail }) => seen.push(`${detail.kind} ${detail.phase}`))
-      return seen
+      node.addEventListener('alarm', ({ detail }) =>
+        serverEvents.push(`${detail.kind} ${detail.phase}`),
+      )
+      return serverEvents
     })
     standby.kill({ power: true })
     await cluster.pass(10_000)
-    for (const seen of events) {
-      expect(seen.splice(0)).toEqual(['server4 dead', 'partner-missing begun'])
+    for (const serverEvents of events) {
+      expect(serverEvents.splice(0)).toEqual(['server4 dead', 'partner-missing begun'])
     }
-    expect(listOf(x)).toContain('server4 dead standby')
+    expect(describeMembers(x)).toContain('server4 dead standby')
     // A server that has never met the standby misses it too.
     await y.stop()
     await y.start()
@@ -109,11 +112,13 @@ describe('a standby', () => {
         expect.stringMatching(/^server4, the other server of the standby pair with server3/),
       ],
     })
-    for (const seen of events) seen.length = 0
+    for (const serverEvents of events) serverEvents.length = 0
     await startAsStandby(standby)
     await cluster.pass(10_000)
-    for (const seen of events) expect(seen).toEqual(['server4 alive', 'partner-missing over'])
-    expect(listOf(x)).toEqual([
+    for (const serverEvents of events) {
+      expect(serverEvents).toEqual(['server4 alive', 'partner-missing over'])
+    }
+    expect(describeMembers(x)).toEqual([
       'server1 self',
       'server2 alive',
       'server3 alive',
@@ -126,7 +131,7 @@ describe('a standby', () => {
     await active.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
     await standby.stop()
     await cluster.pass(5000)
-    expect(listOf(x)).toContain('server4 left standby')
+    expect(describeMembers(x)).toContain('server4 left standby')
     expect(await cluster.letRun(x.node.check())).toMatchObject({ agreed: true, alarms: [] })
 
     await startAsStandby(standby)
@@ -140,7 +145,7 @@ describe('a standby', () => {
     await cluster.pass(5000)
     for (const server of [x, y, active]) {
       expect(await cluster.letRun(server.node.check())).toMatchObject({ agreed: true, alarms: [] })
-      expect([listOf(server).length, server.node.list('mwi').length]).toEqual([3, 1])
+      expect([describeMembers(server).length, server.node.list('mwi').length]).toEqual([3, 1])
     }
   })
 })

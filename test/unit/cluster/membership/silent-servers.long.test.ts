@@ -1,7 +1,7 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
-import { allAlive, within } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('failure detection on a LAN', () => {
   test.for([10, 32] as const)(
@@ -19,7 +19,7 @@ describe('failure detection on a LAN', () => {
     async ([loss, seed]) => {
       const cluster = new VirtualCluster({ seed })
       const servers = await cluster.add(12)
-      await allAlive(cluster)
+      await waitUntilAllAlive(cluster)
       for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
       await cluster.pass(15_000)
       cluster.hub.loss = loss
@@ -48,14 +48,14 @@ describe('failure detection on a LAN', () => {
   test('drops half of the cluster within 6 s when it fails at once', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const servers = await cluster.add(32)
-    await allAlive(cluster, 60_000)
+    await waitUntilAllAlive(cluster, 60_000)
     for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
     await cluster.pass(20_000)
     const [failed, others] = [servers.slice(0, 16), servers.slice(16)]
     for (const server of failed) server.kill({ power: true })
-    const isSeen = (): boolean =>
+    const areFailedDropped = (): boolean =>
       others.every(({ node }) => node.list('device_state').length === others.length)
-    await within(cluster, isSeen, 6000, 10)
+    await waitUntil(cluster, areFailedDropped, 6000, 10)
   })
 
   test.for([10, 32])(
@@ -63,7 +63,7 @@ describe('failure detection on a LAN', () => {
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const servers = [...(await cluster.add(count))]
-      await allAlive(cluster, 60_000)
+      await waitUntilAllAlive(cluster, 60_000)
       for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
       for (let round = 0; round < 5; round += 1) {
         await cluster.pass(5000 + 1000 * cluster.random())
@@ -74,7 +74,7 @@ describe('failure detection on a LAN', () => {
         failing.kill({ power: true })
         const isDropped = (): boolean =>
           servers.every(({ node }) => node.get('device_state', failing.name) === undefined)
-        await within(cluster, isDropped, 3000, 10)
+        await waitUntil(cluster, isDropped, 3000, 10)
       }
     },
   )
@@ -84,12 +84,12 @@ describe('failure detection on a LAN', () => {
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [first, ...others] = await cluster.add(count)
-      await allAlive(cluster, 60_000)
+      await waitUntilAllAlive(cluster, 60_000)
       for (const { name, node } of others) void node.set('device_state', name, 'INUSE')
       await cluster.pass(20_000)
       expect(first!.node.list('device_state')).toHaveLength(others.length)
       for (const server of others) server.kill({ power: true })
-      await within(
+      await waitUntil(
         cluster,
         () => first!.node.list('device_state').length === 0,
         2500 + 250 * count,

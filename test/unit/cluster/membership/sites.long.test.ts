@@ -4,7 +4,7 @@
  */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { within } from '../../../support/virtual-wait.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
 /**
  * A head office, and a branch of one server that knows only the first one. Each server has a lamp
@@ -13,13 +13,13 @@ import { within } from '../../../support/virtual-wait.ts'
 async function startSites(officeCount: number, options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
   const offices = await cluster.add(officeCount)
-  const line = cluster.hub.line([`server${officeCount + 1}`], options)
+  const wanLink = cluster.hub.line([`server${officeCount + 1}`], options)
   const [branch] = (await cluster.add(1, { peers: ['server1'] })) as [VirtualServer]
   for (const { node, name } of cluster.servers) void node.set('device_state', name, 'INUSE')
-  return { cluster, offices, line, branch }
+  return { cluster, offices, wanLink, branch }
 }
 
-const shows = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
+const seesDeviceOf = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
   node.get('device_state', name) !== undefined
 
 describe('failure detection across sites', () => {
@@ -34,32 +34,46 @@ describe('failure detection across sites', () => {
       }
       const silent = offices.pop()!
       silent.kill({ power: true })
-      await within(cluster, () => !offices.some((each) => shows(each, silent)), 3000, 10)
+      await waitUntil(
+        cluster,
+        () => !offices.some((office) => seesDeviceOf(office, silent)),
+        3000,
+        10,
+      )
       await cluster.pass(20_000)
       branch.kill({ power: true })
       expect(
-        await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10),
+        await cluster.until(
+          () => !offices.every((office) => seesDeviceOf(office, branch)),
+          10_000,
+          10,
+        ),
       ).toBeUndefined()
-      await within(cluster, () => !offices.some((each) => shows(each, branch)), 5500, 10)
+      await waitUntil(
+        cluster,
+        () => !offices.some((office) => seesDeviceOf(office, branch)),
+        5500,
+        10,
+      )
     },
   )
 
   // The times lie differently between the syncs with the site on the full line.
   test.for([32_000, 35_000, 39_000])(
     'drops a relayed branch within 60 s, when another link has been saturated for %i ms (invariant 5)',
-    async (fullMs) => {
+    async (saturatedMs) => {
       const { cluster, branch } = await startSites(1, { roundTripMs: 150, nat: true })
       cluster.hub.line(['server3'], { roundTripMs: 150, nat: true })
-      const slow = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
-      const line = cluster.hub.line(['server4', 'server5'], slow)
+      const slowLinkOptions = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
+      const wanLink = cluster.hub.line(['server4', 'server5'], slowLinkOptions)
       const [viewer] = (await cluster.add(3, { peers: ['server1'] })) as [VirtualServer]
       await cluster.pass(30_000)
-      line.isFull = true
-      await cluster.pass(fullMs)
-      expect(shows(viewer, branch)).toBe(true)
+      wanLink.isFull = true
+      await cluster.pass(saturatedMs)
+      expect(seesDeviceOf(viewer, branch)).toBe(true)
 
       branch.kill({ power: true })
-      await within(cluster, () => !shows(viewer, branch), 60_000, 100)
+      await waitUntil(cluster, () => !seesDeviceOf(viewer, branch), 60_000, 100)
     },
   )
 
@@ -67,7 +81,7 @@ describe('failure detection across sites', () => {
     const { cluster, offices, branch } = await startSites(1, {})
     await cluster.pass(10_000)
     offices[0]!.kill()
-    await within(cluster, () => !shows(branch, offices[0]!), 500)
+    await waitUntil(cluster, () => !seesDeviceOf(branch, offices[0]!), 500)
   })
 
   test('classifies a server as near or far by its round trip', async () => {
@@ -84,26 +98,26 @@ describe('failure detection across sites', () => {
 
 describe('joining across sites', () => {
   test('waits for the states behind a saturated link, without a firewall alarm', async () => {
-    const { cluster, offices, line, branch } = await startSites(1, { bufferMs: 3000, nat: true })
-    line.isFull = true
+    const { cluster, offices, wanLink, branch } = await startSites(1, { bufferMs: 3000, nat: true })
+    wanLink.isFull = true
     const alarms: string[] = []
     branch.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.sentence))
     expect(await cluster.until(() => branch.node.hasJoined(), 60_000, 100)).toBeGreaterThan(20_000)
-    expect(shows(branch, offices[0]!)).toBe(true)
+    expect(seesDeviceOf(branch, offices[0]!)).toBe(true)
     expect(alarms).toEqual([])
   })
 
   test('waits for a known branch until it reconnects or times out', async () => {
-    const { cluster, offices, line, branch } = await startSites(1, { nat: true })
+    const { cluster, offices, wanLink, branch } = await startSites(1, { nat: true })
     const [office] = offices as [VirtualServer]
-    for (const outMs of [6000, 60_000]) {
+    for (const outageMs of [6000, 60_000]) {
       await cluster.pass(20_000)
-      line.isOut = true
-      cluster.clock.after(outMs, () => (line.isOut = false))
+      wanLink.isOut = true
+      cluster.clock.after(outageMs, () => (wanLink.isOut = false))
       await office.stop({ returnMs: 5000 })
       await office.start()
       expect(await cluster.until(() => office.node.hasJoined(), 15_100, 100)).toBeGreaterThan(6000)
-      expect(shows(office, branch)).toBe(outMs < 15_000)
+      expect(seesDeviceOf(office, branch)).toBe(outageMs < 15_000)
     }
   })
 })

@@ -13,12 +13,12 @@ describe('a connection on which gossip stops while syncs work', () => {
     await cluster.pass(3000)
 
     const handlers = deaf.network.handlers!
-    const broken = new Set(others.map(({ node }) => node.peer))
+    const brokenPeers = new Set(others.map(({ node }) => node.peer))
     deaf.network.handlers = {
       ...handlers,
-      onMessage: (data, from) => !broken.has(from) && handlers.onMessage(data, from),
+      onMessage: (data, from) => !brokenPeers.has(from) && handlers.onMessage(data, from),
       onDisconnect(peer, host) {
-        broken.delete(peer)
+        brokenPeers.delete(peer)
         handlers.onDisconnect(peer, host)
       },
     }
@@ -26,7 +26,7 @@ describe('a connection on which gossip stops while syncs work', () => {
       void deaf.node.check()
       await cluster.pass(1000)
     }
-    expect([...broken]).toEqual([])
+    expect([...brokenPeers]).toEqual([])
   })
 })
 
@@ -64,7 +64,7 @@ describe('a message of the last run of a server that has waited in a buffer', ()
     const alarms: string[] = []
     a.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
 
-    const lastRun = b.node.peer
+    const previousPeerId = b.node.peer
     const buffered: Uint8Array[] = []
     b.network.publish = (data) => void buffered.push(data)
     cluster.hub.pause(a.name)
@@ -74,7 +74,7 @@ describe('a message of the last run of a server that has waited in a buffer', ()
     cluster.hub.resume(a.name)
 
     await cluster.pass(2500)
-    for (const data of buffered) a.network.handlers!.onMessage(data, lastRun)
+    for (const data of buffered) a.network.handlers!.onMessage(data, previousPeerId)
     await cluster.pass(5000)
     expect(alarms).toEqual([])
   })
@@ -84,12 +84,12 @@ describe('a message of the last run of a server that has waited in a buffer', ()
     const [a, b] = (await cluster.add(5)) as [VirtualServer, VirtualServer]
     await cluster.pass(3000)
 
-    const lastRun = b.node.peer
+    const previousPeerId = b.node.peer
     const publish = vi.spyOn(b.network, 'publish')
     await b.stop({ returnMs: 60_000 })
     await b.start()
     await cluster.pass(3000)
-    a.network.handlers!.onMessage(publish.mock.lastCall![0], lastRun)
+    a.network.handlers!.onMessage(publish.mock.lastCall![0], previousPeerId)
 
     await cluster.pass(3000)
     const request = vi.spyOn(a.network, 'request')

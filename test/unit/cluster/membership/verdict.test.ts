@@ -5,34 +5,41 @@ import { Link } from '../../../../src/cluster/membership/liveness/link.ts'
 import { verdictOf } from '../../../../src/cluster/membership/liveness/verdict.ts'
 
 /** A member with a connection, which was heard last at time 0. */
-function member(facts: Partial<Health> = {}): Health {
+function member(overrides: Partial<Health> = {}): Health {
   const link = new Link()
   link.onOpen(0, 0)
-  const heard = { status: 'alive', reason: 'heard', until: Infinity }
-  const usual = { verdict: heard, intervalMs: 1000, evidenceAt: 0, link }
-  return Object.assign(new Health('peer', 0), usual, { path: { kind: 'connected', link } }, facts)
+  const aliveVerdict = { status: 'alive', reason: 'heard', until: Infinity }
+  const defaults = { verdict: aliveVerdict, heartbeatIntervalMs: 1000, lastEvidenceAt: 0, link }
+  return Object.assign(
+    new Health('peer', 0),
+    defaults,
+    { path: { kind: 'connected', link } },
+    overrides,
+  )
 }
 
-const probe = (accusers: string[], facts: Partial<Probe> = {}): Probe => ({
+const probe = (accusers: string[], overrides: Partial<Probe> = {}): Probe => ({
   openedAt: 100,
   suspectAt: 100,
   accusers: new Set(accusers),
   isRefused: false,
   recoveredAt: undefined,
-  ...facts,
+  ...overrides,
 })
 
-const behind = (relay: Health): Health => member({ path: { kind: 'relayed', relay } })
+const relayedMember = (relay: Health): Health => member({ path: { kind: 'relayed', relay } })
 
-const refused = (...accusers: string[]): Health =>
+const refusingMember = (...accusers: string[]): Health =>
   member({ path: { kind: 'disconnected' }, probe: probe(accusers, { isRefused: true }) })
 
-function verdict(judged: Health, now: number, others: Health[] = [], far: Health[] = []) {
-  const distanceOf = (each: Health) =>
-    far.includes(each) ? ({ kind: 'far', timeoutMs: 15_000 } as const) : ({ kind: 'near' } as const)
+function verdict(subject: Health, now: number, others: Health[] = [], far: Health[] = []) {
+  const distanceOf = (health: Health) =>
+    far.includes(health)
+      ? ({ kind: 'far', timeoutMs: 15_000 } as const)
+      : ({ kind: 'near' } as const)
   return verdictOf(
-    judged,
-    { heartbeatMs: 1000, others: () => [judged, ...others], distanceOf },
+    subject,
+    { heartbeatMs: 1000, others: () => [subject, ...others], distanceOf },
     now,
   )
 }
@@ -42,20 +49,24 @@ const dead = (reason: string) => ({ status: 'dead', reason })
 
 describe('the verdict on a member', () => {
   test('row 1: a member that restarts is suspect until the time that it asked for', () => {
-    const restarting = member({ returnsAt: 5000 })
+    const restarting = member({ restartDeadline: 5000 })
     expect(verdict(restarting, 4999)).toEqual(suspect('restarts', 5000))
     expect(verdict(restarting, 5000)).toEqual(dead('did-not-return'))
   })
 
   test('row 2: a closed port is a crash if a second node misses the member, or none can be asked', () => {
-    expect(verdict(refused('self', 'witness'), 101, [member()])).toEqual(dead('crashed'))
-    expect(verdict(refused('self'), 101)).toEqual(dead('crashed'))
-    expect(verdict(refused('self'), 101, [member()])).toEqual(suspect('may-refute', 1750))
+    expect(verdict(refusingMember('self', 'witness'), 101, [member()])).toEqual(dead('crashed'))
+    expect(verdict(refusingMember('self'), 101)).toEqual(dead('crashed'))
+    expect(verdict(refusingMember('self'), 101, [member()])).toEqual(suspect('may-refute', 1750))
   })
 
   test('row 3: a member is alive while its evidence is recent, and no node accuses it', () => {
     expect(verdict(member(), 3899)).toEqual({ status: 'alive', reason: 'heard', until: 3900 })
-    expect(verdict(behind(member()), 0)).toEqual({ status: 'alive', reason: 'heard', until: 2500 })
+    expect(verdict(relayedMember(member()), 0)).toEqual({
+      status: 'alive',
+      reason: 'heard',
+      until: 2500,
+    })
   })
 
   test('row 4: a silent or accused member has time to refute', () => {
@@ -69,44 +80,46 @@ describe('the verdict on a member', () => {
   })
 
   test('row 5: a relayed member is held while its relay restarts', () => {
-    const relay = member({ returnsAt: 9000 })
-    expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-restarts', 9000))
+    const relay = member({ restartDeadline: 9000 })
+    expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(suspect('relay-restarts', 9000))
   })
 
   test('row 5: a near member is not held if it was accused before the goodbye of its relay', () => {
-    const relay = member({ heardAt: 1000, returnsAt: 60_000 })
+    const relay = member({ lastSeenAt: 1000, restartDeadline: 60_000 })
     const accusedAt = (openedAt: number): Health =>
       member({ path: { kind: 'relayed', relay }, probe: probe(['other'], { openedAt }) })
-    const held = suspect('relay-restarts', 60_000)
+    const heldVerdict = suspect('relay-restarts', 60_000)
 
     expect(verdict(accusedAt(999), 4150, [relay])).toEqual(dead('silent'))
-    expect(verdict(accusedAt(1001), 4150, [relay])).toEqual(held)
+    expect(verdict(accusedAt(1001), 4150, [relay])).toEqual(heldVerdict)
 
     const far = accusedAt(999)
-    expect(verdict(far, 15_000, [relay], [far])).toEqual(held)
+    expect(verdict(far, 15_000, [relay], [far])).toEqual(heldVerdict)
   })
 
   test('row 5: a near member is not held if its relay had no evidence in its last sync', () => {
-    const relay = member({ syncedAt: 2500, returnsAt: 60_000 })
-    expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
+    const relay = member({ lastSyncStartedAt: 2500, restartDeadline: 60_000 })
+    expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(dead('silent'))
   })
 
   test('row 6: a relayed member is held until its relay has answered a sync', () => {
-    const relay = member({ syncedAt: 2499 })
-    expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-has-not-answered', 7150))
+    const relay = member({ lastSyncStartedAt: 2499 })
+    expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(
+      suspect('relay-has-not-answered', 7150),
+    )
   })
 
   test('row 7: a relayed member is held while a WAN link beyond its relay is out', () => {
-    const relay = member({ syncedAt: 20_000 })
-    const judged = behind(relay)
-    const end = member({ verdict: suspect('may-refute', 0) as never, probe: probe(['relay']) })
-    const held = verdict(judged, 15_000, [relay, end], [judged, end])
-    expect(held).toEqual(suspect('outage-beyond-relay', 17_000))
+    const relay = member({ lastSyncStartedAt: 20_000 })
+    const subject = relayedMember(relay)
+    const linkEnd = member({ verdict: suspect('may-refute', 0) as never, probe: probe(['relay']) })
+    const heldVerdict = verdict(subject, 15_000, [relay, linkEnd], [subject, linkEnd])
+    expect(heldVerdict).toEqual(suspect('outage-beyond-relay', 17_000))
   })
 
   test('row 8: any other silent member is dead', () => {
-    const relay = member({ syncedAt: 2500 })
+    const relay = member({ lastSyncStartedAt: 2500 })
     expect(verdict(member(), 5550)).toEqual(dead('silent'))
-    expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
+    expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(dead('silent'))
   })
 })

@@ -29,29 +29,29 @@ import { protocolsOf } from '../../../../src/cluster/network/protocols.ts'
 import { seededRandom, VirtualClock } from '../../../../src/testing/virtual-clock.ts'
 import { VirtualLan } from '../../../../src/testing/virtual-lan.ts'
 import { VirtualNetwork } from '../../../../src/testing/virtual-network.ts'
-import { pass } from '../../../support/wait.ts'
+import { sleep } from '../../../support/wait.ts'
 
-interface Medium {
+interface TestEnvironment {
   network(name: string): Network
   pass(ms: number): Promise<void>
   /** The address at which the network `far` reaches another one over the slow line. */
-  overLine(address: string): Promise<string>
+  viaSlowLink(address: string): Promise<string>
 }
 
-const line = { roundTripMs: 100, kbitPerSecond: 1000 }
+const slowLink = { roundTripMs: 100, kbitPerSecond: 1000 }
 
-function virtualMedium(): Medium {
+function createVirtualEnvironment(): TestEnvironment {
   const clock = new VirtualClock()
   const lan = new VirtualLan(clock, seededRandom(1))
-  lan.line(['far'], line)
+  lan.line(['far'], slowLink)
   return {
     network: (name) => new VirtualNetwork(lan, name),
     pass: (ms) => clock.advance(ms),
-    overLine: async (address) => address,
+    viaSlowLink: async (address) => address,
   }
 }
 
-function loopback(): Medium {
+function createLoopbackEnvironment(): TestEnvironment {
   const options = {
     cluster: 'acceptance',
     listen: ['/ip4/127.0.0.1/tcp/0'],
@@ -59,28 +59,30 @@ function loopback(): Medium {
     clusterKeys: [],
     log: silentLog,
   }
-  return { network: () => new Libp2pNetwork(options), pass, overLine }
+  return { network: () => new Libp2pNetwork(options), pass: sleep, viaSlowLink: startSlowLinkProxy }
 }
 
 /** A TCP proxy with the delay and the rate of the line. It takes one connection. */
-async function overLine(address: string): Promise<string> {
-  const carry = async (from: Socket, to: Socket): Promise<void> => {
+async function startSlowLinkProxy(address: string): Promise<string> {
+  const forward = async (from: Socket, to: Socket): Promise<void> => {
     let [busyUntil, written] = [0, Promise.resolve()]
     for await (const data of from as AsyncIterable<Buffer>) {
       for (let start = 0; start < data.length; start += 1400) {
         const packet = data.subarray(start, start + 1400)
         busyUntil =
-          Math.max(busyUntil, performance.now()) + (8 * packet.length) / line.kbitPerSecond
-        const at = busyUntil + line.roundTripMs / 2
-        written = written.then(() => pass(at - performance.now())).then(() => void to.write(packet))
+          Math.max(busyUntil, performance.now()) + (8 * packet.length) / slowLink.kbitPerSecond
+        const at = busyUntil + slowLink.roundTripMs / 2
+        written = written
+          .then(() => sleep(at - performance.now()))
+          .then(() => void to.write(packet))
       }
     }
   }
   const proxy = createServer({ noDelay: true }, (from) => {
     proxy.close()
     const to = connectToAddress(address)
-    const end = (): void => [from, to].forEach((each) => each.destroy())
-    Promise.race([carry(from, to), carry(to, from)]).then(end, end)
+    const closeBoth = (): void => [from, to].forEach((socket) => socket.destroy())
+    Promise.race([forward(from, to), forward(to, from)]).then(closeBoth, closeBoth)
   })
   await once(proxy.listen(0, '127.0.0.1'), 'listening')
   return addressOf(proxy)
@@ -93,13 +95,13 @@ const connectToAddress = (address: string): Socket =>
   connectTo({ port: Number(address.split('/')[4]), host: '127.0.0.1', noDelay: true })
 
 /** A network with handlers that note each call. */
-class Station {
+class TestPeer {
   readonly identity = createIdentity()
   readonly peer = this.identity.peerId
   readonly messages: { readonly text: string; readonly neighbour: string }[] = []
   readonly connects: string[] = []
   readonly disconnects: { readonly peer: string; readonly host: string }[] = []
-  readonly greetings: { readonly peer: string; readonly isAnswer: boolean }[] = []
+  readonly pings: { readonly peer: string; readonly isAnswer: boolean }[] = []
   readonly handshakesMs: number[] = []
   readonly roundTripsMs: number[] = []
   dataCount = 0
@@ -126,7 +128,7 @@ class Station {
       onDisconnect: (peer, host) => this.disconnects.push({ peer, host }),
       onDiscover: () => {},
       onGreeting: (peer, isAnswer, roundTripMs) => {
-        this.greetings.push({ peer, isAnswer })
+        this.pings.push({ peer, isAnswer })
         if (isAnswer) this.roundTripsMs.push(roundTripMs!)
       },
       ...handlers,
@@ -137,72 +139,76 @@ class Station {
     this.network.publish(Buffer.from(text))
   }
 
-  async ask(peer: string, question: string): Promise<string[]> {
+  async request(peer: string, payload: string): Promise<string[]> {
     const parts: string[] = []
-    for await (const part of this.network.request(peer, Buffer.from(question))) {
+    for await (const part of this.network.request(peer, Buffer.from(payload))) {
       parts.push(Buffer.from(part).toString())
     }
     return parts
   }
 
-  heard(beginning: string): boolean {
-    return this.messages.some(({ text }) => text.startsWith(beginning))
+  hasReceived(prefix: string): boolean {
+    return this.messages.some(({ text }) => text.startsWith(prefix))
   }
 }
 
 describe.each([
-  { name: 'the virtual network', open: virtualMedium },
-  { name: 'libp2p on loopback', open: loopback },
+  { name: 'the virtual network', open: createVirtualEnvironment },
+  { name: 'libp2p on loopback', open: createLoopbackEnvironment },
 ])('$name', ({ open }) => {
-  let medium: Medium
-  let stations: Station[]
-  let [a, b, c]: [Station, Station, Station] = [undefined!, undefined!, undefined!]
+  let environment: TestEnvironment
+  let testPeers: TestPeer[]
+  let [a, b, c]: [TestPeer, TestPeer, TestPeer] = [undefined!, undefined!, undefined!]
 
   beforeEach(async () => {
-    medium = open()
-    stations = [a, b, c] = [
-      new Station(medium.network('a')),
-      new Station(medium.network('b')),
-      new Station(medium.network('c')),
+    environment = open()
+    testPeers = [a, b, c] = [
+      new TestPeer(environment.network('a')),
+      new TestPeer(environment.network('b')),
+      new TestPeer(environment.network('c')),
     ]
-    for (const station of stations) await station.start()
+    for (const testPeer of testPeers) await testPeer.start()
   })
   afterEach(async () => {
-    for (const { network } of stations) await network.stop()
+    for (const { network } of testPeers) await network.stop()
   })
 
-  const happens = async (condition: () => boolean): Promise<void> => {
+  const waitUntil = async (condition: () => boolean): Promise<void> => {
     for (let step = 0; !condition(); step += 1) {
       if (step === 1000) throw new Error(`this did not come true: ${String(condition)}`)
-      await medium.pass(20)
+      await environment.pass(20)
     }
   }
   /** The result of a promise that needs the time of the medium. */
-  const settled = async <T>(promise: Promise<T>): Promise<T> => {
+  const advanceUntilSettled = async <T>(promise: Promise<T>): Promise<T> => {
     let isSettled = false
-    const note = (): void => void (isSettled = true)
-    promise.then(note, note)
-    await happens(() => isSettled)
+    const markSettled = (): void => void (isSettled = true)
+    promise.then(markSettled, markSettled)
+    await waitUntil(() => isSettled)
     return promise
   }
-  const connect = async (from: Station, to: Station): Promise<void> => {
-    expect(await settled(from.network.dial(to.network.addresses(), to.peer))).toBe(to.peer)
-    await happens(() => from.connects.includes(to.peer) && to.connects.includes(from.peer))
+  const connect = async (from: TestPeer, to: TestPeer): Promise<void> => {
+    expect(await advanceUntilSettled(from.network.dial(to.network.addresses(), to.peer))).toBe(
+      to.peer,
+    )
+    await waitUntil(() => from.connects.includes(to.peer) && to.connects.includes(from.peer))
   }
 
   it('dials each address until it reaches the peer', async () => {
-    const [gone] = c.network.addresses()
+    const [deadAddress] = c.network.addresses()
     await c.network.stop()
-    expect(await settled(a.network.dial([gone!]))).toBeUndefined()
-    expect(await settled(a.network.dial(b.network.addresses(), c.peer))).toBeUndefined()
-    expect(await settled(a.network.dial([gone!, ...b.network.addresses()]))).toBe(b.peer)
+    expect(await advanceUntilSettled(a.network.dial([deadAddress!]))).toBeUndefined()
+    expect(await advanceUntilSettled(a.network.dial(b.network.addresses(), c.peer))).toBeUndefined()
+    expect(
+      await advanceUntilSettled(a.network.dial([deadAddress!, ...b.network.addresses()])),
+    ).toBe(b.peer)
   })
 
   it('reports each connection and its end once, on both sides', async () => {
     await connect(a, b)
-    expect(await settled(a.network.dial(b.network.addresses(), b.peer))).toBe(b.peer)
-    expect(await settled(b.network.dial(a.network.addresses()))).toBe(a.peer)
-    await medium.pass(300)
+    expect(await advanceUntilSettled(a.network.dial(b.network.addresses(), b.peer))).toBe(b.peer)
+    expect(await advanceUntilSettled(b.network.dial(a.network.addresses()))).toBe(a.peer)
+    await environment.pass(300)
     expect([a.connects, b.connects, a.disconnects, b.disconnects]).toEqual([
       [b.peer],
       [a.peer],
@@ -212,14 +218,14 @@ describe.each([
 
     a.network.disconnect(b.peer)
     a.network.disconnect(b.peer)
-    await happens(() => a.disconnects.length > 0 && b.disconnects.length > 0)
-    await medium.pass(300)
-    for (const [station, other] of [
+    await waitUntil(() => a.disconnects.length > 0 && b.disconnects.length > 0)
+    await environment.pass(300)
+    for (const [testPeer, other] of [
       [a, b],
       [b, a],
     ] as const) {
-      expect(station.disconnects).toEqual([{ peer: other.peer, host: expect.any(String) }])
-      expect(other.network.addresses()[0]).toContain(`${station.disconnects[0]!.host}/`)
+      expect(testPeer.disconnects).toEqual([{ peer: other.peer, host: expect.any(String) }])
+      expect(other.network.addresses()[0]).toContain(`${testPeer.disconnects[0]!.host}/`)
     }
 
     a.connects.length = b.connects.length = 0
@@ -231,11 +237,11 @@ describe.each([
    * Publishes until a message arrives at all of them, because a new connection loses the first
    * ones.
    */
-  const deliver = async (from: Station, text: string, to: readonly Station[]): Promise<void> => {
+  const deliver = async (from: TestPeer, text: string, to: readonly TestPeer[]): Promise<void> => {
     for (let count = 1; count <= 200; count += 1) {
       from.publish(`${text} ${count}`)
-      await medium.pass(50)
-      if (to.every((station) => station.heard(text))) return
+      await environment.pass(50)
+      if (to.every((testPeer) => testPeer.hasReceived(text))) return
     }
     throw new Error(`"${text}" did not arrive`)
   }
@@ -255,66 +261,76 @@ describe.each([
     await connect(b, c)
     await deliver(a, 'forward', [c])
     a.publish('keep')
-    await happens(() => b.heard('keep'))
+    await waitUntil(() => b.hasReceived('keep'))
     await deliver(a, 'forward more', [c])
-    expect(c.heard('keep')).toBe(false)
-    for (const [station, neighbour] of [
+    expect(c.hasReceived('keep')).toBe(false)
+    for (const [testPeer, neighbour] of [
       [b, a],
       [c, b],
     ] as const) {
-      expect(station.messages.every((message) => message.neighbour === neighbour.peer)).toBe(true)
-      expect(new Set(station.messages.map(({ text }) => text)).size).toBe(station.messages.length)
+      expect(testPeer.messages.every((message) => message.neighbour === neighbour.peer)).toBe(true)
+      expect(new Set(testPeer.messages.map(({ text }) => text)).size).toBe(testPeer.messages.length)
     }
     expect(a.messages).toEqual([])
   })
 
   it('returns the parts of a response in order, as long as the peer is connected', async () => {
-    await expect(settled(a.ask(b.peer, 'too early'))).rejects.toThrow()
+    await expect(advanceUntilSettled(a.request(b.peer, 'too early'))).rejects.toThrow()
     await connect(a, b)
     const numbers = Array.from({ length: 50 }, (_, part) => String(part))
-    expect(await settled(a.ask(b.peer, 'question'))).toEqual([a.peer, 'question', ...numbers])
-    expect(await settled(b.ask(a.peer, 'back'))).toEqual([b.peer, 'back', ...numbers])
+    expect(await advanceUntilSettled(a.request(b.peer, 'question'))).toEqual([
+      a.peer,
+      'question',
+      ...numbers,
+    ])
+    expect(await advanceUntilSettled(b.request(a.peer, 'back'))).toEqual([
+      b.peer,
+      'back',
+      ...numbers,
+    ])
     await b.network.stop()
-    await expect(settled(a.ask(b.peer, 'at once'))).rejects.toThrow()
-    await happens(() => a.disconnects.length > 0)
-    await expect(settled(a.ask(b.peer, 'too late'))).rejects.toThrow()
+    await expect(advanceUntilSettled(a.request(b.peer, 'at once'))).rejects.toThrow()
+    await waitUntil(() => a.disconnects.length > 0)
+    await expect(advanceUntilSettled(a.request(b.peer, 'too late'))).rejects.toThrow()
   })
 
   it('answers a ping', async () => {
     await connect(a, b)
     a.network.greet!(b.peer)
-    await happens(() => a.greetings.length > 0)
-    expect([a.greetings, b.greetings]).toEqual([
+    await waitUntil(() => a.pings.length > 0)
+    expect([a.pings, b.pings]).toEqual([
       [{ peer: b.peer, isAnswer: true }],
       [{ peer: a.peer, isAnswer: false }],
     ])
   })
 
   it('reports handshake time, round trips and partial messages on a slow link', async () => {
-    const far = new Station(medium.network('far'))
-    stations.push(far)
+    const far = new TestPeer(environment.network('far'))
+    testPeers.push(far)
     await far.start()
     expect(
-      await settled(far.network.dial([await medium.overLine(a.network.addresses()[0]!)])),
+      await advanceUntilSettled(
+        far.network.dial([await environment.viaSlowLink(a.network.addresses()[0]!)]),
+      ),
     ).toBe(a.peer)
-    await happens(() => far.connects.length > 0 && a.connects.length > 0)
+    await waitUntil(() => far.connects.length > 0 && a.connects.length > 0)
     for (const { handshakesMs } of [a, far]) {
-      expect(handshakesMs[0]).toBeGreaterThan(4 * line.roundTripMs)
+      expect(handshakesMs[0]).toBeGreaterThan(4 * slowLink.roundTripMs)
     }
     far.network.greet!(a.peer)
-    await happens(() => far.roundTripsMs.length > 0)
-    expect(far.roundTripsMs[0]).toBeGreaterThan(0.9 * line.roundTripMs)
+    await waitUntil(() => far.roundTripsMs.length > 0)
+    expect(far.roundTripsMs[0]).toBeGreaterThan(0.9 * slowLink.roundTripMs)
 
     await deliver(a, 'first', [far])
-    await medium.pass(2 * line.roundTripMs)
+    await environment.pass(2 * slowLink.roundTripMs)
     const countBefore = far.dataCount
     a.publish('long'.repeat(50_000))
-    await happens(() => far.dataCount > countBefore + 1)
-    expect(far.heard('long')).toBe(false)
+    await waitUntil(() => far.dataCount > countBefore + 1)
+    expect(far.hasReceived('long')).toBe(false)
     // The ack waits behind the message.
     far.network.greet!(a.peer)
-    await happens(() => far.heard('long') && far.roundTripsMs.length > 1)
-    expect(far.roundTripsMs[1]).toBeGreaterThan(2 * line.roundTripMs)
+    await waitUntil(() => far.hasReceived('long') && far.roundTripsMs.length > 1)
+    expect(far.roundTripsMs[1]).toBeGreaterThan(2 * slowLink.roundTripMs)
   })
 
   it('detects the closed port of a process that has exited', async () => {
@@ -330,21 +346,24 @@ describe.each([
   })
 })
 
-async function startStation(t: TestContext, handlers?: Partial<NetworkHandlers>) {
-  const station = new Station(loopback().network(''))
-  await station.start(handlers)
-  t.onTestFinished(() => station.network.stop())
-  return station
+async function startTestPeer(t: TestContext, handlers?: Partial<NetworkHandlers>) {
+  const testPeer = new TestPeer(createLoopbackEnvironment().network(''))
+  await testPeer.start(handlers)
+  t.onTestFinished(() => testPeer.network.stop())
+  return testPeer
 }
 
 describe('the libp2p network', () => {
   it('reports a host as arriving only while its connection is opening', async ({
     onTestFinished,
   }) => {
-    const [a, b] = [new Station(loopback().network('a')), new Station(loopback().network('b'))]
-    for (const station of [a, b]) {
-      await station.start()
-      onTestFinished(() => station.network.stop())
+    const [a, b] = [
+      new TestPeer(createLoopbackEnvironment().network('a')),
+      new TestPeer(createLoopbackEnvironment().network('b')),
+    ]
+    for (const testPeer of [a, b]) {
+      await testPeer.start()
+      onTestFinished(() => testPeer.network.stop())
     }
     const [address] = a.network.addresses() as [string]
     const isArriving = (host = '127.0.0.1'): boolean =>
@@ -360,9 +379,9 @@ describe('the libp2p network', () => {
     const stuck = connectToAddress(address)
     onTestFinished(() => void stuck.destroy())
     await expect.poll(isArriving).toBe(true)
-    const later = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 7000)
+    const clockSpy = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 7000)
     const isStillArriving = isArriving()
-    later.mockRestore()
+    clockSpy.mockRestore()
     expect(isStillArriving).toBe(false)
   })
 
@@ -381,7 +400,7 @@ describe('the libp2p network', () => {
     const proxy = createServer()
     t.onTestFinished(() => void proxy.close())
     await once(proxy.listen(0, '127.0.0.1'), 'listening')
-    const branch = await startStation(t)
+    const branch = await startTestPeer(t)
     const dialled = branch.network.dial([addressOf(proxy)])
     const [socket] = (await once(proxy, 'connection')) as [Socket]
     pipeline(socket, connectToAddress(String(peer.getMultiaddrs()[0])), socket, () => {})
@@ -424,22 +443,22 @@ describe('the libp2p network with a slow peer', () => {
   }
 
   it('delivers to a new peer while another does not answer the opening of its stream', async (t) => {
-    const office = await startStation(t)
-    const healthy = await startStation(t)
+    const office = await startTestPeer(t)
+    const healthy = await startTestPeer(t)
     await connectAndFail(t, office.network.addresses()[0]!)
 
     await healthy.network.dial(office.network.addresses())
     const isDelivered = (): boolean => {
       office.publish(`lamp ${performance.now()}`)
-      return healthy.heard('lamp')
+      return healthy.hasReceived('lamp')
     }
     // By default, libp2p ends the failed opening after 10 s, so the wait must be shorter.
     await expect.poll(isDelivered, { timeout: 8000 }).toBe(true)
   })
 
   it('accepts a peer while 199 others are in their handshake', async (t) => {
-    const office = await startStation(t)
-    const branch = await startStation(t)
+    const office = await startTestPeer(t)
+    const branch = await startTestPeer(t)
     const address = office.network.addresses()[0]!
     for (let count = 0; count < 199; count += 1) {
       const slow = connectToAddress(address).on('error', () => {})
@@ -452,7 +471,7 @@ describe('the libp2p network with a slow peer', () => {
 
   it('applies back-pressure to a response', async (t) => {
     const response = { partCount: 0, isClosed: false }
-    const office = await startStation(t, {
+    const office = await startTestPeer(t, {
       *onRequest() {
         try {
           while (response.partCount < 50) {
@@ -464,7 +483,7 @@ describe('the libp2p network with a slow peer', () => {
         }
       },
     })
-    const branch = await startStation(t)
+    const branch = await startTestPeer(t)
     await branch.network.dial(office.network.addresses())
 
     const parts = branch.network.request(office.peer, Buffer.from('all'))[Symbol.asyncIterator]()

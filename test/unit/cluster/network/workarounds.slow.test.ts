@@ -13,7 +13,7 @@ import { Libp2pNetwork } from '../../../../src/cluster/network/libp2p-network.ts
 import { createLibp2pNode, type Libp2pNode } from '../../../../src/cluster/network/libp2p-node.ts'
 import { limits } from '../../../../src/cluster/network/limits.ts'
 import { Telemetry } from '../../../../src/cluster/telemetry.ts'
-import { pass } from '../../../support/wait.ts'
+import { sleep } from '../../../support/wait.ts'
 
 const telemetry = new Telemetry(silentLog, systemClock)
 const listen = ['/ip4/127.0.0.1/tcp/0']
@@ -48,7 +48,7 @@ interface Peer {
 
 async function startPeer(cluster = 'ours', pubsub?: ReturnType<typeof gossipsub>): Promise<Peer> {
   const topic = new GossipTopic(cluster, telemetry)
-  const node = await createNode(pubsub ?? topic.service())
+  const node = await createNode(pubsub ?? topic.createService())
   const connections = new Connections(node, '/ping', telemetry, () => {})
   const received: Uint8Array[] = []
   topic.listen(node, {
@@ -116,7 +116,7 @@ describe('gossip', () => {
     const peers = await Promise.all(Array.from({ length: 14 }, () => startPeer()))
     for (const peer of peers) await connect(peer, hub)
     // gossipsub caches scores for one heartbeat.
-    await pass(300)
+    await sleep(300)
 
     publish(hub)
 
@@ -127,7 +127,7 @@ describe('gossip', () => {
     const { a: author, b: hub } = await startPair()
     for (let count = 0; count < 5; count += 1) await connect(await startPeer(), hub)
     // The next heartbeat fills the mesh with these six.
-    await pass(400)
+    await sleep(400)
     const neverGrafts = gossipsub({ globalSignaturePolicy: 'StrictNoSign', D: 0, Dlo: 0, Dout: 0 })
     const late = await startPeer('ours', neverGrafts)
     await connect(late, hub)
@@ -159,7 +159,7 @@ describe('gossip', () => {
     const b = await startPeer()
 
     await Promise.all([connect(a, b), connect(b, a)])
-    await pass(100)
+    await sleep(100)
 
     for (const { node } of [a, b]) {
       const streams = node.getConnections().flatMap((connection) => connection.streams)
@@ -170,18 +170,18 @@ describe('gossip', () => {
   test('sends a burst in one write, without a window update', async () => {
     const { a, b } = await startPair()
     const write = vi.spyOn(net.Socket.prototype, 'write')
-    const isOfPair = ({ localPort, remotePort }: net.Socket): boolean =>
+    const belongsToPair = ({ localPort, remotePort }: net.Socket): boolean =>
       [localPort, remotePort].includes(portOf(b))
 
-    const writesOfBurst = async (): Promise<number> => {
+    const countBurstWrites = async (): Promise<number> => {
       write.mockClear()
       b.received.length = 0
       for (let count = 0; count < 20; count += 1) publish(a)
       await vi.waitUntil(() => b.received.length === 20, { timeout: 10_000 })
-      return (write.mock.contexts as net.Socket[]).filter(isOfPair).length
+      return (write.mock.contexts as net.Socket[]).filter(belongsToPair).length
     }
     // The first bursts can coincide with the messages that build the mesh.
-    await expect.poll(writesOfBurst).toBe(1)
+    await expect.poll(countBurstWrites).toBe(1)
   })
 })
 
@@ -211,7 +211,7 @@ describe('a libp2p node', () => {
     vi.spyOn(AbortSignal, 'timeout').mockReturnValue(stall.signal)
     vi.advanceTimersByTime(60_000)
     stall.abort()
-    await pass(100)
+    await sleep(100)
 
     expect(connection.status).toBe('open')
   })
@@ -220,7 +220,7 @@ describe('a libp2p node', () => {
     const { a, b, connection: first } = await startPair()
     const second = await connect(a, b)
     // Identify finishes on the second connection.
-    await pass(200)
+    await sleep(200)
 
     first.abort(new Error('the link has failed'))
 
@@ -278,7 +278,7 @@ describe('a dial', () => {
     await expect.poll(() => peer.node.services.pubsub.getPeers().length).toBe(1)
 
     expect(timeout).toHaveBeenCalled()
-    expect(timeout.mock.calls.flat().filter((ms) => ms < limits.exchangeMs)).toEqual([])
+    expect(timeout.mock.calls.flat().filter((ms) => ms < limits.exchangeTimeoutMs)).toEqual([])
   })
 
   test('waits for a slow handshake', async () => {
@@ -297,7 +297,7 @@ describe('a dial', () => {
     const startedAt = performance.now()
 
     expect(await network.dial(addresses, peer.id, 300)).toBe(peer.id)
-    expect(performance.now() - startedAt).toBeLessThan(limits.stepMs / 2)
+    expect(performance.now() - startedAt).toBeLessThan(limits.stepTimeoutMs / 2)
     expect(connectSocket.mock.results[0]!.value).toMatchObject({ bytesWritten: 0 })
   })
 

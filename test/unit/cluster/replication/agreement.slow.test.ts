@@ -3,7 +3,7 @@ import type { Node } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
-import { allAlive } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
@@ -16,16 +16,16 @@ async function startServers(count: number, options = {}) {
     channels: [db, 'device_state'],
     ...options,
   })) as Servers
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return { cluster, servers }
 }
 
-const shownBy = (servers: readonly VirtualServer[], key: string): unknown[] =>
+const valuesOn = (servers: readonly VirtualServer[], key: string): unknown[] =>
   servers.map(({ node }) => node.get(db, key))
 
 /** Collects the values that a node shows, in their order. */
-const recordInto = (shown: unknown[]) => (node: Node) =>
-  node.addEventListener('change', ({ detail }) => shown.push(detail.after))
+const recordChangesInto = (observedValues: unknown[]) => (node: Node) =>
+  node.addEventListener('change', ({ detail }) => observedValues.push(detail.after))
 
 async function restartAs(server: VirtualServer, release: VirtualServer['release']): Promise<void> {
   await server.stop()
@@ -52,39 +52,39 @@ describe('the expiry time does not move (invariant 16)', () => {
     cluster.hub.resume(paused.name)
 
     await cluster.pass(1000)
-    expect(shownBy(servers, 'site/night')).toEqual([undefined, undefined, undefined])
+    expect(valuesOn(servers, 'site/night')).toEqual([undefined, undefined, undefined])
   })
 
   test('when a server boots with its clock a day ahead, which is corrected at once', async () => {
     const { cluster, servers } = await startServers(2)
-    const [author, early] = servers
+    const [author, clockAhead] = servers
     await author.node.set(db, 'site/night', 'on', { ttlMs: 8 * hourMs })
     await cluster.pass(1000)
     for (const server of servers) await server.stop()
 
-    early.clockOffsetMs = 24 * hourMs
-    for (const server of [early, author]) await server.start()
-    early.clockOffsetMs = 0
+    clockAhead.clockOffsetMs = 24 * hourMs
+    for (const server of [clockAhead, author]) await server.start()
+    clockAhead.clockOffsetMs = 0
 
     await cluster.pass(15_000)
-    expect(shownBy(servers, 'site/night')).toEqual(['on', 'on'])
+    expect(valuesOn(servers, 'site/night')).toEqual(['on', 'on'])
   })
 
   test('after a power cut in which one clock stood still', async () => {
     const { cluster, servers } = await startServers(2)
-    const [author, late] = servers
+    const [author, clockBehind] = servers
     await author.node.set(db, 'site/night', 'on', { ttlMs: hourMs })
     await cluster.pass(1000)
     for (const server of servers) server.kill({ power: true })
     await cluster.pass(2 * hourMs)
 
-    late.clockOffsetMs = -2 * hourMs
+    clockBehind.clockOffsetMs = -2 * hourMs
     for (const server of servers) await server.start()
     await cluster.pass(10_000)
-    late.clockOffsetMs = 0
+    clockBehind.clockOffsetMs = 0
 
     await cluster.pass(15_000)
-    expect(shownBy(servers, 'site/night')).toEqual([undefined, undefined])
+    expect(valuesOn(servers, 'site/night')).toEqual([undefined, undefined])
   })
 })
 
@@ -99,10 +99,10 @@ describe('a value that was replaced', () => {
     await b.stop()
     b.disk.clear()
 
-    const shown: unknown[] = []
-    await b.start({}, recordInto(shown))
+    const observedValues: unknown[] = []
+    await b.start({}, recordChangesInto(observedValues))
     await cluster.pass(10_000)
-    expect(shown).toEqual(['day'])
+    expect(observedValues).toEqual(['day'])
   })
 
   test.for([0, 10_000])(
@@ -123,13 +123,13 @@ describe('a value that was replaced', () => {
       await winner.node.unset(db, 'site/mode')
       await cluster.pass(1000)
       await setAndDelete(cluster, winner, deletionsMax * 1.01)
-      const shown: unknown[] = []
-      recordInto(shown)(winner.node)
+      const observedValues: unknown[] = []
+      recordChangesInto(observedValues)(winner.node)
       await loser.start()
 
       await cluster.pass(20_000)
-      expect(shown).not.toContain('older')
-      expect(shownBy(servers, 'site/mode')).toEqual([undefined, undefined, undefined])
+      expect(observedValues).not.toContain('older')
+      expect(valuesOn(servers, 'site/mode')).toEqual([undefined, undefined, undefined])
     },
   )
 })
@@ -147,7 +147,7 @@ describe('a cluster with release 0.4', () => {
       servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
     const before = bytesIn()
     await cluster.pass(minuteMs)
-    expect(shownBy(servers, 'call/11000')).toEqual(['again', 'again'])
+    expect(valuesOn(servers, 'call/11000')).toEqual(['again', 'again'])
     expect(bytesIn() - before).toBeLessThan(50_000)
   })
 })
@@ -192,15 +192,15 @@ describe('check', () => {
 describe('a data directory of another cluster', () => {
   test('causes a warning that counts its values and tombstones', async () => {
     const { cluster, servers } = await startServers(1, { cluster: 'test' })
-    const [tested] = servers
-    for (const key of ['a/1', 'a/2', 'a/3']) await tested.node.set(db, key, 'x')
-    await tested.node.unset(db, 'a/3')
-    await tested.stop()
+    const [testServer] = servers
+    for (const key of ['a/1', 'a/2', 'a/3']) await testServer.node.set(db, key, 'x')
+    await testServer.node.unset(db, 'a/3')
+    await testServer.stop()
 
     const warnings: string[] = []
     const log = { debug() {}, info() {}, error() {}, warn: (line: string) => warnings.push(line) }
-    Object.assign(tested.options, { cluster: 'office', log })
-    await tested.start()
+    Object.assign(testServer.options, { cluster: 'office', log })
+    await testServer.start()
     await cluster.pass(100)
     expect(warnings).toEqual([
       expect.stringMatching(/"test".* values \(2\) and deletions \(1\).* empty/),

@@ -5,22 +5,22 @@ import { describe, expect, test } from 'vitest'
 async function startSites(options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
   const channels = ['shared_db', 'device_state']
-  const line = cluster.hub.line(['server2'], options)
+  const wanLink = cluster.hub.line(['server2'], options)
   const [office] = (await cluster.add(1, { channels })) as [VirtualServer]
   const [branch] = (await cluster.add(1, { channels, peers: ['server1'] })) as [VirtualServer]
   await cluster.pass(15_000)
-  return { cluster, line, office, branch }
+  return { cluster, wanLink, office, branch }
 }
 
-const valuesOf = (count: number): [key: string, value: string][] =>
+const createValues = (count: number): [key: string, value: string][] =>
   Array.from({ length: count }, (_, index) => [
     `cidname/0171${5_000_000 + 17 * index}`,
     `Customer ${(index * 7919) % 100_000}`,
   ])
 
 /** Writes as an import does, and returns how long that took. */
-async function write({ cluster, node }: VirtualServer, values: readonly [string, string][]) {
-  const beganAt = cluster.clock.now()
+async function importValues({ cluster, node }: VirtualServer, values: readonly [string, string][]) {
+  const startedAt = cluster.clock.now()
   for (let first = 0; first < values.length; first += 500) {
     for (const [key, value] of values.slice(first, first + 500)) {
       void node.set('shared_db', key, value)
@@ -28,44 +28,47 @@ async function write({ cluster, node }: VirtualServer, values: readonly [string,
     await cluster.pass(5)
     await cluster.letRun(node.drain())
   }
-  return cluster.clock.now() - beganAt
+  return cluster.clock.now() - startedAt
 }
 
 describe('a bulk write over a WAN link', () => {
   test('sends 50,000 values compressed at 2 Mbit/s, and delays no lamp by 1 s', async () => {
-    const { cluster, line, office, branch } = await startSites({ kbitPerSecond: 2000, nat: true })
+    const { cluster, wanLink, office, branch } = await startSites({
+      kbitPerSecond: 2000,
+      nat: true,
+    })
     const { clock } = cluster
-    const unseen = new Map<string, number>()
-    let longestMs = 0
-    const ring = (): void => {
+    const pendingSince = new Map<string, number>()
+    let maxDelayMs = 0
+    const keepRinging = (): void => {
       const device = `PJSIP/${clock.now()}`
-      unseen.set(device, clock.now())
+      pendingSince.set(device, clock.now())
       void office.node.set('device_state', device, 'RINGING')
-      clock.after(200, ring)
+      clock.after(200, keepRinging)
     }
     branch.node.addEventListener('change', ({ detail: { key } }) => {
-      longestMs = Math.max(longestMs, clock.now() - (unseen.get(key) ?? Infinity))
-      unseen.delete(key)
+      maxDelayMs = Math.max(maxDelayMs, clock.now() - (pendingSince.get(key) ?? Infinity))
+      pendingSince.delete(key)
     })
-    ring()
+    keepRinging()
 
-    const values = valuesOf(50_000)
-    const bytesBefore = line.bytes
-    await write(office, values)
+    const values = createValues(50_000)
+    const bytesBefore = wanLink.bytes
+    await importValues(office, values)
     await cluster.pass(1000)
 
     expect(branch.node.list('shared_db')).toHaveLength(values.length)
-    expect(unseen.size).toBeLessThan(2)
-    expect(longestMs).toBeLessThan(1000)
-    expect(line.bytes - bytesBefore).toBeLessThan(values.join('\n').length)
+    expect(pendingSince.size).toBeLessThan(2)
+    expect(maxDelayMs).toBeLessThan(1000)
+    expect(wanLink.bytes - bytesBefore).toBeLessThan(values.join('\n').length)
   })
 
   test('waits only once for a neighbour whose link is down', async () => {
-    const { cluster, line, office, branch } = await startSites({ nat: true })
-    line.isOut = true
-    expect(await write(office, valuesOf(5000))).toBeLessThan(3500)
+    const { cluster, wanLink, office, branch } = await startSites({ nat: true })
+    wanLink.isOut = true
+    expect(await importValues(office, createValues(5000))).toBeLessThan(3500)
 
-    line.isOut = false
+    wanLink.isOut = false
     await cluster.pass(30_000)
     expect(branch.node.list('shared_db')).toHaveLength(5000)
   })

@@ -6,7 +6,7 @@ import { defineChannel, type NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
-import { allAlive, within } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
@@ -20,13 +20,13 @@ const dayMs = 86_400_000
 async function startThree(options: NodeOptions = {}): Promise<[VirtualCluster, ...Servers]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = (await cluster.add(3, { channels: [db, 'mwi', notes], ...options })) as Servers
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return [cluster, ...servers]
 }
 
-const shown = (servers: readonly VirtualServer[], channel = db): unknown[] =>
+const valuesOn = (servers: readonly VirtualServer[], channel = db): unknown[] =>
   servers.map(({ node }) => node.get(channel, 'CF/104'))
-const none = [undefined, undefined, undefined]
+const allUndefined = [undefined, undefined, undefined]
 
 describe('a deleted key stays deleted (invariant 12)', () => {
   test('when a server was off over a weekend', async () => {
@@ -38,7 +38,7 @@ describe('a deleted key stays deleted (invariant 12)', () => {
     await cluster.pass(3 * dayMs)
     await c.start()
     await cluster.pass(10_000)
-    expect(shown([a, b, c])).toEqual(none)
+    expect(valuesOn([a, b, c])).toEqual(allUndefined)
   })
 
   test('when a clock is two days ahead for 3 s while a server reboots', async () => {
@@ -52,14 +52,14 @@ describe('a deleted key stays deleted (invariant 12)', () => {
     a.clockOffsetMs = 0
     for (const server of [b, c]) await server.start()
     await cluster.pass(10_000)
-    expect(shown([a, b, c])).toEqual(none)
+    expect(valuesOn([a, b, c])).toEqual(allUndefined)
   })
 
   test('when a server missed 15,000 deletions, or starts from an old backup', async () => {
     const [cluster, a, b, c] = await startThree()
     const keys = Array.from({ length: 15_000 }, (_, number) => `CF/${number}`)
     for (const key of keys) void c.node.set(db, key, '0170')
-    await within(cluster, () => a.node.snapshot(db).size === keys.length, 10_000, 100)
+    await waitUntil(cluster, () => a.node.snapshot(db).size === keys.length, 10_000, 100)
     await c.stop()
     const backup = new Map(c.disk)
     for (const [index, key] of keys.entries()) {
@@ -88,7 +88,7 @@ describe('a lasting value survives (invariant 13)', () => {
     await cluster.pass(60_000)
     cluster.hub.heal()
     await cluster.pass(5000)
-    expect(shown([a, b, c])).toEqual(['for good', 'for good', 'for good'])
+    expect(valuesOn([a, b, c])).toEqual(['for good', 'for good', 'for good'])
   })
 
   test('the expiry of the value that it replaced, whose author boots first', async () => {
@@ -103,7 +103,7 @@ describe('a lasting value survives (invariant 13)', () => {
       await server.start()
     }
     await cluster.pass(5000)
-    expect(shown([a, b])).toEqual(['for good', 'for good'])
+    expect(valuesOn([a, b])).toEqual(['for good', 'for good'])
   })
 
   test('when all servers but one lose their disks', async () => {
@@ -116,7 +116,7 @@ describe('a lasting value survives (invariant 13)', () => {
       await server.start()
       await cluster.pass(10_000)
     }
-    expect(shown([a, b, c])).toEqual(['0170', '0170', '0170'])
+    expect(valuesOn([a, b, c])).toEqual(['0170', '0170', '0170'])
   })
 })
 
@@ -126,17 +126,17 @@ describe('a lasting value with a lifetime', () => {
     ['notes', 'restarts'],
   ])(
     'expires everywhere in %s, although its author %s (invariant 12)',
-    async ([channel = '', what]) => {
+    async ([channel = '', authorFate]) => {
       const [cluster, a, b, c] = await startThree()
       await a.node.set(channel, 'CF/104', 'brief', { ttlMs: 30_000 })
       await cluster.pass(1000)
       a.kill()
-      if (what === 'restarts') await a.start()
+      if (authorFate === 'restarts') await a.start()
       await cluster.pass(28_000)
-      expect(shown([b, c], channel)).toEqual(['brief', 'brief'])
+      expect(valuesOn([b, c], channel)).toEqual(['brief', 'brief'])
       const published = b.node.stats()['own_entries']
       await cluster.pass(1100)
-      expect([shown([b, c], channel), b.node.stats()['own_entries']]).toEqual([
+      expect([valuesOn([b, c], channel), b.node.stats()['own_entries']]).toEqual([
         [undefined, undefined],
         published,
       ])
@@ -147,7 +147,7 @@ describe('a lasting value with a lifetime', () => {
     const [cluster, a, b, c] = await startThree()
     ;[b.clockOffsetMs, c.clockOffsetMs] = [300_000, -300_000]
     await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
-    const endMs = cluster.clock.wallMs() + 30_000
+    const expiryWallMs = cluster.clock.wallMs() + 30_000
     await cluster.pass(10_000)
     a.kill()
     a.clockOffsetMs = 2 * dayMs
@@ -156,17 +156,17 @@ describe('a lasting value with a lifetime', () => {
     late!.clockOffsetMs = 600_000
     await cluster.pass(19_500)
     for (const { node, clockOffsetMs } of cluster.servers) {
-      const expiresAt = expect.closeTo(endMs + clockOffsetMs, -2.5)
+      const expiresAt = expect.closeTo(expiryWallMs + clockOffsetMs, -2.5)
       expect(node.list(db)).toEqual([{ key: 'CF/104', value: 'brief', expiresAt }])
       expect(node.explain(db, 'CF/104')).toMatchObject({ expiresAt, entries: [{ expiresAt }] })
     }
     await cluster.pass(1000)
-    expect(shown(cluster.servers)).toEqual([...none, undefined])
+    expect(valuesOn(cluster.servers)).toEqual([...allUndefined, undefined])
     // It stays hidden when a server restarts alone with a clock that was set back.
     for (const server of cluster.servers) server.kill()
     b.clockOffsetMs -= 20_000
     await b.start()
-    expect(shown([b])).toEqual([undefined])
+    expect(valuesOn([b])).toEqual([undefined])
   })
 
   test('is withdrawn by the next start of its author if it has a signal, even without persistence', async () => {
@@ -175,10 +175,10 @@ describe('a lasting value with a lifetime', () => {
     await cluster.pass(5000)
     a.kill()
     await cluster.pass(5000)
-    expect(shown([b, c], 'notes')).toEqual(['bound', 'bound'])
+    expect(valuesOn([b, c], 'notes')).toEqual(['bound', 'bound'])
     await a.start()
     await cluster.pass(3000)
-    expect(shown([a, b, c], 'notes')).toEqual(none)
+    expect(valuesOn([a, b, c], 'notes')).toEqual(allUndefined)
   })
 
   test('is withdrawn by the next start of its author if it has a signal and a time to live', async () => {
@@ -187,10 +187,10 @@ describe('a lasting value with a lifetime', () => {
     await cluster.pass(5000)
     a.kill()
     await cluster.pass(5000)
-    expect(shown([b, c])).toEqual(['bound', 'bound'])
+    expect(valuesOn([b, c])).toEqual(['bound', 'bound'])
     await a.start()
     await cluster.pass(3000)
-    expect(shown([a, b, c])).toEqual(none)
+    expect(valuesOn([a, b, c])).toEqual(allUndefined)
   })
 })
 
@@ -208,7 +208,7 @@ describe('the values of a departed server', () => {
       await first!.stop()
       const [second] = await cluster.add(1, options)
       await cluster.letRun(second!.node.settled())
-      expect(shown([second!], channel)).toEqual(['0170'])
+      expect(valuesOn([second!], channel)).toEqual(['0170'])
     },
   )
 
@@ -256,11 +256,12 @@ describe('a cluster with an earlier release', () => {
       await cluster.pass(20_000)
       expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
       expect(a.node.list('mwi')).toHaveLength(899)
-      const bytes = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
-      const before = bytes()
+      const bytesReceived = (): number =>
+        a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
+      const before = bytesReceived()
       await cluster.pass(60_000)
       // The values of the server that has left alone have 30 kB.
-      expect(bytes() - before).toBeLessThan(20_000)
+      expect(bytesReceived() - before).toBeLessThan(20_000)
     },
   )
 })

@@ -8,7 +8,7 @@ import {
   SyncResponse,
 } from '../../../../src/cluster/feed/messages.ts'
 import { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
-import { chain, emptyHash } from '../../../../src/cluster/feed/segment.ts'
+import { extendHashChain, emptyHash } from '../../../../src/cluster/feed/segment.ts'
 import { createIdentity } from '../../../../src/cluster/network/identity.ts'
 import { changeResponses, keepOnlyHeaders } from '../../../support/sync-faults.ts'
 
@@ -16,30 +16,30 @@ async function startPair() {
   const cluster = new VirtualCluster({ seed: 1 })
   const [node, faulty] = await cluster.add(2, { channels: ['shared_db'], identity: createIdentity })
   await cluster.pass(2000)
-  return { cluster, sound: node!, faulty: faulty! }
+  return { cluster, healthy: node!, faulty: faulty! }
 }
 
 describe('a gossip message', () => {
   test('is dropped if its author has signed a malformed update', async () => {
-    const { cluster, sound, faulty } = await startPair()
+    const { cluster, healthy, faulty } = await startPair()
     const author = createIdentity()
     const update = Uint8Array.of(255)
-    const hash = chain(emptyHash, chain(emptyHash, update))
+    const hash = extendHashChain(emptyHash, extendHashChain(emptyHash, update))
     const head = { ...new OwnFeed(author).commit(), length: 1, hash }
     const signature = author.sign(Head.encode(head))
 
     faulty.network.publish(GossipMessage.encode({ ...head, signature, updates: [update], view: 0 }))
     await cluster.pass(1000)
-    expect(sound.node.stats()['dropped_undecodable']).toBe(1)
+    expect(healthy.node.stats()['dropped_undecodable']).toBe(1)
   })
 
   test('is dropped if its peer ID contains no key', async () => {
-    const { cluster, sound, faulty } = await startPair()
+    const { cluster, healthy, faulty } = await startPair()
     const message = new OwnFeed(createIdentity()).commit()
 
     faulty.network.publish(GossipMessage.encode({ ...message, peer: 'no key', view: 0 }))
     await cluster.pass(1000)
-    expect(sound.node.stats()['dropped_signature']).toBe(1)
+    expect(healthy.node.stats()['dropped_signature']).toBe(1)
   })
 })
 
@@ -48,14 +48,14 @@ describe('a sync response', () => {
     ['empty', [], 'syncs_failed'],
     ['undecodable', [Uint8Array.of(255)], 'dropped_undecodable'],
   ] as const)('is counted if it is %s', async ([, parts, counter]) => {
-    const { cluster, sound } = await startPair()
-    changeResponses(sound, () => parts)
+    const { cluster, healthy } = await startPair()
+    changeResponses(healthy, () => parts)
     await cluster.pass(5000)
-    expect(sound.node.stats()[counter]).toBe(1)
+    expect(healthy.node.stats()[counter]).toBe(1)
   })
 
   test('loses only its malformed lasting values', async () => {
-    const { cluster, sound, faulty } = await startPair()
+    const { cluster, healthy, faulty } = await startPair()
     const version = { entity: faulty.node.entity, value: 'x', time: 1 }
     const versions = {
       'bad/null': null,
@@ -64,31 +64,31 @@ describe('a sync response', () => {
       'bad/key\n': version,
       'good/1': version,
     }
-    const items = Object.entries(versions).map(([key, each]) => ({
+    const items = Object.entries(versions).map(([key, malformedVersion]) => ({
       channel: 'shared_db',
       key,
-      entry: JSON.stringify(each),
+      entry: JSON.stringify(malformedVersion),
     }))
-    changeResponses(sound, ([header]) => [
+    changeResponses(healthy, ([header]) => [
       SyncResponse.encode({ ...SyncResponse.decode(header!), lastingParts: 1 }),
       LastingItems.encode(items),
     ])
 
     await cluster.pass(5000)
-    expect(sound.node.list('shared_db')).toEqual([{ key: 'good/1', value: 'x' }])
+    expect(healthy.node.list('shared_db')).toEqual([{ key: 'good/1', value: 'x' }])
   })
 })
 
 describe('a neighbour that announces updates and never delivers them', () => {
   test('causes no storm of syncs', async () => {
-    const { cluster, sound, faulty } = await startPair()
+    const { cluster, healthy, faulty } = await startPair()
     const publish = faulty.network.publish.bind(faulty.network)
     faulty.network.publish = (data) =>
       publish(GossipMessage.encode({ ...GossipMessage.decode(data), updates: [] }))
-    keepOnlyHeaders(sound)
+    keepOnlyHeaders(healthy)
     await faulty.node.set('shared_db', 'a/1', 'x')
 
     await cluster.pass(10_000)
-    expect(sound.node.stats()['syncs_completed']).toBeLessThan(50)
+    expect(healthy.node.stats()['syncs_completed']).toBeLessThan(50)
   })
 })

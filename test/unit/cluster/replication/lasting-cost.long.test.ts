@@ -7,16 +7,16 @@ import { runInNewContext } from 'node:vm'
 import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { deletionsMax } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
-import { allAlive, within } from '../../../support/virtual-wait.ts'
+import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
 const bytesIn = (servers: readonly VirtualServer[]): number =>
   servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
-const bytesOn = ({ disk }: VirtualServer): number => JSON.stringify([...disk]).length
+const diskBytesOf = ({ disk }: VirtualServer): number => JSON.stringify([...disk]).length
 
-async function fill(
+async function writeValues(
   cluster: VirtualCluster,
   { node }: VirtualServer,
   channel: string,
@@ -31,25 +31,25 @@ async function fill(
 
 describe('the sync of lasting values', () => {
   test('transfers one bucket of a few kB for one changed value among 100,000', async () => {
-    let checks = 0
+    let validations = 0
     const notes = defineChannel({
       name: 'notes',
-      value: (value): value is string => (checks += 1) > 0 && value !== 0,
+      value: (value): value is string => (validations += 1) > 0 && value !== 0,
       lasting: true,
     })
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = (await cluster.add(3, { channels: [notes] })) as Servers
-    await fill(cluster, c, 'notes', 100_000)
+    await writeValues(cluster, c, 'notes', 100_000)
     cluster.hub.partition([b.name])
     await c.node.set(notes, 'name/7', 'changed')
     await cluster.pass(100)
     await c.stop()
     await cluster.pass(10_000)
-    const [before, checksBefore] = [bytesIn([b]), checks]
+    const [before, validationsBefore] = [bytesIn([b]), validations]
     cluster.hub.heal()
-    await within(cluster, () => b.node.get(notes, 'name/7') === 'changed', 5000)
+    await waitUntil(cluster, () => b.node.get(notes, 'name/7') === 'changed', 5000)
     expect(bytesIn([b]) - before).toBeLessThan(8000)
-    expect(checks - checksBefore).toBeLessThan(100)
+    expect(validations - validationsBefore).toBeLessThan(100)
     expect(await cluster.letRun(a.node.check())).toMatchObject({
       members: expect.arrayContaining([expect.objectContaining({ verdict: 'agrees' })]),
     })
@@ -58,11 +58,11 @@ describe('the sync of lasting values', () => {
   test.for([0, 100])(
     'adds little traffic for the values of a departed server, at a round trip of %i ms',
     async (roundTripMs) => {
-      const traffic = async (count: number): Promise<number> => {
+      const measureTraffic = async (count: number): Promise<number> => {
         const cluster = new VirtualCluster({ seed: 1 })
         if (roundTripMs > 0) cluster.hub.line(['server2'], { roundTripMs })
         const [a, b, c] = (await cluster.add(3, { channels: [db], peers: ['server1'] })) as Servers
-        await fill(cluster, c, db, count)
+        await writeValues(cluster, c, db, count)
         await c.stop()
         const before = bytesIn([a, b])
         for (let change = 0; change < 3000; change += 1) {
@@ -71,7 +71,7 @@ describe('the sync of lasting values', () => {
         }
         return bytesIn([a, b]) - before
       }
-      expect(await traffic(20_000)).toBeLessThan(1.5 * (await traffic(0)))
+      expect(await measureTraffic(20_000)).toBeLessThan(1.5 * (await measureTraffic(0)))
     },
   )
 })
@@ -83,7 +83,7 @@ function heapBytes(): number {
   return process.memoryUsage().heapUsed
 }
 
-const names = Number(process.env['NAMES'] ?? 150_000)
+const keyCount = Number(process.env['NAMES'] ?? 150_000)
 
 describe('memory and disk (invariant 7)', () => {
   test('are freed of the old segment by a compaction', async () => {
@@ -106,19 +106,19 @@ describe('memory and disk (invariant 7)', () => {
     expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
   })
 
-  test(`stay flat while ${names} keys come and go`, { timeout: 30 * names }, async () => {
+  test(`stay flat while ${keyCount} keys come and go`, { timeout: 30 * keyCount }, async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [server] = (await cluster.add(1, { channels: [db] })) as Servers
     const sizes: (readonly [heap: number, disk: number])[] = []
-    for (let number = 1; number <= names; number += 1) {
+    for (let number = 1; number <= keyCount; number += 1) {
       void server.node.set(db, `call/${number}`, 'x')
       if (number > 100) void server.node.unset(db, `call/${number - 100}`)
       if (number % 500 === 0) await cluster.pass(100)
-      if (number !== 50_000 && number !== names) continue
+      if (number !== 50_000 && number !== keyCount) continue
       await cluster.pass(65_000)
-      sizes.push([heapBytes(), bytesOn(server)])
+      sizes.push([heapBytes(), diskBytesOf(server)])
     }
-    expect(server.disk.size).toBeLessThan(deletionsMax + 200)
+    expect(server.disk.size).toBeLessThan(defaultMaxTombstones + 200)
     expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(5e6)
     expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
   })
@@ -126,22 +126,22 @@ describe('memory and disk (invariant 7)', () => {
   test('grow by less than 100 bytes for each of 10,000 runs of another server', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
-    await allAlive(cluster)
-    for (let run = 0; run < 10_000; run += 1) {
+    await waitUntilAllAlive(cluster)
+    for (let incarnation = 0; incarnation < 10_000; incarnation += 1) {
       // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and
       // keeps the test quick.
-      if (run < 300) await writer.stop().then(() => writer.start())
-      else await writer.node.useEntity(entityIdOf(run))
+      if (incarnation < 300) await writer.stop().then(() => writer.start())
+      else await writer.node.useEntity(entityIdOf(incarnation))
       for (const value of ['first', 'second']) {
-        await writer.node.set(db, 'desk/1', `${value} ${run}`)
+        await writer.node.set(db, 'desk/1', `${value} ${incarnation}`)
       }
-      if (run % 20 === 0) await cluster.pass(100)
+      if (incarnation % 20 === 0) await cluster.pass(100)
     }
     await cluster.pass(10_000)
     expect(reader.node.get(db, 'desk/1')).toBe('second 9999')
     expect([...reader.disk.keys()].filter((name) => name.startsWith('retired/'))).toHaveLength(
       10_000,
     )
-    expect(bytesOn(reader)).toBeLessThan(100 * 10_000)
+    expect(diskBytesOf(reader)).toBeLessThan(100 * 10_000)
   })
 })

@@ -1,20 +1,20 @@
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { allAlive, within } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
-const night = 'Custom:night'
+const nightDevice = 'Custom:night'
 const mailbox = '200@default'
 
 async function createCluster(size: number): Promise<[VirtualCluster, ...VirtualServer[]]> {
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(size, { latestDevices: ['Custom:night*'] })
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   return [cluster, ...cluster.servers]
 }
 
-const nightOf = ({ node }: VirtualServer): unknown => node.get('device_state', night)
-const messagesOf = ({ node }: VirtualServer): unknown => node.get('mwi', mailbox)?.newMessages
-const counts = (newMessages: number): { newMessages: number; oldMessages: number } => ({
+const nightStateOn = ({ node }: VirtualServer): unknown => node.get('device_state', nightDevice)
+const newMessagesOn = ({ node }: VirtualServer): unknown => node.get('mwi', mailbox)?.newMessages
+const mailboxCounts = (newMessages: number): { newMessages: number; oldMessages: number } => ({
   newMessages,
   oldMessages: 0,
 })
@@ -22,8 +22,8 @@ const counts = (newMessages: number): { newMessages: number; oldMessages: number
 describe('a lasting value', () => {
   test('outlives its author without flicker, also for new servers', async () => {
     const [cluster, a, b, c] = await createCluster(3)
-    void a!.node.set('device_state', night, 'INUSE')
-    void a!.node.set('mwi', mailbox, counts(2))
+    void a!.node.set('device_state', nightDevice, 'INUSE')
+    void a!.node.set('mwi', mailbox, mailboxCounts(2))
     await cluster.pass(1000)
     const changes: unknown[] = []
     for (const { node } of [b!, c!]) {
@@ -34,84 +34,84 @@ describe('a lasting value', () => {
     const [d] = await cluster.add(1, { latestDevices: ['Custom:night*'] })
     await cluster.pass(3000)
     for (const server of [b!, c!, d!]) {
-      expect([nightOf(server), messagesOf(server)]).toEqual(['INUSE', 2])
+      expect([nightStateOn(server), newMessagesOn(server)]).toEqual(['INUSE', 2])
     }
     expect(changes).toEqual([])
     // Also in the lists of a server that never met the dead one.
     expect([...d!.node.entries('mwi')]).toEqual([
-      expect.objectContaining({ entity: entityIdOf(1), value: counts(2), status: 'dead' }),
+      expect.objectContaining({ entity: entityIdOf(1), value: mailboxCounts(2), status: 'dead' }),
     ])
     expect(d!.node.explain('mwi', mailbox).entries).toEqual([...d!.node.entries('mwi')])
-    void c!.node.set('device_state', night, 'NOT_INUSE')
-    void c!.node.set('mwi', mailbox, counts(0))
+    void c!.node.set('device_state', nightDevice, 'NOT_INUSE')
+    void c!.node.set('mwi', mailbox, mailboxCounts(0))
     await cluster.pass(3000)
     await a!.start()
     await cluster.pass(10_000)
     for (const server of cluster.servers) {
-      expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
+      expect([nightStateOn(server), newMessagesOn(server)]).toEqual(['NOT_INUSE', 0])
     }
   })
 
   test.each([0, 600_000, -600_000])(
     'is replaced by a later write behind a partition, with a clock offset of %i ms',
-    async (offset) => {
+    async (offsetMs) => {
       const [cluster, a, b, c] = await createCluster(3)
-      a!.clockOffsetMs = offset
-      void a!.node.set('device_state', night, 'INUSE')
-      void a!.node.set('mwi', mailbox, counts(1))
+      a!.clockOffsetMs = offsetMs
+      void a!.node.set('device_state', nightDevice, 'INUSE')
+      void a!.node.set('mwi', mailbox, mailboxCounts(1))
       await cluster.pass(1000)
       cluster.hub.partition(['server1'])
       await cluster.pass(15_000)
-      void b!.node.set('device_state', night, 'NOT_INUSE')
-      void b!.node.set('mwi', mailbox, counts(0))
+      void b!.node.set('device_state', nightDevice, 'NOT_INUSE')
+      void b!.node.set('mwi', mailbox, mailboxCounts(0))
       await cluster.pass(1000)
       cluster.hub.heal()
       await cluster.pass(15_000)
       for (const server of [a!, b!, c!]) {
-        expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
+        expect([nightStateOn(server), newMessagesOn(server)]).toEqual(['NOT_INUSE', 0])
       }
     },
   )
 
   test('survives a restart of the whole cluster, even if its author never returns', async () => {
     const [cluster, a, b, c] = await createCluster(3)
-    void b!.node.set('device_state', night, 'INUSE')
+    void b!.node.set('device_state', nightDevice, 'INUSE')
     await cluster.pass(100)
-    void a!.node.set('device_state', night, 'NOT_INUSE')
-    void a!.node.set('mwi', mailbox, counts(3))
+    void a!.node.set('device_state', nightDevice, 'NOT_INUSE')
+    void a!.node.set('mwi', mailbox, mailboxCounts(3))
     await cluster.pass(1000)
     for (const server of [a!, b!, c!]) server.kill({ power: true })
     await cluster.pass(60_000)
     await b!.start()
-    expect([nightOf(b!), messagesOf(b!)]).toEqual(['NOT_INUSE', 3])
+    expect([nightStateOn(b!), newMessagesOn(b!)]).toEqual(['NOT_INUSE', 3])
     await c!.start()
     await cluster.pass(20_000)
     for (const server of [b!, c!]) {
-      expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 3])
+      expect([nightStateOn(server), newMessagesOn(server)]).toEqual(['NOT_INUSE', 3])
     }
   })
 
   test('stays deleted when its author returns', async () => {
     const [cluster, a, b, c] = await createCluster(3)
-    void a!.node.set('device_state', night, 'INUSE')
+    void a!.node.set('device_state', nightDevice, 'INUSE')
     await cluster.pass(1000)
     a!.kill()
     await cluster.pass(10_000)
-    expect(await b!.node.unset('device_state', night)).toBe(true)
-    expect(await b!.node.unset('device_state', night)).toBe(false)
+    expect(await b!.node.unset('device_state', nightDevice)).toBe(true)
+    expect(await b!.node.unset('device_state', nightDevice)).toBe(false)
     await cluster.pass(1000)
-    expect([nightOf(b!), nightOf(c!)]).toEqual([undefined, undefined])
+    expect([nightStateOn(b!), nightStateOn(c!)]).toEqual([undefined, undefined])
     await a!.start()
     await cluster.pass(10_000)
     for (const server of [a!, b!, c!]) {
-      expect(nightOf(server)).toBeUndefined()
+      expect(nightStateOn(server)).toBeUndefined()
       expect(server.node.list('device_state')).toEqual([])
     }
     // After a minute, only the record of the deletion is left.
     await cluster.pass(62_000)
     for (const { node, disk } of [a!, b!, c!]) {
       const records = [...disk].flatMap(([name, record]) =>
-        name.includes(night) ? [(record as unknown[])[0]] : [],
+        name.includes(nightDevice) ? [(record as unknown[])[0]] : [],
       )
       expect([node.stats()['own_entries'], records]).toEqual([0, [null]])
     }
@@ -121,32 +121,32 @@ describe('a lasting value', () => {
     const [cluster, a, b, c, d] = await createCluster(4)
     cluster.hub.partition(['server1', 'server2'], ['server3', 'server4'])
     await cluster.pass(10_000)
-    void a!.node.set('mwi', mailbox, counts(1))
+    void a!.node.set('mwi', mailbox, mailboxCounts(1))
     await cluster.pass(1000)
     a!.kill()
     await cluster.pass(60_000)
-    expect([b!, c!, d!].map(messagesOf)).toEqual([1, undefined, undefined])
+    expect([b!, c!, d!].map(newMessagesOn)).toEqual([1, undefined, undefined])
     cluster.hub.heal()
     // The last server is connected with one of the others only.
     cluster.hub.cut('server2', 'server4')
-    await within(cluster, () => messagesOf(c!) === 1, 15_000)
-    await within(cluster, () => messagesOf(d!) === 1, 200)
+    await waitUntil(cluster, () => newMessagesOn(c!) === 1, 15_000)
+    await waitUntil(cluster, () => newMessagesOn(d!) === 1, 200)
   })
 
   test('reaches all servers if only one got it before its author died', async () => {
     const [cluster, a, ...others] = await createCluster(8)
     await cluster.pass(20_000)
     for (const { name } of others.slice(1)) cluster.hub.cut('server1', name)
-    void a!.node.set('device_state', night, 'INUSE')
+    void a!.node.set('device_state', nightDevice, 'INUSE')
     await cluster.pass(20)
     a!.kill({ power: true })
-    expect(others.filter((server) => nightOf(server) === 'INUSE')).toHaveLength(1)
-    await within(cluster, () => others.every((server) => nightOf(server) === 'INUSE'), 4000)
+    expect(others.filter((server) => nightStateOn(server) === 'INUSE')).toHaveLength(1)
+    await waitUntil(cluster, () => others.every((server) => nightStateOn(server) === 'INUSE'), 4000)
   })
 
   test('is persisted again by an author that lost its disk', async () => {
     const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', night, 'INUSE')
+    void a!.node.set('device_state', nightDevice, 'INUSE')
     await cluster.pass(1000)
     a!.kill()
     await cluster.pass(5000)
@@ -155,7 +155,7 @@ describe('a lasting value', () => {
     await cluster.pass(5000)
     for (const server of [a!, b!]) server.kill()
     await a!.start()
-    expect(nightOf(a!)).toBe('INUSE')
+    expect(nightStateOn(a!)).toBe('INUSE')
   })
 
   test('causes no more traffic after many keys were deleted across a partition (invariant 7)', async () => {
@@ -163,17 +163,17 @@ describe('a lasting value', () => {
     cluster.hub.partition(['server1'])
     for (let number = 0; number < 8000; number += 1) {
       for (const { name, node } of servers) {
-        void node.set('mwi', `${number}@${name}`, counts(1))
+        void node.set('mwi', `${number}@${name}`, mailboxCounts(1))
         void node.unset('mwi', `${number}@${name}`)
       }
       if (number % 100 === 0) await cluster.pass(100)
     }
     cluster.hub.heal()
     await cluster.pass(30_000)
-    const bytes = (): number => servers[0]!.node.stats()['bytes_in']!
-    const before = bytes()
+    const bytesReceived = (): number => servers[0]!.node.stats()['bytes_in']!
+    const before = bytesReceived()
     await cluster.pass(20_000)
-    expect(bytes() - before).toBeLessThan(20_000)
+    expect(bytesReceived() - before).toBeLessThan(20_000)
     for (const { node, disk } of servers) {
       expect(node.list('mwi')).toEqual([])
       expect(disk.size).toBeLessThan(10_100)
@@ -183,15 +183,17 @@ describe('a lasting value', () => {
   test('converges when an author that lost its disk reuses its timestamp', async () => {
     const [cluster, a, b] = await createCluster(2)
     // The first report of an Asterisk has this time.
-    void a!.node.set('device_state', night, 'NOT_INUSE', { time: 0 })
+    void a!.node.set('device_state', nightDevice, 'NOT_INUSE', { time: 0 })
     await cluster.pass(1000)
     a!.kill()
     a!.disk.clear()
-    await a!.start({ prepare: () => a!.node.set('device_state', night, 'INUSE', { time: 0 }) })
+    await a!.start({
+      prepare: () => a!.node.set('device_state', nightDevice, 'INUSE', { time: 0 }),
+    })
     await cluster.pass(15_000)
-    expect([a!, b!].map(nightOf)).toEqual(['NOT_INUSE', 'NOT_INUSE'])
+    expect([a!, b!].map(nightStateOn)).toEqual(['NOT_INUSE', 'NOT_INUSE'])
     for (const server of [a!, b!]) server.kill()
     await a!.start()
-    expect(nightOf(a!)).toBe('NOT_INUSE')
+    expect(nightStateOn(a!)).toBe('NOT_INUSE')
   })
 })

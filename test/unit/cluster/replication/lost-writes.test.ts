@@ -3,12 +3,12 @@ import type { NodeOptions, StopOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { every, silentLog } from '../../../../src/cluster/environment.ts'
-import { allAlive } from '../../../support/virtual-wait.ts'
+import { waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 const db = 'shared_db'
 const channels = [db, 'device_state', 'mwi']
-const numbers = (length: number): number[] => Array.from({ length }, (_, number) => number)
-const sizeOn = ({ node }: VirtualServer): number => node.snapshot(db).size
+const range = (length: number): number[] => Array.from({ length }, (_, number) => number)
+const valueCountOn = ({ node }: VirtualServer): number => node.snapshot(db).size
 
 /** server1 is the head office, and server2 a branch. */
 async function startSites(options: NodeOptions = {}) {
@@ -16,7 +16,7 @@ async function startSites(options: NodeOptions = {}) {
   cluster.hub.line(['server2'], { roundTripMs: 80, kbitPerSecond: 2000, nat: true })
   const [office] = await cluster.add(1, { channels, ...options })
   const [branch] = await cluster.add(1, { channels, peers: ['server1'], ...options })
-  await allAlive(cluster)
+  await waitUntilAllAlive(cluster)
   await cluster.pass(5000)
   return { cluster, office: office!, branch: branch! }
 }
@@ -24,7 +24,7 @@ async function startSites(options: NodeOptions = {}) {
 /** A node without a data directory. */
 async function startJob(cluster: VirtualCluster, options: NodeOptions = {}) {
   const warnings: string[] = []
-  const log = { ...silentLog, warn: (line: string) => void warnings.push(line) }
+  const log = { ...silentLog, warn: (wanLink: string) => void warnings.push(wanLink) }
   const [job] = await cluster.add(1, {
     channels,
     storage: undefined,
@@ -35,16 +35,20 @@ async function startJob(cluster: VirtualCluster, options: NodeOptions = {}) {
   return { job: job!, warnings }
 }
 
-async function write({ node }: VirtualServer, count: number, signal?: AbortSignal): Promise<void> {
-  for (const number of numbers(count)) {
+async function writeValues(
+  { node }: VirtualServer,
+  count: number,
+  signal?: AbortSignal,
+): Promise<void> {
+  for (const number of range(count)) {
     await node.set(db, `cidname/${number}`, 'Ann Example', { signal })
   }
 }
 
-async function stopMs(server: VirtualServer, options?: StopOptions): Promise<number> {
-  const beganAt = server.cluster.clock.now()
+async function measureStopMs(server: VirtualServer, options?: StopOptions): Promise<number> {
+  const startedAt = server.cluster.clock.now()
   await server.stop(options)
-  return server.cluster.clock.now() - beganAt
+  return server.cluster.clock.now() - startedAt
 }
 
 describe('invariant 8: a clean stop with default options', () => {
@@ -57,10 +61,10 @@ describe('invariant 8: a clean stop with default options', () => {
       await cluster.letRun(job.node.settled())
       await cluster.pass(3000)
 
-      await write(job, 1000)
+      await writeValues(job, 1000)
       await job.stop()
       await cluster.pass(6000)
-      expect([sizeOn(office), sizeOn(branch), warnings]).toEqual([1000, 1000, []])
+      expect([valueCountOn(office), valueCountOn(branch), warnings]).toEqual([1000, 1000, []])
     },
   )
 
@@ -69,31 +73,31 @@ describe('invariant 8: a clean stop with default options', () => {
     cluster.hub.line(['server3'])
     const { job } = await startJob(cluster, { peers: ['server1'] })
 
-    await write(job, 10)
+    await writeValues(job, 10)
     await job.stop()
-    expect(sizeOn(office)).toBe(10)
+    expect(valueCountOn(office)).toBe(10)
   })
 
   test('withdraws 1,000 values that were set with a signal', async () => {
     const { cluster, office, branch } = await startSites()
     const { job } = await startJob(cluster)
-    await write(job, 1000, new AbortController().signal)
-    await cluster.waitFor(() => sizeOn(branch) === 1000)
+    await writeValues(job, 1000, new AbortController().signal)
+    await cluster.waitFor(() => valueCountOn(branch) === 1000)
 
     await job.stop()
     await cluster.pass(6000)
-    expect([sizeOn(office), sizeOn(branch)]).toEqual([0, 0])
+    expect([valueCountOn(office), valueCountOn(branch)]).toEqual([0, 0])
   })
 
   test('warns with the number of writes that it cannot hand over', async () => {
     const { cluster } = await startSites()
-    const line = cluster.hub.line(['server3'])
+    const wanLink = cluster.hub.line(['server3'])
     const { job, warnings } = await startJob(cluster, { peers: ['server1'] })
-    await write(job, 100)
+    await writeValues(job, 100)
     await cluster.letRun(job.node.settled())
 
-    line.isOut = true
-    await write(job, 7)
+    wanLink.isOut = true
+    await writeValues(job, 7)
     await job.stop()
     expect(warnings).toEqual([expect.stringMatching(/stops with 7 writes .* may be lost/)])
   })
@@ -101,22 +105,22 @@ describe('invariant 8: a clean stop with default options', () => {
   test('warns if all servers left before a job wrote', async () => {
     const { cluster, office, branch } = await startSites()
     const { job, warnings } = await startJob(cluster)
-    await allAlive(cluster)
+    await waitUntilAllAlive(cluster)
     for (const server of [branch, office]) {
       await server.stop()
       await cluster.pass(500)
     }
 
-    await write(job, 3)
+    await writeValues(job, 3)
     await job.stop()
     expect(warnings.join()).toContain('stops with 3 writes')
   })
 
   test('delivers across a WAN link in a test that does not advance the clock', async () => {
     const { office, branch } = await startSites()
-    await write(branch, 1000)
+    await writeValues(branch, 1000)
     await branch.node.stop()
-    expect([branch.node.status, sizeOn(office)]).toEqual(['stopped', 1000])
+    expect([branch.node.status, valueCountOn(office)]).toEqual(['stopped', 1000])
   })
 
   test('repeats a write that gossip has lost on a LAN', async () => {
@@ -125,11 +129,11 @@ describe('invariant 8: a clean stop with default options', () => {
     await cluster.letRun(job.node.settled())
 
     cluster.hub.loss = 1
-    await write(job, 1)
+    await writeValues(job, 1)
     await cluster.pass(50)
     cluster.hub.loss = 0
     await job.stop()
-    expect([sizeOn(office), warnings]).toEqual([1, []])
+    expect([valueCountOn(office), warnings]).toEqual([1, []])
   })
 
   test('warns at once if discovery has not found a server yet', async () => {
@@ -138,8 +142,8 @@ describe('invariant 8: a clean stop with default options', () => {
     cluster.hub.line(['server3'])
     const { job, warnings } = await startJob(cluster)
 
-    await write(job, 1)
-    expect(await stopMs(job)).toBeLessThan(3)
+    await writeValues(job, 1)
+    expect(await measureStopMs(job)).toBeLessThan(3)
     expect(warnings).toEqual([expect.stringMatching(/1 write .* await settled\(\) before stop/)])
   })
 
@@ -149,24 +153,24 @@ describe('invariant 8: a clean stop with default options', () => {
     await cluster.pass(5000)
 
     cluster.hub.pause('server2')
-    await write(job, 1000)
-    expect(await stopMs(job)).toBeLessThan(200)
+    await writeValues(job, 1000)
+    expect(await measureStopMs(job)).toBeLessThan(200)
   })
 
   test('takes no time if its lasting writes are confirmed', async () => {
     const { cluster, branch } = await startSites()
-    await write(branch, 1000)
+    await writeValues(branch, 1000)
     await cluster.pass(10_000)
 
     await branch.node.set('device_state', 'PJSIP/100', 'INUSE')
-    expect(await stopMs(branch)).toBeLessThan(3)
+    expect(await measureStopMs(branch)).toBeLessThan(3)
   })
 
   test('takes no time and does not warn on the only node', async () => {
     const { job, warnings } = await startJob(new VirtualCluster({ seed: 1 }))
     await job.cluster.letRun(job.node.settled())
-    await write(job, 10)
-    expect(await stopMs(job)).toBeLessThan(3)
+    await writeValues(job, 10)
+    expect(await measureStopMs(job)).toBeLessThan(3)
     expect(warnings).toEqual([])
   })
 })
@@ -178,7 +182,7 @@ describe('a job with more entries than the server accepts', () => {
     const [server] = await cluster.add(1, { channels, entriesMax: 100 })
     const { job, warnings } = await startJob(cluster, { peers: ['server1'] })
     await cluster.letRun(job.node.settled())
-    await write(job, 1000)
+    await writeValues(job, 1000)
     return { cluster, server: server!, job, warnings }
   }
 
@@ -214,7 +218,7 @@ describe('a stop with handOverMs', () => {
     every(cluster.clock, 100, () => void branch.node.set(db, keyOf((count += 1)), String(count)))
     await cluster.pass(1000)
 
-    expect(await stopMs(office, { handOverMs: 3000 })).toBeLessThan(1000)
+    expect(await measureStopMs(office, { handOverMs: 3000 })).toBeLessThan(1000)
   })
 
   test('waits for the values of a departed author while the peer keeps writing', async () => {
@@ -222,7 +226,7 @@ describe('a stop with handOverMs', () => {
     cluster.hub.partition(['server2'])
     const { job } = await startJob(cluster)
     cluster.hub.cut('server2', 'server3')
-    await write(job, 500)
+    await writeValues(job, 500)
     await cluster.pass(1000)
     await job.stop()
     await cluster.pass(30_000)
@@ -278,24 +282,24 @@ describe('a time in nanoseconds', () => {
 describe('entries_max', () => {
   test('counts the lasting values of nodes that have left', async () => {
     const { cluster, office } = await startSites({ entriesMax: 100 })
-    for (const turn of numbers(4)) {
+    for (const turn of range(4)) {
       const { job } = await startJob(cluster, { entriesMax: 100 })
       await cluster.letRun(job.node.settled())
       await Promise.allSettled(
-        numbers(80).map((number) => job.node.set(db, `${turn}/${number}`, 'x')),
+        range(80).map((number) => job.node.set(db, `${turn}/${number}`, 'x')),
       )
       await job.stop()
       await cluster.pass(1000)
     }
 
-    expect(sizeOn(office)).toBe(100)
+    expect(valueCountOn(office)).toBe(100)
     expect(office.node.members()[0]!.alarmDetails).toMatchObject([{ kind: 'entry-limit' }])
   })
 
   test('opens a store above the limit whole, and keeps its lamps working', async () => {
     const { cluster, office, branch } = await startSites()
     const { job } = await startJob(cluster)
-    await write(job, 320)
+    await writeValues(job, 320)
     await cluster.pass(3000)
     await job.stop()
     await office.stop()
@@ -303,7 +307,7 @@ describe('entries_max', () => {
     await office.start()
 
     const { node } = office
-    expect(sizeOn(office)).toBe(320)
+    expect(valueCountOn(office)).toBe(320)
     await expect(node.set(db, 'cidname/new', 'x')).rejects.toMatchObject({ code: 'limit-reached' })
     await node.set(db, 'cidname/1', 'Bob')
     await node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })

@@ -6,7 +6,7 @@ const channels = ['shared_db', 'device_state']
 const valueCount = 10_000
 
 /** Imports, and changes a lamp in each step. Returns the longest time that a lamp took. */
-async function longestLampMs(
+async function measureMaxStateDelayMs(
   { cluster, node }: VirtualServer,
   watcher: VirtualServer,
 ): Promise<number> {
@@ -53,7 +53,7 @@ describe('drain()', () => {
     cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond: 2000 })
     const [office, branch] = await cluster.add(2, { channels, peers: ['server1'] })
 
-    expect(await longestLampMs(office!, branch!)).toBeLessThan(1000)
+    expect(await measureMaxStateDelayMs(office!, branch!)).toBeLessThan(1000)
   })
 
   test('keeps lamps within a second for a branch behind a relay at 512 kbit/s', async () => {
@@ -62,7 +62,7 @@ describe('drain()', () => {
     cluster.hub.firewall('server3', 'server2')
     const [, importer, branch] = await cluster.add(3, { channels, peers: ['server1'] })
 
-    expect(await longestLampMs(importer!, branch!)).toBeLessThan(1000)
+    expect(await measureMaxStateDelayMs(importer!, branch!)).toBeLessThan(1000)
   })
 
   test.for([0, 1, 3])(

@@ -42,20 +42,20 @@ describe('a value that has expired while its server was down', () => {
     b.clockOffsetMs = -86_400_000
     await cluster.pass(70_000)
 
-    const shown: unknown[] = []
+    const observedValues: unknown[] = []
     await a.start({}, (node) =>
-      node.addEventListener('change', ({ detail }) => shown.push(detail.after)),
+      node.addEventListener('change', ({ detail }) => observedValues.push(detail.after)),
     )
     await cluster.pass(5000)
-    expect(shown).toEqual([])
+    expect(observedValues).toEqual([])
   })
 
   test('does not count against entriesMax', async () => {
     const { cluster, a } = await startTwo({ entriesMax: 100 })
-    for (let run = 0; run < 12; run += 1) {
+    for (let incarnation = 0; incarnation < 12; incarnation += 1) {
       await restartAll(cluster, 70_000)
       for (let number = 0; number < 10; number += 1) {
-        await a.node.set(db, `visitor/${run}-${number}`, 'lobby', { ttlMs: 60_000 })
+        await a.node.set(db, `visitor/${incarnation}-${number}`, 'lobby', { ttlMs: 60_000 })
       }
     }
     expect(a.node.list(db)).toHaveLength(10)
@@ -133,14 +133,14 @@ describe('a deletion', () => {
 
   test('by a signal that is aborted behind a partition spares a later write (invariant 13)', async () => {
     const { cluster, a, b } = await startTwo()
-    const binding = new AbortController()
-    await a.node.set(db, 'CF/104', 'bound', { signal: binding.signal })
+    const controller = new AbortController()
+    await a.node.set(db, 'CF/104', 'bound', { signal: controller.signal })
     await cluster.pass(1000)
 
     cluster.hub.partition([b.name])
     await b.node.set(db, 'CF/104', 'later')
     await cluster.pass(1000)
-    binding.abort()
+    controller.abort()
     cluster.hub.heal()
     await cluster.pass(10_000)
 
@@ -154,13 +154,13 @@ describe('own()', () => {
     const [server] = await cluster.add(1, { channels: ['shared_db'] })
     await server!.node.set('shared_db', 'desk/100', 'Ann', { ttlMs: 3_600_000 })
 
-    for (const [offsetMs, own] of [
+    for (const [offsetMs, ownValue] of [
       [86_400_000, undefined],
       [0, 'Ann'],
     ] as const) {
       server!.clockOffsetMs = offsetMs
       await cluster.pass(15_000)
-      expect(server!.node.own('shared_db', 'desk/100')).toBe(own)
+      expect(server!.node.own('shared_db', 'desk/100')).toBe(ownValue)
     }
   })
 })

@@ -2,39 +2,39 @@
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { SyncResponse } from '../../../../src/cluster/feed/messages.ts'
-import { changeResponses, cutOffSync } from '../../../support/sync-faults.ts'
+import { changeResponses, interruptSync } from '../../../support/sync-faults.ts'
 
 const db = 'shared_db'
 const options = { channels: [db], peers: ['server1'] }
 /** The interval of periodic syncs. */
-const periodMs = 5000
+const syncIntervalMs = 5000
 
-const bytesInto = ({ network }: VirtualServer): number => network.stats()['bytes_in']!
+const bytesReceivedBy = ({ network }: VirtualServer): number => network.stats()['bytes_in']!
 const hasOrphan = ({ node }: VirtualServer): boolean => node.snapshot(db).has('orphan/1')
 
-function write({ node }: VirtualServer, first: number, count: number): void {
+function writeValues({ node }: VirtualServer, first: number, count: number): void {
   for (let number = first; number < first + count; number += 1) {
     void node.set(db, `cidname/0171${5_000_000 + 17 * number}`, `Customer ${number * 7919}`)
   }
 }
 
 /** Returns the bytes that each side has received. The nodes take the link for a LAN. */
-async function importAt(kbitPerSecond: number) {
+async function measureImportTraffic(kbitPerSecond: number) {
   const valueCount = 15_000
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond })
   const [office, branch] = await cluster.add(2, options)
-  await cluster.pass(3 * periodMs - 1000)
+  await cluster.pass(3 * syncIntervalMs - 1000)
 
   for (let first = 0; first < valueCount; first += 500) {
-    write(office!, first, 500)
+    writeValues(office!, first, 500)
     await cluster.pass(5)
     await cluster.letRun(office!.node.drain())
   }
-  await cluster.pass(2 * periodMs)
+  await cluster.pass(2 * syncIntervalMs)
 
   expect(branch!.node.snapshot(db).size).toBe(valueCount)
-  return { office: bytesInto(office!), branch: bytesInto(branch!) }
+  return { office: bytesReceivedBy(office!), branch: bytesReceivedBy(branch!) }
 }
 
 /** Changes the header of each response that the server reads. */
@@ -62,7 +62,7 @@ async function startWithHiddenDifference() {
   for (const server of [office!, branch!]) {
     changeHeaders(server, (header) => (isHidden ? { ...header, groups: [] } : header))
   }
-  await cluster.pass(3 * periodMs)
+  await cluster.pass(3 * syncIntervalMs)
 
   function reveal(): void {
     expect(hasOrphan(branch!)).toBe(false)
@@ -81,14 +81,14 @@ function keepWriting(server: VirtualServer, count: number, step = 0): void {
 
 describe('an import across a narrow link', () => {
   test('sends no values back to their author', async () => {
-    const narrow = await importAt(2000)
+    const narrow = await measureImportTraffic(2000)
 
     expect(narrow.office / narrow.branch).toBeLessThan(0.01)
   })
 
   test('takes hardly more bytes than across a fast link', async () => {
-    const narrow = await importAt(2000)
-    const fast = await importAt(1_000_000)
+    const narrow = await measureImportTraffic(2000)
+    const fast = await measureImportTraffic(1_000_000)
 
     expect(narrow.branch / fast.branch).toBeLessThan(1.05)
   })
@@ -99,7 +99,7 @@ describe('invariant 1: a real difference is repaired', () => {
     const { cluster, branch, reveal } = await startWithHiddenDifference()
 
     reveal()
-    await cluster.pass(periodMs + 1000)
+    await cluster.pass(syncIntervalMs + 1000)
     expect(hasOrphan(branch)).toBe(true)
   })
 
@@ -107,47 +107,50 @@ describe('invariant 1: a real difference is repaired', () => {
     const { cluster, office, branch, reveal } = await startWithHiddenDifference()
     keepWriting(office, 2)
     keepWriting(branch, 2)
-    await cluster.pass(periodMs)
+    await cluster.pass(syncIntervalMs)
 
     reveal()
-    await cluster.pass(3 * periodMs + 1000)
+    await cluster.pass(3 * syncIntervalMs + 1000)
     expect(hasOrphan(branch)).toBe(true)
   })
 
   test('within about a minute if no group ever differs in the same way twice', async () => {
     const { cluster, office, branch, reveal } = await startWithHiddenDifference()
     // The checksums look like this when thousands of writes are always in flight.
-    const randomSum = (): number => Math.floor(cluster.random() * 2 ** 32)
+    const randomChecksum = (): number => Math.floor(cluster.random() * 2 ** 32)
     for (const server of [office, branch]) {
       keepWriting(server, 2)
       changeHeaders(server, (header) => ({
         ...header,
-        groups: header.groups!.map((each) => ({ ...each, sums: each.sums.map(randomSum) })),
+        groups: header.groups!.map((groupChecksums) => ({
+          ...groupChecksums,
+          sums: groupChecksums.sums.map(randomChecksum),
+        })),
       }))
     }
-    await cluster.pass(periodMs)
+    await cluster.pass(syncIntervalMs)
 
     reveal()
-    await cluster.pass(13 * periodMs)
+    await cluster.pass(13 * syncIntervalMs)
     expect(hasOrphan(branch)).toBe(true)
   })
 
   test('by the next periodic sync if those of a new connection were cut off', async () => {
     const { cluster, office, branch, reveal } = await startWithHiddenDifference()
     keepWriting(office, 4)
-    await cluster.pass(periodMs + 1000)
+    await cluster.pass(syncIntervalMs + 1000)
 
-    for (const server of [office, branch]) cutOffSync(server, 0)
+    for (const server of [office, branch]) interruptSync(server, 0)
     branch.network.disconnect(office.network.peer)
     reveal()
-    await cluster.pass(periodMs)
+    await cluster.pass(syncIntervalMs)
     expect(hasOrphan(branch)).toBe(true)
   })
 
   test.for(['office', 'branch'] as const)('at once by a check on the busy %s', async (name) => {
     const sites = await startWithHiddenDifference()
     keepWriting(sites.office, 4)
-    await sites.cluster.pass(periodMs + 1000)
+    await sites.cluster.pass(syncIntervalMs + 1000)
 
     sites.reveal()
     const checked = sites[name].node.check()

@@ -17,40 +17,44 @@ import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
 import { seededRandom } from '../../../../src/testing/virtual-clock.ts'
 import { describe, expect, test } from 'vitest'
-import { makeDirectory } from '../../../support/machine.ts'
+import { makeTempDirectory } from '../../../support/machine.ts'
 import { libraryOf } from '../../../support/releases.ts'
 
-const directory = makeDirectory()
+const directory = makeTempDirectory()
 
-const fileOf = (store: string, name: RegExp): string =>
+const findStoreFile = (store: string, name: RegExp): string =>
   join(
     store,
     readdirSync(store).find((file) => name.test(file))!,
   )
 
-function replace(file: string, make: (file: string) => void): void {
+function replaceFile(file: string, make: (file: string) => void): void {
   rmSync(file)
   make(file)
 }
 
-async function writeRaw(store: string): Promise<void> {
+async function writeMalformedRecord(store: string): Promise<void> {
   const level = new ClassicLevel(store)
   await level.put('entity', '{')
   await level.close()
 }
 
 const cases: [name: string, code: string, change: (store: string) => unknown][] = [
-  ['a manifest that is missing', 'store-damaged', (store) => rmSync(fileOf(store, /^MANIFEST/))],
+  [
+    'a manifest that is missing',
+    'store-damaged',
+    (store) => rmSync(findStoreFile(store, /^MANIFEST/)),
+  ],
   [
     'a manifest that is overwritten',
     'store-damaged',
-    (store) => writeFileSync(fileOf(store, /^MANIFEST/), 'x'.repeat(100)),
+    (store) => writeFileSync(findStoreFile(store, /^MANIFEST/), 'x'.repeat(100)),
   ],
-  ['a table that is missing', 'store-damaged', (store) => rmSync(fileOf(store, /\.ldb$/))],
+  ['a table that is missing', 'store-damaged', (store) => rmSync(findStoreFile(store, /\.ldb$/))],
   [
     'a table that is cut off',
     'store-damaged',
-    (store) => writeFileSync(fileOf(store, /\.ldb$/), 'x'),
+    (store) => writeFileSync(findStoreFile(store, /\.ldb$/), 'x'),
   ],
   [
     'a file FORMAT that is cut off',
@@ -60,16 +64,16 @@ const cases: [name: string, code: string, change: (store: string) => unknown][] 
   [
     'a lock file that is a directory',
     'data-directory-unusable',
-    (store) => replace(join(store, 'LOCK'), mkdirSync),
+    (store) => replaceFile(join(store, 'LOCK'), mkdirSync),
   ],
   [
     'a lock file that links to itself',
     'data-directory-unusable',
-    (store) => replace(join(store, 'LOCK'), (file) => symlinkSync(file, file)),
+    (store) => replaceFile(join(store, 'LOCK'), (file) => symlinkSync(file, file)),
   ],
 ]
 
-const nodeIn = (dataDirectory: string, options = {}, create = createNode): Node =>
+const createNodeIn = (dataDirectory: string, options = {}, create = createNode): Node =>
   create({
     dataDirectory,
     mdns: false,
@@ -84,9 +88,9 @@ async function damageAlarmsOf(node: Node): Promise<string[]> {
 }
 
 /** Returns a data directory whose table has these values. */
-async function directoryWith(values: Record<string, string>): Promise<string> {
+async function createDataDirectoryWith(values: Record<string, string>): Promise<string> {
   const dataDirectory = mkdtempSync(join(directory, 'data-'))
-  const node = nodeIn(dataDirectory)
+  const node = createNodeIn(dataDirectory)
   await node.start()
   await Promise.all(Object.entries(values).map(([key, value]) => node.set('shared_db', key, value)))
   await node.stop()
@@ -98,7 +102,7 @@ async function directoryWith(values: Record<string, string>): Promise<string> {
 const valuesOf = (node: Node): Record<string, string> =>
   Object.fromEntries(node.list('shared_db').map(({ key, value }) => [key, value]))
 
-const numbers = Object.fromEntries(
+const phoneNumbers = Object.fromEntries(
   Array.from({ length: 40 }, (_, index) => [`desk/${index}`, `0171555${1000 + 37 * index}`]),
 )
 
@@ -115,20 +119,20 @@ describe('a damaged store', () => {
   })
 
   test('skips a record that is not JSON, with an alarm', async () => {
-    const dataDirectory = await directoryWith(numbers)
-    await writeRaw(join(dataDirectory, 'store'))
+    const dataDirectory = await createDataDirectoryWith(phoneNumbers)
+    await writeMalformedRecord(join(dataDirectory, 'store'))
 
-    await using node = nodeIn(dataDirectory)
+    await using node = createNodeIn(dataDirectory)
     await node.start()
-    expect(valuesOf(node)).toEqual(numbers)
+    expect(valuesOf(node)).toEqual(phoneNumbers)
     expect(await damageAlarmsOf(node)).toEqual([expect.stringContaining('left out 1 ("entity")')])
   })
 
   test('ensures that a changed bit does not reach a healthy server (invariant 17)', async () => {
     const dataDirectory = mkdtempSync(join(directory, 'data-'))
-    await using healthy = nodeIn(mkdtempSync(join(directory, 'data-')))
+    await using healthy = createNodeIn(mkdtempSync(join(directory, 'data-')))
     await healthy.start()
-    await using damaged = nodeIn(dataDirectory, { peers: healthy.addresses() })
+    await using damaged = createNodeIn(dataDirectory, { peers: healthy.addresses() })
     await damaged.start()
     await damaged.set('shared_db', 'desk/1', '01715550123')
     await healthy.until(() => healthy.get('shared_db', 'desk/1'))
@@ -139,7 +143,7 @@ describe('a damaged store', () => {
     const level = new ClassicLevel(store, { compression: false })
     await level.open()
     await level.close()
-    const table = fileOf(store, /\.ldb$/)
+    const table = findStoreFile(store, /\.ldb$/)
     const text = readFileSync(table, 'latin1')
     expect(text).toContain('01715550123')
     writeFileSync(table, text.replaceAll('01715550123', '01715550127'), 'latin1')
@@ -152,14 +156,14 @@ describe('a damaged store', () => {
   })
 
   test(`has the right values or reports damage, whichever bit changed (invariant 17, SEED=${seed})`, async () => {
-    const original = await directoryWith(numbers)
+    const original = await createDataDirectoryWith(phoneNumbers)
     const random = seededRandom(seed)
     const outcomes = { right: 0, reported: 0, refused: 0 }
 
     for (let round = 0; round < 120; round += 1) {
       const dataDirectory = mkdtempSync(join(directory, 'bit-'))
       cpSync(original, dataDirectory, { recursive: true })
-      const file = fileOf(
+      const file = findStoreFile(
         join(dataDirectory, 'store'),
         [/\.ldb$/, /\.ldb$/, /\.log$/, /^MANIFEST/][round % 4]!,
       )
@@ -168,19 +172,19 @@ describe('a damaged store', () => {
       bytes[bit >> 3]! ^= 1 << (bit & 7)
       writeFileSync(file, bytes)
 
-      const place = `bit ${bit} of ${file}`
+      const location = `bit ${bit} of ${file}`
       const alarms: string[] = []
-      await using node = nodeIn(dataDirectory)
+      await using node = createNodeIn(dataDirectory)
       node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
-      const refusal = await node.start().catch((error: unknown) => error)
-      if (refusal !== undefined) {
-        expect(refusal, place).toMatchObject({ code: 'store-damaged' })
+      const startError = await node.start().catch((error: unknown) => error)
+      if (startError !== undefined) {
+        expect(startError, location).toMatchObject({ code: 'store-damaged' })
         outcomes.refused += 1
       } else if (alarms.includes('not-kept')) {
-        expect(numbers, place).toMatchObject(valuesOf(node))
+        expect(phoneNumbers, location).toMatchObject(valuesOf(node))
         outcomes.reported += 1
       } else {
-        expect(valuesOf(node), place).toEqual(numbers)
+        expect(valuesOf(node), location).toEqual(phoneNumbers)
         outcomes.right += 1
       }
     }
@@ -192,16 +196,16 @@ describe('a store with checksums', () => {
   test.for(['0.5', '0.6', '0.7', '0.8'] as const)(
     'survives a downgrade to %s and back',
     async (release) => {
-      const dataDirectory = await directoryWith(numbers)
-      const earlier = nodeIn(dataDirectory, {}, await libraryOf(release))
+      const dataDirectory = await createDataDirectoryWith(phoneNumbers)
+      const earlier = createNodeIn(dataDirectory, {}, await libraryOf(release))
       await earlier.start()
-      expect(valuesOf(earlier)).toEqual(numbers)
+      expect(valuesOf(earlier)).toEqual(phoneNumbers)
       await earlier.set('shared_db', 'desk/1', 'changed')
       await earlier.stop()
 
-      await using node = nodeIn(dataDirectory)
+      await using node = createNodeIn(dataDirectory)
       await node.start()
-      expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
+      expect(valuesOf(node)).toEqual({ ...phoneNumbers, 'desk/1': 'changed' })
       expect(await damageAlarmsOf(node)).toEqual([])
     },
   )

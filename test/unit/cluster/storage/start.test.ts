@@ -17,10 +17,10 @@ import { createNode } from 'lampfield'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../../src/cluster/environment.ts'
 import { bundle } from '../../../support/bundle.ts'
-import { makeDirectory } from '../../../support/machine.ts'
+import { makeTempDirectory } from '../../../support/machine.ts'
 
-const directory = makeDirectory()
-const secondCopy = await bundle('src/index.ts')
+const directory = makeTempDirectory()
+const bundledLibrary = await bundle('src/index.ts')
 
 const optionsFor = (dataDirectory = mkdtempSync(join(directory, 'data-'))) => ({
   dataDirectory,
@@ -29,7 +29,7 @@ const optionsFor = (dataDirectory = mkdtempSync(join(directory, 'data-'))) => ({
 })
 
 /** A store with Custom:door in a table. */
-async function usedStore() {
+async function createPopulatedStore() {
   const options = optionsFor()
   const node = createNode(options)
   await node.start()
@@ -48,9 +48,9 @@ afterEach(() => vi.unstubAllEnvs())
 describe('invariant 18: a start after a crash', () => {
   test.for([0, 0.5])(
     'needs no temporary directory when %d of a table was written',
-    async (part) => {
-      const { options, store, table } = await usedStore()
-      writeFileSync(join(store, '000099.ldb'), table.subarray(0, table.length * part))
+    async (fraction) => {
+      const { options, store, table } = await createPopulatedStore()
+      writeFileSync(join(store, '000099.ldb'), table.subarray(0, table.length * fraction))
       vi.stubEnv('TMPDIR', join(directory, 'missing'))
 
       await using node = createNode(options)
@@ -60,7 +60,7 @@ describe('invariant 18: a start after a crash', () => {
   )
 
   test('opens the store with a warning if a suspect table cannot be tested', async () => {
-    const { options, store, table } = await usedStore()
+    const { options, store, table } = await createPopulatedStore()
     // After a power failure, an unfinished table can have its end and lack its beginning.
     writeFileSync(join(store, '000099.ldb'), table.fill(0, 0, 20))
     vi.stubEnv('NODE_OPTIONS', '--no-such-option')
@@ -86,27 +86,27 @@ describe('invariant 18: a start after a crash', () => {
 })
 
 describe('the lock of the data directory', () => {
-  const outcomeOf = (node: ReturnType<typeof createNode>) =>
+  const tryStart = (node: ReturnType<typeof createNode>) =>
     node.start().then(
       () => node.stop(),
       (error) => error.code,
     )
-  const attemptIn = (data: string): string =>
-    `import(${JSON.stringify(secondCopy)})` +
+  const startScriptFor = (data: string): string =>
+    `import(${JSON.stringify(bundledLibrary)})` +
     `.then(({ createNode }) => createNode(${JSON.stringify(optionsFor(data))}))` +
-    `.then(${String(outcomeOf)})`
+    `.then(${String(tryStart)})`
 
   const attempts = {
-    'the same library': (data: string) => outcomeOf(createNode(optionsFor(data))),
+    'the same library': (data: string) => tryStart(createNode(optionsFor(data))),
     'a second copy of the library': async (data: string) =>
-      outcomeOf((await import(secondCopy)).createNode(optionsFor(data))),
+      tryStart((await import(bundledLibrary)).createNode(optionsFor(data))),
     'a symbolic link'(data: string) {
       symlinkSync(data, `${data}-link`)
-      return outcomeOf(createNode(optionsFor(`${data}-link`)))
+      return tryStart(createNode(optionsFor(`${data}-link`)))
     },
     async 'a worker thread'(data: string) {
       const report = "(code) => require('node:worker_threads').parentPort.postMessage(code)"
-      const worker = new Worker(`${attemptIn(data)}.then(${report})`, { eval: true })
+      const worker = new Worker(`${startScriptFor(data)}.then(${report})`, { eval: true })
       return (await once(worker, 'message'))[0]
     },
   }
@@ -119,7 +119,7 @@ describe('the lock of the data directory', () => {
       await node.start()
       expect(await attempt(options.dataDirectory)).toBe('data-directory-in-use')
 
-      const script = `${attemptIn(options.dataDirectory)}.then(console.log)`
+      const script = `${startScriptFor(options.dataDirectory)}.then(console.log)`
       const { stdout } = await promisify(execFile)(process.execPath, ['-e', script])
       expect(stdout).toBe('data-directory-in-use\n')
     },
@@ -128,7 +128,7 @@ describe('the lock of the data directory', () => {
 
 describe('a write while start() is pending', () => {
   test('replaces the stored value', async () => {
-    const { options } = await usedStore()
+    const { options } = await createPopulatedStore()
     await using node = createNode(options)
     const started = node.start()
     const isAcknowledged = () =>

@@ -16,8 +16,8 @@ import { createNode, type Node } from 'lampfield'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../../src/cluster/environment.ts'
 import { openLevelStorage } from '../../../../src/cluster/storage/level-storage.ts'
-import { has } from '../../../support/machine.ts'
-import { pass } from '../../../support/wait.ts'
+import { hasPrerequisites } from '../../../support/machine.ts'
+import { sleep } from '../../../support/wait.ts'
 
 let directory: string
 let nodes: Node[]
@@ -38,7 +38,7 @@ async function start(dataDirectory = directory): Promise<Node> {
 }
 
 describe('a node on a full disk', () => {
-  test.runIf(has('root', 'mount'))(
+  test.runIf(hasPrerequisites('root', 'mount'))(
     'keeps changing states, and persists them once there is space',
     async () => {
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
@@ -69,36 +69,39 @@ describe('a node on a full disk', () => {
     },
   )
 
-  test.runIf(has('root', 'mount'))('starts with its persisted states and an alarm', async () => {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
-    try {
-      const first = await start()
-      const { entity } = first
-      await first.set('device_state', 'Custom:kept', 'INUSE')
-      await first.stop()
-      // LevelDB frees some room when it replaces its own notes.
-      rmSync(join(directory, 'store/LOG'))
-      const { bavail, bsize } = statfsSync(directory)
-      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
-      const node = await start()
-      expect([node.entity, node.get('device_state', 'Custom:kept')]).toEqual([entity, 'INUSE'])
-      expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('free some disk space')])
-      await expect(node.unset('device_state', 'Custom:kept')).rejects.toMatchObject({
-        code: 'not-kept',
-      })
-      await expect(node.set('device_state', 'Custom:late', 'BUSY')).rejects.toMatchObject({
-        code: 'not-kept',
-      })
-      unlinkSync(join(directory, 'filler'))
-      await node.until(() => node.members()[0]!.alarms.length === 0)
-      await node.stop()
-      const next = await start()
-      expect(next.list('device_state')).toEqual([{ key: 'Custom:late', value: 'BUSY' }])
-      await next.stop()
-    } finally {
-      execFileSync('umount', ['--lazy', directory])
-    }
-  })
+  test.runIf(hasPrerequisites('root', 'mount'))(
+    'starts with its persisted states and an alarm',
+    async () => {
+      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
+      try {
+        const first = await start()
+        const { entity } = first
+        await first.set('device_state', 'Custom:kept', 'INUSE')
+        await first.stop()
+        // LevelDB frees some room when it replaces its own notes.
+        rmSync(join(directory, 'store/LOG'))
+        const { bavail, bsize } = statfsSync(directory)
+        writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
+        const node = await start()
+        expect([node.entity, node.get('device_state', 'Custom:kept')]).toEqual([entity, 'INUSE'])
+        expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('free some disk space')])
+        await expect(node.unset('device_state', 'Custom:kept')).rejects.toMatchObject({
+          code: 'not-kept',
+        })
+        await expect(node.set('device_state', 'Custom:late', 'BUSY')).rejects.toMatchObject({
+          code: 'not-kept',
+        })
+        unlinkSync(join(directory, 'filler'))
+        await node.until(() => node.members()[0]!.alarms.length === 0)
+        await node.stop()
+        const next = await start()
+        expect(next.list('device_state')).toEqual([{ key: 'Custom:late', value: 'BUSY' }])
+        await next.stop()
+      } finally {
+        execFileSync('umount', ['--lazy', directory])
+      }
+    },
+  )
 })
 
 describe('a node without room for a copy of its store', () => {
@@ -107,16 +110,16 @@ describe('a node without room for a copy of its store', () => {
     await first.set('device_state', 'Custom:kept', 'INUSE')
     await first.stop()
 
-    const full = vi
+    const openSpy = vi
       .spyOn(ClassicLevel.prototype, 'open')
       .mockRejectedValue(new Error('IO error: No space left on device'))
-    t.onTestFinished(() => full.mockRestore())
+    t.onTestFinished(() => openSpy.mockRestore())
     const second = await start()
     expect(second.members()[0]!.alarms).toContainEqual(
       expect.stringContaining('could not be read, because the disk was full'),
     )
 
-    full.mockRestore()
+    openSpy.mockRestore()
     await second.set('device_state', 'Custom:late', 'BUSY')
     await second.stop()
     const third = await start()
@@ -143,13 +146,13 @@ describe('the store', () => {
     const first = await start()
     const level: { batch(...args: any[]): any } = ClassicLevel.prototype
     const { batch } = level
-    const slow = vi.spyOn(level, 'batch').mockImplementationOnce(function (this: unknown) {
+    const batchSpy = vi.spyOn(level, 'batch').mockImplementationOnce(function (this: unknown) {
       const chained = batch.call(this)
       const write = chained.write.bind(chained)
-      chained.write = (options: unknown) => pass(300).then(() => write(options))
+      chained.write = (options: unknown) => sleep(300).then(() => write(options))
       return chained
     })
-    t.onTestFinished(() => slow.mockRestore())
+    t.onTestFinished(() => batchSpy.mockRestore())
 
     const writes: Promise<void>[] = []
     for (const state of ['INUSE', 'BUSY', 'RINGING', 'ONHOLD', 'NOT_INUSE'] as const) {
@@ -221,8 +224,8 @@ describe('the store', () => {
     const first = storage.write('first', 1)
     await Promise.resolve()
     await Promise.all([first, storage.write('second', 2), storage.close()])
-    const again = await openLevelStorage(join(directory, 'store'), silentLog)
-    expect(Object.fromEntries(await again.read())).toEqual({ first: 1, second: 2 })
-    await again.close()
+    const reopened = await openLevelStorage(join(directory, 'store'), silentLog)
+    expect(Object.fromEntries(await reopened.read())).toEqual({ first: 1, second: 2 })
+    await reopened.close()
   })
 })

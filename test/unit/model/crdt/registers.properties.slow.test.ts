@@ -4,9 +4,9 @@ import { describe, expect, test } from 'vitest'
 import { fanOut, type Delta } from '../../../../src/model/crdt/buckets.ts'
 import { Registers } from '../../../../src/model/crdt/registers.ts'
 import {
-  digitsOf,
-  versionOf,
-  writtenOf,
+  entityDigitsOf,
+  createVersion,
+  toWrittenEntry,
   type Dot,
   type Version,
 } from '../../../../src/model/crdt/version.ts'
@@ -16,50 +16,58 @@ const keys = ['a', 'b', 'c', 'd']
 type Write = readonly [key: string, version: Version]
 
 /** The value null makes a deletion. A write of an earlier release has no dot. */
-function written(key: string, entity: string, value: unknown, time: number, dot?: Dot): Version {
-  const stamp = dot && { ...dot, ttl: undefined, isBound: false }
-  return versionOf(key, entity, { value, time, stamp }, () => expect.unreachable())
+function createTestVersion(
+  key: string,
+  entity: string,
+  value: unknown,
+  time: number,
+  dot?: Dot,
+): Version {
+  const metadata = dot && { ...dot, ttl: undefined, isBound: false }
+  return createVersion(key, entity, { value, time, metadata }, () => expect.unreachable())
 }
 
 /** What `to` lacks of `from`, as a sync finds it. */
 function deltaOf(from: Registers, to = new Registers()): Delta {
   const groups = Array.from({ length: fanOut }, (_, group) => group).filter(
-    (group) => from.buckets.groupSums[group] !== to.buckets.groupSums[group],
+    (group) => from.merkleTree.groupChecksums[group] !== to.merkleTree.groupChecksums[group],
   )
-  return from.buckets.delta(
-    new Map(groups.map((group) => [group, to.buckets.bucketSums(group)])),
-    from.buckets.mark,
+  return from.merkleTree.delta(
+    new Map(groups.map((group) => [group, to.merkleTree.bucketChecksums(group)])),
+    from.merkleTree.lastChangeNumber,
   )
 }
 
 function merge(to: Registers, { versions, ranges }: Delta): Registers {
-  for (const [key, held] of versions) for (const version of held) to.add(key, version)
-  for (const range of ranges) Array.from(to.retire(range))
+  for (const [key, keyVersions] of versions) for (const version of keyVersions) to.add(key, version)
+  for (const range of ranges) Array.from(to.supersedeRange(range))
   return to
 }
 
 const join = (...states: readonly Registers[]): Registers =>
-  states.reduce((all, each) => merge(all, deltaOf(each, all)), new Registers())
-const textsOf = (versions: readonly Version[]): string[] =>
-  versions.map((version) => `${version.time} ${String(writtenOf(version).value)}`).sort()
-const valuesOf = (state: Registers): string[][] => keys.map((key) => textsOf(state.get(key)))
+  states.reduce((all, state) => merge(all, deltaOf(state, all)), new Registers())
+const formatVersions = (versions: readonly Version[]): string[] =>
+  versions.map((version) => `${version.time} ${String(toWrittenEntry(version).value)}`).sort()
+const valuesOf = (state: Registers): string[][] => keys.map((key) => formatVersions(state.get(key)))
 const contentOf = (state: Registers): unknown => [
   valuesOf(state),
   deltaOf(state)
     .ranges.map((range) => JSON.stringify(range))
     .sort(),
-  state.buckets.sum,
+  state.merkleTree.rootChecksum,
 ]
 
 /**
  * The model: of all writes ever heard of, the different values with the highest time. A deletion
  * loses a tie.
  */
-function newestOf(heard: ReadonlySet<Write>, key: string): string[] {
-  const all = [...heard].flatMap(([written, version]) => (written === key ? version : []))
-  const last = all.filter(({ time }) => time === Math.max(...all.map((each) => each.time)))
+function expectedWinners(knownWrites: ReadonlySet<Write>, key: string): string[] {
+  const all = [...knownWrites].flatMap(([writtenKey, version]) =>
+    writtenKey === key ? version : [],
+  )
+  const last = all.filter(({ time }) => time === Math.max(...all.map((other) => other.time)))
   const values = last.filter(({ kind }) => kind === 'value')
-  return [...new Set(textsOf(values.length > 0 ? values : last))]
+  return [...new Set(formatVersions(values.length > 0 ? values : last))]
 }
 
 const replicaIndex = fc.nat(2)
@@ -87,16 +95,16 @@ const anyStep = fc.oneof(
 class Replica {
   readonly state = new Registers()
   /** All writes that it has heard of. */
-  readonly heard = new Set<Write>()
+  readonly knownWrites = new Set<Write>()
   /** The values that it has seen lose, or of which another replica has told it so. */
-  readonly lost = new Set<Version>()
+  readonly superseded = new Set<Version>()
   readonly #entity: string
   readonly #writer: string
   #serial = 0
 
-  constructor(index: number, run: number) {
+  constructor(index: number, incarnation: number) {
     this.#entity = entityIdOf(index + 1)
-    this.#writer = `${digitsOf(this.#entity)}${run}`
+    this.#writer = `${entityDigitsOf(this.#entity)}${incarnation}`
   }
 
   write(
@@ -105,30 +113,36 @@ class Replica {
   ): void {
     if (!isOfEarlierRelease && value !== null) this.#serial += 1
     const dot = { writer: this.#writer, serial: value === null ? 0 : this.#serial }
-    const time = Math.max(this.state.horizon + 1, now + clockAhead)
-    const version = written(key, this.#entity, value, time, isOfEarlierRelease ? undefined : dot)
+    const time = Math.max(this.state.tombstoneHorizon + 1, now + clockAhead)
+    const version = createTestVersion(
+      key,
+      this.#entity,
+      value,
+      time,
+      isOfEarlierRelease ? undefined : dot,
+    )
 
-    this.heard.add([key, version])
+    this.knownWrites.add([key, version])
     this.#merge({ versions: [[key, [version]]], ranges: [] }, [version])
   }
 
   syncFrom(other: Replica): void {
-    for (const write of other.heard) this.heard.add(write)
-    for (const version of other.lost) this.lost.add(version)
+    for (const write of other.knownWrites) this.knownWrites.add(write)
+    for (const version of other.superseded) this.superseded.add(version)
     this.#merge(deltaOf(other.state, this.state), other.#versions())
   }
 
   pruneTombstones(keep: number): void {
-    this.#merge({ versions: [], ranges: [this.state.surplus(keep) ?? []].flat() }, [])
+    this.#merge({ versions: [], ranges: [this.state.excessTombstoneRange(keep) ?? []].flat() }, [])
   }
 
   #merge(delta: Delta, offered: readonly Version[]): void {
-    const rivals = [...this.#versions(), ...offered]
+    const candidates = [...this.#versions(), ...offered]
     merge(this.state, delta)
 
     const winners = this.#versions()
-    for (const version of rivals) {
-      if (version.kind === 'value' && !winners.includes(version)) this.lost.add(version)
+    for (const version of candidates) {
+      if (version.kind === 'value' && !winners.includes(version)) this.superseded.add(version)
     }
   }
 
@@ -137,15 +151,15 @@ class Replica {
   }
 }
 
-type Three = [Replica, Replica, Replica]
+type ThreeReplicas = [Replica, Replica, Replica]
 
 /** Checks three replicas after they have written with wrong clocks, synced, and lost disks. */
 function afterAnyHistory(
-  check: (...replicas: Three) => void,
+  check: (...replicas: ThreeReplicas) => void,
   { prunes = false, hasEarlierReleases = false } = {},
 ): void {
   const property = fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
-    const replicas = [0, 1, 2].map((index) => new Replica(index, 0)) as Three
+    const replicas = [0, 1, 2].map((index) => new Replica(index, 0)) as ThreeReplicas
 
     for (const [number, step] of steps.entries()) {
       const replica = replicas[step.at]!
@@ -194,9 +208,9 @@ describe('the merge of registers', () => {
   test.for([false, true])(
     'keeps the newest writes (with earlier releases: %s)',
     (hasEarlierReleases) => {
-      const check = (...replicas: Three): void => {
-        for (const { state, heard } of replicas) {
-          expect(valuesOf(state)).toEqual(keys.map((key) => newestOf(heard, key)))
+      const check = (...replicas: ThreeReplicas): void => {
+        for (const { state, knownWrites } of replicas) {
+          expect(valuesOf(state)).toEqual(keys.map((key) => expectedWinners(knownWrites, key)))
         }
       }
       afterAnyHistory(check, { hasEarlierReleases })
@@ -205,21 +219,24 @@ describe('the merge of registers', () => {
 
   test('brings a retired version with its replacement, even one written during the sync', () => {
     const write = (state: Registers, key: string, serial: number): boolean =>
-      state.add(key, written(key, entityIdOf(1), 'x', serial, { writer: 'writer', serial }))
+      state.add(
+        key,
+        createTestVersion(key, entityIdOf(1), 'x', serial, { writer: 'writer', serial }),
+      )
     const from = new Registers()
     for (const [serial, key] of ['a', 'b'].entries()) write(from, key, serial + 1)
     const to = join(from)
     write(from, 'a', 3)
-    const { mark } = from.buckets
-    const groups = [...from.buckets.groupSums.keys()].filter(
-      (group) => from.buckets.groupSums[group] !== to.buckets.groupSums[group],
+    const { lastChangeNumber } = from.merkleTree
+    const groups = [...from.merkleTree.groupChecksums.keys()].filter(
+      (group) => from.merkleTree.groupChecksums[group] !== to.merkleTree.groupChecksums[group],
     )
     write(from, 'b', 4)
     merge(
       to,
-      from.buckets.delta(
-        new Map(groups.map((group) => [group, to.buckets.bucketSums(group)])),
-        mark,
+      from.merkleTree.delta(
+        new Map(groups.map((group) => [group, to.merkleTree.bucketChecksums(group)])),
+        lastChangeNumber,
       ),
     )
     expect(contentOf(to)).toEqual(contentOf(from))
@@ -227,7 +244,7 @@ describe('the merge of registers', () => {
 })
 
 describe('the merge of registers whose tombstones are pruned', () => {
-  const afterPruning = (check: (...replicas: Three) => void) =>
+  const afterPruning = (check: (...replicas: ThreeReplicas) => void) =>
     afterAnyHistory(check, { prunes: true })
 
   test('is commutative', () => {
@@ -247,9 +264,9 @@ describe('the merge of registers whose tombstones are pruned', () => {
 
   test('never restores a value that was seen to lose (invariant 12)', () => {
     afterPruning((...replicas) => {
-      for (const { state, lost } of replicas) {
-        const held = keys.flatMap((key) => state.get(key))
-        expect(held.filter((version) => lost.has(version))).toEqual([])
+      for (const { state, superseded } of replicas) {
+        const storedVersions = keys.flatMap((key) => state.get(key))
+        expect(storedVersions.filter((version) => superseded.has(version))).toEqual([])
       }
     })
   })
@@ -257,14 +274,14 @@ describe('the merge of registers whose tombstones are pruned', () => {
   test('keeps the newest write, unless that is a pruned tombstone (invariant 13)', () => {
     let olderWrites = 0
     afterPruning((...replicas) => {
-      for (const { state, heard } of replicas) {
+      for (const { state, knownWrites } of replicas) {
         for (const key of keys) {
-          const newest = newestOf(heard, key)
-          if (textsOf(state.get(key)).join() === newest.join()) continue
+          const newest = expectedWinners(knownWrites, key)
+          if (formatVersions(state.get(key)).join() === newest.join()) continue
 
           const [time, value] = newest[0]!.split(' ')
           expect(value).toBe('null')
-          expect(Number(time)).toBeLessThanOrEqual(state.horizon)
+          expect(Number(time)).toBeLessThanOrEqual(state.tombstoneHorizon)
           olderWrites += state.get(key).length
         }
       }
