@@ -1,25 +1,37 @@
-// The rooms of src/ and, for each, the rooms below it that it may import.
-const rooms = {
+// The folders of src/ and, for each one, the folders below it that it may import.
+const folders = {
   model: [],
   cluster: ['model'],
   testing: ['cluster', 'model'],
-  control: ['cluster', 'model'],
+  'user-io': ['model'],
   asterisk: ['cluster', 'model'],
-  cli: ['control', 'asterisk', 'cluster', 'model'],
+  api: ['user-io', 'cluster', 'model'],
+  'web-ui': ['api', 'model'],
+  daemon: ['api', 'asterisk', 'user-io', 'cluster', 'model'],
+  setup: ['daemon', 'api', 'asterisk', 'user-io', 'cluster', 'model'],
+  cli: ['setup', 'daemon', 'api', 'asterisk', 'user-io', 'cluster', 'model'],
   packaging: [],
 }
 
 /**
- * The folders of src/cluster from the bottom up. Each may import those before it, and the files
- * that all of them stand on.
+ * The folders of src/cluster from the bottom up. Each may import those before it, and the
+ * shared files.
  */
 const layers = ['network', 'feed', 'storage', 'membership', 'replication', 'inspection', 'runtime']
-const ground = ['environment', 'event-queue', 'options', 'telemetry', 'version', 'views', 'waiting']
+const sharedClusterFiles = [
+  'environment',
+  'event-queue',
+  'options',
+  'telemetry',
+  'version',
+  'views',
+  'waiting',
+]
 
-/** Packages that only one room may use. */
+/** Packages that only one folder may use. */
 const owners = {
   cluster: '(yjs|lib0|libp2p|@libp2p|@chainsafe|@multiformats|it-[a-z-]+|classic-level)',
-  control: '(fastify|@fastify|@sinclair|typebox|prom-client)',
+  api: '(fastify|@fastify|@sinclair|typebox|prom-client)',
 }
 
 /** The packages of the comparison with other products, which need not be installed. */
@@ -51,44 +63,48 @@ const layerRules = (folder, subfolders, shared) => [
 module.exports = {
   forbidden: [
     error('no-circular', {}, { circular: true }),
-    error('room-is-known', { path: '^src/[^/]+/', pathNot: path(Object.keys(rooms)) }, {}),
-    ...Object.entries(rooms).map(([room, below]) =>
+    error('folder-is-known', { path: '^src/[^/]+/', pathNot: path(Object.keys(folders)) }, {}),
+    ...Object.entries(folders).map(([folder, below]) =>
       error(
-        `imports-of-${room}`,
-        { path: path([room]) },
-        { path: '^src/', pathNot: path([room, ...below]) },
+        `imports-of-${folder}`,
+        { path: path([folder]) },
+        { path: '^src/', pathNot: path([folder, ...below]) },
       ),
     ),
-    ...layerRules('src/cluster', layers, ground),
+    ...layerRules('src/cluster', layers, sharedClusterFiles),
     ...layerRules(
       'src/asterisk',
       ['storage', 'sip', 'reconciler', 'link', 'astdb', 'state'],
       ['problems', 'settings'],
     ),
-    ...layerRules('src/cli/setup', ['inspect', 'check', 'plan', 'verify', 'apply'], ['marks']),
     ...layerRules(
-      'src/cli',
-      ['files', 'configuration', 'import', 'daemon', 'demo', 'setup', 'join', 'commands'],
-      ['command', 'command-error', 'programs', 'systemctl', 'terminal', 'wait'],
+      'src/api',
+      ['client', 'inspection', 'events', 'routes', 'metrics'],
+      ['schemas', 'token'],
     ),
-    ...layerRules(
-      'src/control',
-      ['client', 'inspection', 'page', 'events', 'routes', 'metrics'],
-      ['schemas', 'text-file', 'token'],
+    ...layerRules('src/daemon', ['configuration'], []),
+    ...layerRules('src/setup', ['files', 'asterisk', 'join'], ['subprocess', 'systemctl', 'wait']),
+    ...layerRules('src/setup/asterisk', ['inspect', 'check', 'plan', 'verify', 'apply'], ['marks']),
+    ...layerRules('src/cli', ['import', 'demo', 'commands'], ['command']),
+    // The web UI runs in a browser, so it may not import the server's side of the API.
+    error(
+      'api-of-web-ui',
+      { path: '^src/web-ui/' },
+      { path: '^src/api/', pathNot: '^src/api/(client/|inspection/|schemas)' },
     ),
-    ...Object.entries(owners).map(([room, packages]) =>
+    ...Object.entries(owners).map(([folder, packages]) =>
       error(
-        `packages-of-${room}`,
-        { path: '^src/', pathNot: path([room]) },
+        `packages-of-${folder}`,
+        { path: '^src/', pathNot: path([folder]) },
         { path: `node_modules/${packages}/` },
       ),
     ),
     error('not-to-test', { path: '^src/' }, { path: '^(test|bench)/' }),
-    // The program is built as one file with its libraries, so that users of the library do not
+    // The daemon is bundled with its libraries, so that users of the library do not
     // install them.
     error(
       'no-dev-dependency',
-      { path: '^src/', pathNot: '^src/(cli|control|asterisk|packaging)/' },
+      { path: '^src/', pathNot: '^src/(cli|setup|daemon|web-ui|api|asterisk|packaging)/' },
       { dependencyTypes: ['npm-dev'] },
     ),
     error(

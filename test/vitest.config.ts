@@ -45,7 +45,7 @@ const config: ViteUserConfig = defineConfig({
     maxWorkers: 2,
     coverage: {
       include: ['src/**/*.ts'],
-      exclude: ['src/control/page', 'src/packaging'],
+      exclude: ['src/web-ui', 'src/packaging'],
       reportsDirectory: '.coverage',
       reporter: ['text-summary', 'html', 'json'],
       reportOnFailure: true,

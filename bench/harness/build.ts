@@ -8,15 +8,25 @@ import { gossipsubBundle } from '../products/gossipsub/product.ts'
 /** From here the worker finds the packages of both `bench/package.json` and `package.json`. */
 export const workerFile: string = resolve('bench/node_modules/.cache/worker.mjs')
 
-/** The modules of `src` that the built library exports. Releases up to 0.5 lack the last one. */
-const modules = ['index', 'testing', 'control/server', 'cli/daemon/heap']
+/**
+ * The modules of `src` that the built library exports, if the checkout has them. The last two are
+ * the paths that the API server and the heap setting had up to release 0.8.
+ */
+const modules = [
+  'index',
+  'testing',
+  'api/server',
+  'daemon/heap',
+  'control/server',
+  'cli/daemon/heap',
+]
 
 export type BuiltLibrary = typeof import('lampfield') &
   typeof import('lampfield/testing') &
-  typeof import('../../src/control/server.ts') &
-  Partial<typeof import('../../src/cli/daemon/heap.ts')> & {
+  typeof import('../../src/api/server.ts') &
+  Partial<typeof import('../../src/daemon/heap.ts')> & {
     /** The name of `ApiServer` in releases up to 0.8. */
-    readonly ControlServer?: typeof import('../../src/control/server.ts').ApiServer
+    readonly ControlServer?: typeof import('../../src/api/server.ts').ApiServer
   }
 
 const nodeBuildOptions: BuildOptions = {

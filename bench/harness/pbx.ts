@@ -2,7 +2,7 @@
 import { relative } from 'node:path'
 import { hasPrerequisites } from '../../test/support/machine.ts'
 import { hasAsterisk } from '../../test/support/pbx/debian.ts'
-import { plainAsterisk } from '../../test/support/pbx/plain.ts'
+import { plainAsterisk } from '../../test/support/pbx/plain-asterisk.ts'
 import type { PbxServer } from '../../test/support/pbx/server.ts'
 import { executableOf } from './build.ts'
 

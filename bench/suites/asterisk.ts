@@ -1,6 +1,6 @@
 /** Two real Asterisk servers that share states through Lampfield, or by SIP PUBLISH. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { plainAsterisk, sipPublicationConfig } from '../../test/support/pbx/plain.ts'
+import { plainAsterisk, sipPublicationConfig } from '../../test/support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
 import { Cleanup } from '../harness/cleanup.ts'
 import { range } from '../harness/numbers.ts'

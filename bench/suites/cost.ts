@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import { usageDuring, subtractIdle } from '../harness/spending.ts'
+import { usageDuring, subtractIdle } from '../harness/resource-usage.ts'
 import {
   formatCount,
   planOfClusters,

@@ -10,7 +10,7 @@ import {
   notifyMailboxCommand,
   plainAsterisk,
   sipPublicationConfig,
-} from '../../test/support/pbx/plain.ts'
+} from '../../test/support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
 import { Cleanup } from '../harness/cleanup.ts'
 import { LampPanel, type Lamps } from '../harness/lamp-panel.ts'

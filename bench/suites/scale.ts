@@ -4,7 +4,7 @@ import { Cluster } from '../harness/cluster.ts'
 import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { range } from '../harness/numbers.ts'
-import { usageDuring, subtractIdle, type ResourceUsage } from '../harness/spending.ts'
+import { usageDuring, subtractIdle, type ResourceUsage } from '../harness/resource-usage.ts'
 import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 import { now } from '../harness/time.ts'
 

@@ -3,7 +3,7 @@ import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { createProblem } from './app.ts'
 import type { Problem } from './schemas.ts'
-import { stripQuotes } from './text-file.ts'
+import { stripQuotes } from '../user-io/text-file.ts'
 import { loopbackPattern, type AccessLevel, type Tokens } from './token.ts'
 
 /** Returns the access of a request that is allowed, or the answer that refuses it. */

@@ -32,7 +32,8 @@ export const maxRequestBytes = 16 * 1024
 const maxEncodedNameLength = 3 * 512
 
 /**
- * The build puts the page here. The path is the same from `src/control` and from `dist/control`.
+ * The build writes the web UI to this directory. The relative path is the same from `src/api` and
+ * from the bundle in `dist/cli`.
  */
 const webUiDirectory = join(import.meta.dirname, '../../dist/control/page')
 const webUiFiles = {

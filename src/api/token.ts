@@ -1,6 +1,6 @@
 /** Reads the tokens for HTTP. */
 import { invalidArgument, LampfieldError } from '../model/error.ts'
-import { readSecretFile, stripQuotes } from './text-file.ts'
+import { readSecretFile, stripQuotes } from '../user-io/text-file.ts'
 
 /**
  * 16 characters of base64 are 96 bits, which cannot be guessed. A longer token would not fit into

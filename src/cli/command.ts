@@ -2,8 +2,8 @@
  * What a command of `lampfield` consists of. It is plain data, from which the parser, the help, the
  * man page and the completion are built. The types of its input follow from its usage and flags.
  */
-import type { ApiClient } from '../control/client/client.ts'
-import type { Output, Terminal } from './terminal.ts'
+import type { ApiClient } from '../api/client/client.ts'
+import type { Output, Terminal } from '../user-io/terminal.ts'
 
 /** The flags that every command takes. */
 export const commonFlags = {

@@ -4,7 +4,7 @@
  */
 import { fstatSync, writeFileSync } from 'node:fs'
 import { Writable } from 'node:stream'
-import type { Output } from './terminal.ts'
+import type { Output } from '../user-io/terminal.ts'
 
 /** Returns the standard output. The process exits with 1 when a write fails. */
 export function openStandardOutput(): Output {

@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs'
 import { Command as Parser, CommanderError, Help } from 'commander'
 import { isBug } from '../cluster/telemetry.ts'
-import { ApiClient } from '../control/client/client.ts'
-import { parseRemoteNode } from '../control/client/remote.ts'
+import { ApiClient } from '../api/client/client.ts'
+import { parseRemoteNode } from '../api/client/remote.ts'
 import { invalidArgument, LampfieldError, messageOf } from '../model/error.ts'
-import { CommandError } from './command-error.ts'
-import { explainAndWatchCommands } from './commands/changes.ts'
+import { CommandError } from '../user-io/command-error.ts'
+import { explainAndWatchCommands } from './commands/explain-and-watch.ts'
 import { command, commonFlags, type CommandContext, type Command } from './command.ts'
 import { complete, completionScripts, isShellSafe } from './commands/completion.ts'
 import { configCommands } from './commands/config.ts'
@@ -23,13 +23,13 @@ import {
 } from './commands/help.ts'
 import { configFlag, installationCommands } from './commands/installation.ts'
 import { mailboxCommands } from './commands/mailboxes.ts'
-import { formatManPage } from './commands/manual.ts'
+import { formatManPage } from './commands/man-page.ts'
 import { memberCommands } from './commands/members.ts'
 import { statusCommand } from './commands/status.ts'
 import { valueCommands } from './commands/values.ts'
-import { readDataDirectory, allSettings } from './configuration/configuration.ts'
-import { delayRestart, isJournalStream, withJournalPriority } from './daemon/systemd.ts'
-import type { Terminal } from './terminal.ts'
+import { readDataDirectory, allSettings } from '../daemon/configuration/configuration.ts'
+import { delayRestart, isJournalStream, withJournalPriority } from '../daemon/systemd.ts'
+import type { Terminal } from '../user-io/terminal.ts'
 
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
 const { version } = JSON.parse(
@@ -68,7 +68,7 @@ export const commands: readonly Command[] = sortForHelp([
     examples: ['start --http 127.0.0.1:8090', 'start --data-dir /tmp/second --name second'],
     async run({ options, terminal }) {
       // Its libraries need longer to load than other commands to run.
-      const { runDaemon } = await import('./daemon/start.ts')
+      const { runDaemon } = await import('../daemon/start.ts')
       await runDaemon(options, terminal, version)
     },
   }),
@@ -87,7 +87,7 @@ export const commands: readonly Command[] = sortForHelp([
         return runWebDemo(terminal)
       }
 
-      const { runTerminalDemo } = await import('./demo/story.ts')
+      const { runTerminalDemo } = await import('./demo/steps.ts')
       return runTerminalDemo(terminal)
     },
   }),

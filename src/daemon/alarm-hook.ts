@@ -1,8 +1,8 @@
 /** `on_alarm`: runs a program when an alarm begins or ends. */
-import type { Node } from '../../cluster/node.ts'
-import type { AlarmPhase } from '../../cluster/runtime/monitor.ts'
-import { formatCondition, type Condition, type ConditionKind } from '../../model/condition.ts'
-import type { Settings } from '../configuration/settings.ts'
+import type { Node } from '../cluster/node.ts'
+import type { AlarmPhase } from '../cluster/runtime/monitor.ts'
+import { formatCondition, type Condition, type ConditionKind } from '../model/condition.ts'
+import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
 /** This many runs can wait: enough for every server of the largest cluster to die and return. */

@@ -1,12 +1,12 @@
 /** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
 import { join } from 'node:path'
-import { RestartFile } from '../../asterisk/storage/restart-file.ts'
-import { settledOrAborted, type Log } from '../../cluster/environment.ts'
-import type { Node } from '../../cluster/node.ts'
-import { eventChannelNames } from '../../model/built-in-channels.ts'
-import { messageOf } from '../../model/error.ts'
-import { createGlobMatcher } from '../../model/name.ts'
-import type { Settings } from '../configuration/settings.ts'
+import { RestartFile } from '../asterisk/storage/restart-file.ts'
+import { settledOrAborted, type Log } from '../cluster/environment.ts'
+import type { Node } from '../cluster/node.ts'
+import { eventChannelNames } from '../model/built-in-channels.ts'
+import { messageOf } from '../model/error.ts'
+import { createGlobMatcher } from '../model/name.ts'
+import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
 /** Devices whose changes can wait for a free place. Changes of further devices are dropped. */

@@ -1,15 +1,15 @@
 /** Whole commands for a person who tries `lampfield start` for the first time. */
 import { accessSync, constants, existsSync } from 'node:fs'
-import { LampfieldError } from '../../model/error.ts'
+import { LampfieldError } from '../model/error.ts'
 import {
   resolveConfigFile,
   allSettings,
   systemConfFile,
   type Configuration,
   type Flags,
-} from '../configuration/configuration.ts'
-import { userDataDirectory } from '../configuration/settings.ts'
-import { shellQuote } from '../../model/name.ts'
+} from './configuration/configuration.ts'
+import { userDataDirectory } from './configuration/settings.ts'
+import { shellQuote } from '../model/name.ts'
 
 const suggestedHttpAddress = '127.0.0.1:8090'
 

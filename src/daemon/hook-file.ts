@@ -3,7 +3,7 @@
  * only reports that the script is.
  */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
-import { isBug } from '../../cluster/telemetry.ts'
+import { isBug } from '../cluster/telemetry.ts'
 
 /** Linux reads no more of the line that names the interpreter. */
 const maxShebangBytes = 256

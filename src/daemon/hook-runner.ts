@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
-import { settledOrAborted, systemClock, type Log } from '../../cluster/environment.ts'
+import { settledOrAborted, systemClock, type Log } from '../cluster/environment.ts'
 import { hookErrorMessage } from './hook-file.ts'
 
 /** What a hook sees of the environment of this process. */

@@ -1,7 +1,7 @@
 /** The log of the program. */
 import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
-import type { Settings } from '../configuration/settings.ts'
-import { colourize, formatTime, type Terminal } from '../terminal.ts'
+import type { Settings } from './configuration/settings.ts'
+import { colourize, formatTime, type Terminal } from '../user-io/terminal.ts'
 import { isJournalStream, withJournalPriority } from './systemd.ts'
 
 /**

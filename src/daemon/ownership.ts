@@ -1,8 +1,8 @@
 /** Explains a start that fails because a run as another user left files in the data directory. */
 import { lstatSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { isBug } from '../../cluster/telemetry.ts'
-import { LampfieldError } from '../../model/error.ts'
+import { isBug } from '../cluster/telemetry.ts'
+import { LampfieldError } from '../model/error.ts'
 
 /** Returns the error of a start, with `chown` as its remedy if that is the right one. */
 export function addOwnershipRemedy(error: unknown, directory: string): unknown {

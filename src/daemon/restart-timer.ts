@@ -1,7 +1,7 @@
 /** How long a planned restart of this node takes. The other servers keep its lamps until then. */
 import { join } from 'node:path'
-import { RestartFile } from '../../asterisk/storage/restart-file.ts'
-import type { Log } from '../../cluster/environment.ts'
+import { RestartFile } from '../asterisk/storage/restart-file.ts'
+import type { Log } from '../cluster/environment.ts'
 
 /** A loaded server can need 10 s to start Node.js and open its store. */
 const minRestartMs = 15_000

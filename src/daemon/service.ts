@@ -3,14 +3,14 @@
  * A stop first lets all of them finish their work side by side, and then closes them in reverse.
  */
 import type { Logger } from 'pino'
-import type { Bridge } from '../../asterisk/bridge.ts'
-import { findRemoteAsteriskProblems } from '../../asterisk/problems.ts'
-import { pinoLog, type Log, type LogLevel } from '../../cluster/environment.ts'
-import type { Node } from '../../cluster/node.ts'
-import { createConnectionsMetadata } from '../../control/inspection/connections.ts'
-import type { ApiServer } from '../../control/server.ts'
-import type { Symptom } from '../../model/condition.ts'
-import { messageOf } from '../../model/error.ts'
+import type { Bridge } from '../asterisk/bridge.ts'
+import { findRemoteAsteriskProblems } from '../asterisk/problems.ts'
+import { pinoLog, type Log, type LogLevel } from '../cluster/environment.ts'
+import type { Node } from '../cluster/node.ts'
+import { createConnectionsMetadata } from '../api/inspection/connections.ts'
+import type { ApiServer } from '../api/server.ts'
+import type { Symptom } from '../model/condition.ts'
+import { messageOf } from '../model/error.ts'
 import {
   findChangedSettings,
   configurationError,
@@ -18,13 +18,13 @@ import {
   settingsAfterReload,
   type Configuration,
   type SettingView,
-} from '../configuration/configuration.ts'
-import { httpOptionsOf, type Settings } from '../configuration/settings.ts'
-import { formatValue } from '../terminal.ts'
+} from './configuration/configuration.ts'
+import { httpOptionsOf, type Settings } from './configuration/settings.ts'
+import { formatValue } from '../user-io/terminal.ts'
 import { AlarmHook } from './alarm-hook.ts'
 import { ChangeHook } from './change-hook.ts'
 import { HookRunner } from './hook-runner.ts'
-import { RestartTimer } from './restart.ts'
+import { RestartTimer } from './restart-timer.ts'
 import { createBridge, createDaemonNode, externalWebUiUrl, describePorts } from './wiring.ts'
 
 /** After a planned restart, the node reconnects within this time. */
@@ -231,7 +231,7 @@ export class Service {
   async #createApiServer(): Promise<ApiServer> {
     const node = this.#node
     const bridge = this.#bridge
-    const { ApiServer } = await import('../../control/server.ts')
+    const { ApiServer } = await import('../api/server.ts')
     return new ApiServer(node, {
       dataDirectory: this.#settings.general.dataDir,
       version: this.version,

@@ -2,17 +2,17 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { pinoLog, type Log } from '../../cluster/environment.ts'
-import { storeInUseError } from '../../cluster/storage/errors.ts'
-import { controlSocketPath } from '../../control/client/client.ts'
-import { messageOf } from '../../model/error.ts'
+import { pinoLog, type Log } from '../cluster/environment.ts'
+import { storeInUseError } from '../cluster/storage/errors.ts'
+import { controlSocketPath } from '../api/client/client.ts'
+import { messageOf } from '../model/error.ts'
 import {
   configurationError,
   readConfiguration,
   type Configuration,
   type Flags,
-} from '../configuration/configuration.ts'
-import type { Terminal } from '../terminal.ts'
+} from './configuration/configuration.ts'
+import type { Terminal } from '../user-io/terminal.ts'
 import { suggestNextSteps, addUserNodeRemedy } from './first-steps.ts'
 import { keepHeapSmall } from './heap.ts'
 import { createLogger } from './log.ts'

@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { fstatSync, realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
-import { maxTimerDelayMs, type Log, type LogLevel } from '../../cluster/environment.ts'
+import { maxTimerDelayMs, type Log, type LogLevel } from '../cluster/environment.ts'
 
 /**
  * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no

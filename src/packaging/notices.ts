@@ -39,7 +39,7 @@ const minLicenceTextLength = 650
 async function findBundledPackageDirectories(): Promise<string[]> {
   const { metafile } = await build({
     absWorkingDir: repositoryRoot,
-    entryPoints: ['src/cli/main.ts', 'src/control/page/main.tsx'],
+    entryPoints: ['src/cli/main.ts', 'src/web-ui/main.tsx'],
     bundle: true,
     platform: 'node',
     format: 'esm',

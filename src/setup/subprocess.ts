@@ -1,7 +1,7 @@
 /** Runs the console of Asterisk, and other programs. */
 import { spawn } from 'node:child_process'
 import { stripVTControlCharacters } from 'node:util'
-import { CommandError } from './command-error.ts'
+import { CommandError } from '../user-io/command-error.ts'
 
 /** A reload with thousands of phones ends within this time. */
 export const consoleTimeoutMs = 30_000

@@ -1,6 +1,6 @@
 /** The systemd unit of the node, for the commands that restart it. */
-import { CommandError } from './command-error.ts'
-import { runProgram, type ProgramResult } from './programs.ts'
+import { CommandError } from '../user-io/command-error.ts'
+import { runProgram, type ProgramResult } from './subprocess.ts'
 
 /** systemd itself waits for 90 seconds. */
 const systemctlTimeoutMs = 100_000

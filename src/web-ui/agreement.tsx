@@ -1,12 +1,12 @@
 /** Whether the servers agree, as `lampfield check` finds it: a button in the header, and details. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { formatConditions, type Condition } from '../../model/condition.ts'
-import type { Check } from '../schemas.ts'
+import { formatConditions, type Condition } from '../model/condition.ts'
+import type { Check } from '../api/schemas.ts'
 import { useQuery, type QueryResult } from './api.ts'
 import { CheckDialog } from './dialogs/check.tsx'
-import { isLiveMember, type LiveCluster } from './live.ts'
-import { formatTime, formatCount } from './words.ts'
+import { isLiveMember, type LiveCluster } from './live-cluster.ts'
+import { formatTime, formatCount } from './format.ts'
 
 /** A check syncs with every server, so it is repeated rarely while no member changes. */
 const checkIntervalMs = 30_000

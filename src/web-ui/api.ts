@@ -1,6 +1,6 @@
 /** The page's requests to its node. */
 import { useEffect, useState } from 'preact/hooks'
-import type { Problem } from '../schemas.ts'
+import type { Problem } from '../api/schemas.ts'
 
 const responseTimeoutMs = 4000
 

@@ -1,8 +1,8 @@
 /** What people must know before they believe what the page shows. */
 import type { JSX } from 'preact'
-import { formatConditions, type Condition } from '../../model/condition.ts'
-import type { LiveCluster } from './live.ts'
-import { formatTime } from './words.ts'
+import { formatConditions, type Condition } from '../model/condition.ts'
+import type { LiveCluster } from './live-cluster.ts'
+import { formatTime } from './format.ts'
 
 export function Banners({ live }: { readonly live: LiveCluster }): JSX.Element {
   const { node, connection, lastSeenAt } = live

@@ -1,10 +1,17 @@
 /** The page's connection with its node: an event stream, and polls for what comes with no event. */
-import type { DatabaseValue, EntryView, Hint, Member, NodeInfo, StreamedEvent } from '../schemas.ts'
+import type {
+  DatabaseValue,
+  EntryView,
+  Hint,
+  Member,
+  NodeInfo,
+  StreamedEvent,
+} from '../api/schemas.ts'
 import { fetchJson, UnauthorizedError, sendRequest } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
 import { isDeparture, withEvent } from './recent-events.ts'
-import type { LampStates, StateStore } from './states.ts'
+import type { LampStates, StateStore } from './state-store.ts'
 
 /** A poll also finds out that a silent connection is dead. */
 const pollIntervalMs = 2000

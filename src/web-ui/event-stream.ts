@@ -1,5 +1,5 @@
 /** The server-sent events of the node. A new connection continues after the last one that arrived. */
-import type { EndEvent, ResetEvent, SnapshotEvent, StreamedEvent } from '../schemas.ts'
+import type { EndEvent, ResetEvent, SnapshotEvent, StreamedEvent } from '../api/schemas.ts'
 import { apiBaseUrl } from './api.ts'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
 

@@ -1,6 +1,6 @@
 /** The words and times that the page shows. */
-import { findBuiltInChannel } from '../../model/built-in-channels.ts'
-import type { DeviceState } from '../../model/device-state.ts'
+import { findBuiltInChannel } from '../model/built-in-channels.ts'
+import type { DeviceState } from '../model/device-state.ts'
 
 /** The words for the states. Those that need attention are first. */
 export const stateLabels: Readonly<Record<DeviceState, string>> = {

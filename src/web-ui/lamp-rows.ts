@@ -1,5 +1,5 @@
 /** Arranges the lamps in groups and rows, so that only the rows in sight need to be drawn. */
-import type { LiveCluster } from './live.ts'
+import type { LiveCluster } from './live-cluster.ts'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
 

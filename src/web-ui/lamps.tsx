@@ -9,12 +9,12 @@ import {
   shortNameOf,
   type LampRow,
 } from './lamp-rows.ts'
-import type { LiveCluster } from './live.ts'
-import type { KeyState } from './states.ts'
+import type { LiveCluster } from './live-cluster.ts'
+import type { KeyState } from './state-store.ts'
 import { stateColourStyle, StateIcon, IsolatedText } from './marks.tsx'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
-import { formatShortTime, stateLabelOf, stateLabels } from './words.ts'
+import { formatShortTime, stateLabelOf, stateLabels } from './format.ts'
 
 interface LampGridProps {
   readonly live: LiveCluster

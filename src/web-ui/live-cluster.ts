@@ -1,8 +1,8 @@
 /** The hook through which the components get what the page knows of the cluster. */
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
-import type { Member } from '../schemas.ts'
+import type { Member } from '../api/schemas.ts'
 import { NodeConnection, type ClusterOverview } from './connection.ts'
-import { StateStore } from './states.ts'
+import { StateStore } from './state-store.ts'
 
 export interface LiveCluster extends ClusterOverview {
   /** It changes in place, since 20,000 lamps are too many to copy for each event. */

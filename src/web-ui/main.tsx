@@ -2,7 +2,7 @@
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'
-import type { Member } from '../schemas.ts'
+import type { Member } from '../api/schemas.ts'
 import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
@@ -15,7 +15,7 @@ import { ValuesCard } from './cards/values.tsx'
 import { ExplainDialog } from './dialogs/explain.tsx'
 import { ForgetDialog } from './dialogs/forget.tsx'
 import { LampPanel } from './lamps.tsx'
-import { useLiveCluster } from './live.ts'
+import { useLiveCluster } from './live-cluster.ts'
 import { createSearchFilter } from './search.ts'
 import { useViewSettings } from './view.ts'
 
@@ -57,7 +57,7 @@ function App(): JSX.Element {
   return (
     <div class={`page ${connection}`}>
       <header>
-        <img src="page/icon.svg" alt="" width="30" height="30" />
+        <img src="icon.svg" alt="" width="30" height="30" />
         <h1>
           Lampfield{' '}
           <small>

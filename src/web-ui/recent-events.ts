@@ -1,5 +1,5 @@
 /** The events in the page's feed, newest first. A server that dies or leaves takes one line. */
-import type { MemberEvent, StreamedEvent } from '../schemas.ts'
+import type { MemberEvent, StreamedEvent } from '../api/schemas.ts'
 
 /** Older lines are in `lampfield watch` and in the log. */
 const maxRecentEvents = 200

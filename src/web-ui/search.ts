@@ -1,6 +1,6 @@
 /** The search field of the page. */
-import { createGlobMatcher } from '../../model/name.ts'
-import { stateLabels } from './words.ts'
+import { createGlobMatcher } from '../model/name.ts'
+import { stateLabels } from './format.ts'
 
 /** What a line of the page can be found by. */
 export interface Searchable {

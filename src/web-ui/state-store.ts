@@ -1,8 +1,8 @@
 /** The page's copy of the cluster state, with the last lamps of dead servers. It sends no requests. */
-import type { BuiltInChannelName } from '../../model/built-in-channels.ts'
-import type { BuiltInValues } from '../../model/channel.ts'
-import type { DeviceState } from '../../model/device-state.ts'
-import type { ChangeEvent, SnapshotEvent } from '../schemas.ts'
+import type { BuiltInChannelName } from '../model/built-in-channels.ts'
+import type { BuiltInValues } from '../model/channel.ts'
+import type { DeviceState } from '../model/device-state.ts'
+import type { ChangeEvent, SnapshotEvent } from '../api/schemas.ts'
 
 /** The cluster state of a key, and the server with the newest report. */
 export interface KeyState<Value = unknown> {

@@ -1,6 +1,6 @@
 /**
  * A node in a process of its own, which runs the functions that a test sends: see `Server` in
- * site.ts.
+ * bridged-server.ts.
  */
 import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'

@@ -7,7 +7,7 @@ import type { EntryView } from '../../cluster/views.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { userFeatures } from '../../model/user-features.ts'
-import { isReachablePhone } from './same-number.ts'
+import { isReachablePhone } from './duplicate-phones.ts'
 
 /** A lamp of FreePBX for a feature such as DND, of a user or of one of her phones. */
 const featureLampPattern = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\d+)$/

@@ -1,7 +1,7 @@
 /** Metrics for Prometheus, with the meaning of each. */
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
 import type { MemberView } from '../../cluster/views.ts'
-import { DelayHistogram } from './delays.ts'
+import { DelayHistogram } from './delay-histogram.ts'
 import type { App, RouteDependencies } from '../routes/route.ts'
 
 /** A more precise measurement of the event loop would wake an idle process more often. */

@@ -3,7 +3,7 @@ import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import { findLeftoverNotes } from '../inspection/leftovers.ts'
-import { findDuplicatePhonesNote } from '../inspection/same-number.ts'
+import { findDuplicatePhonesNote } from '../inspection/duplicate-phones.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import {

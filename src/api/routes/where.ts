@@ -10,7 +10,7 @@ import {
   type App,
   type RouteDependencies,
 } from './route.ts'
-import { trunkEndpointOf } from '../inspection/same-number.ts'
+import { trunkEndpointOf } from '../inspection/duplicate-phones.ts'
 import { listOf, DeviceLocation } from '../schemas.ts'
 
 /** The states in which a call reaches a phone, the best one first. */

@@ -15,7 +15,7 @@ import {
 } from '../sip/message.ts'
 import { SipSocket, type SipReply } from '../sip/socket.ts'
 import type { Udp } from '../sip/udp.ts'
-import { EntityIdentity, type EntityIdentityOptions } from './identity.ts'
+import { EntityIdentity, type EntityIdentityOptions } from './entity-identity.ts'
 import { Link, linkStates, type LinkState } from './link.ts'
 import { eventPackages, parseStateMessage, type EventPackage } from './state-message.ts'
 import { Watchdog } from './watchdog.ts'

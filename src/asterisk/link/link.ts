@@ -12,7 +12,7 @@ import type { Reconciler } from '../reconciler/reconciler.ts'
 import { logReport, type Report } from '../reconciler/report.ts'
 import { isSuccess, type SipResponse } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
-import type { EntityIdentity } from './identity.ts'
+import type { EntityIdentity } from './entity-identity.ts'
 import {
   markerIdOf,
   createMarkerMessage,

@@ -4,7 +4,7 @@ import type { Node } from '../../cluster/node.ts'
 import type { ProblemTracker } from '../problems.ts'
 import { formatAddress } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'
-import type { EntityIdentity } from './identity.ts'
+import type { EntityIdentity } from './entity-identity.ts'
 import { handshakeRetryDelayMs, type Link } from './link.ts'
 import { eventPackages, type EventPackage } from './state-message.ts'
 

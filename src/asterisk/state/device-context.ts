@@ -1,7 +1,7 @@
 /** What the parts of the device reconciler share: which devices they exchange, and with whom. */
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import type { EntityIdentity } from '../link/identity.ts'
+import type { EntityIdentity } from '../link/entity-identity.ts'
 import type { Link } from '../link/link.ts'
 import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { AsteriskSettings } from '../settings.ts'

@@ -6,7 +6,7 @@
 import { sleep, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { NightMode } from '../astdb/night-mode.ts'
-import type { EntityIdentity } from '../link/identity.ts'
+import type { EntityIdentity } from '../link/entity-identity.ts'
 import type { Link } from '../link/link.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'

@@ -20,7 +20,7 @@ import {
   type ReportVerdict,
 } from '../reconciler/report.ts'
 import type { AsteriskSettings } from '../settings.ts'
-import { SharedStorageDetector } from './storage-guesser.ts'
+import { SharedStorageDetector } from './shared-storage-detector.ts'
 
 /** A report that arrives this soon after Asterisk has accepted a count can be the older one. */
 const crossingWindowMs = 5000

@@ -1,5 +1,5 @@
 /** Nodes up to release 0.7 have no list of conditions, and a command can query them with --node. */
-import type { Member, NodeInfo } from '../../control/schemas.ts'
+import type { Member, NodeInfo } from '../../api/schemas.ts'
 import {
   conditionKinds,
   type Condition,

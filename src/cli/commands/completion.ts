@@ -1,5 +1,5 @@
 /** Completes commands, flags and names in a shell. */
-import type { ApiClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../api/client/client.ts'
 import { deviceStates } from '../../model/device-state.ts'
 import { commonFlags } from '../command.ts'
 

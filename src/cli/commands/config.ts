@@ -5,8 +5,8 @@ import {
   formatProblemLines,
   readConfiguration,
   formatSampleConf,
-} from '../configuration/configuration.ts'
-import { colourize } from '../terminal.ts'
+} from '../../daemon/configuration/configuration.ts'
+import { colourize } from '../../user-io/terminal.ts'
 import { command, type Command } from '../command.ts'
 
 export const configCommands: readonly Command[] = [

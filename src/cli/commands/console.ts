@@ -1,13 +1,13 @@
 /** The commands of `-rx`, in the words and the layout of Asterisk's console. */
 import { createInterface } from 'node:readline/promises'
-import type { ApiClient } from '../../control/client/client.ts'
-import type { Hint } from '../../control/schemas.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import type { Hint } from '../../api/schemas.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { isCustomDevice } from '../../model/name.ts'
 import { complete, type CompletableCommand } from './completion.ts'
 import { formatAsteriskListing } from '../import/asterisk-listing.ts'
-import type { Terminal } from '../terminal.ts'
+import type { Terminal } from '../../user-io/terminal.ts'
 
 /** A command in the words of Asterisk's console. */
 interface ConsoleCommand extends CompletableCommand {

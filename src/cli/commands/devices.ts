@@ -1,8 +1,8 @@
 /** The commands for device states and hints. */
-import type { ApiClient } from '../../control/client/client.ts'
-import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
-import { colourize, formatTable, formatTime, printWarning } from '../terminal.ts'
+import { colourize, formatTable, formatTime, printWarning } from '../../user-io/terminal.ts'
 import { command, query, type Command } from '../command.ts'
 import { ttlFlag, parseTtlOption } from './duration.ts'
 

@@ -1,7 +1,7 @@
 /** The commands that show how a key of any channel gets its state: `explain` and `watch`. */
-import type { ApiClient } from '../../control/client/client.ts'
-import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
-import type { ChangeEvent, EntryEvent, History } from '../../control/schemas.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
+import type { ChangeEvent, EntryEvent, History } from '../../api/schemas.ts'
 import { findBuiltInChannel, builtInChannelNames } from '../../model/built-in-channels.ts'
 import {
   formatDateTime,
@@ -11,7 +11,7 @@ import {
   formatTime,
   formatValue,
   type Output,
-} from '../terminal.ts'
+} from '../../user-io/terminal.ts'
 import { command, query, type Command } from '../command.ts'
 import { parseDurationMs } from './duration.ts'
 

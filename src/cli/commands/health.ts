@@ -1,12 +1,12 @@
 /** The commands that show whether the cluster, this node and its bridge work as they should. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ApiClient } from '../../control/client/client.ts'
-import { ifNotFound } from '../../control/client/fallbacks.ts'
-import type { Check, NodeInfo } from '../../control/schemas.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { ifNotFound } from '../../api/client/fallbacks.ts'
+import type { Check, NodeInfo } from '../../api/schemas.ts'
 import { conditionKinds, formatConditions, type Condition } from '../../model/condition.ts'
-import { parseWholeNumber } from '../configuration/settings.ts'
-import { formatProblemLine, severityOf } from '../severity.ts'
-import { colourize, formatTable, type Output } from '../terminal.ts'
+import { parseWholeNumber } from '../../daemon/configuration/settings.ts'
+import { formatProblemLine, severityOf } from '../../user-io/severity.ts'
+import { colourize, formatTable, type Output } from '../../user-io/terminal.ts'
 import { query, type CommandContext, type Command } from '../command.ts'
 
 export const healthCommands: readonly Command[] = [

@@ -1,15 +1,15 @@
 /** The commands that connect this server with its cluster, its Asterisk and systemd. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { CommandError } from '../command-error.ts'
-import { generateClusterKeyFile } from '../configuration/cluster-key.ts'
+import { CommandError } from '../../user-io/command-error.ts'
+import { generateClusterKeyFile } from '../../daemon/configuration/cluster-key.ts'
 import {
   configurationError,
   readConfiguration,
   systemConfFile,
-} from '../configuration/configuration.ts'
-import { bridgeSettingsOf } from '../configuration/settings.ts'
-import { formatSystemdUnit } from '../daemon/systemd.ts'
+} from '../../daemon/configuration/configuration.ts'
+import { bridgeSettingsOf } from '../../daemon/configuration/settings.ts'
+import { formatSystemdUnit } from '../../daemon/systemd.ts'
 import { command, type Command } from '../command.ts'
 
 export const configFlag = {

@@ -1,7 +1,7 @@
 /** The commands for message counts (MWI). */
 import { maxMessageCount, parseMailbox } from '../../model/mailbox.ts'
-import { parseWholeNumber } from '../configuration/settings.ts'
-import { formatTable } from '../terminal.ts'
+import { parseWholeNumber } from '../../daemon/configuration/settings.ts'
+import { formatTable } from '../../user-io/terminal.ts'
 import { alias, command, query, type Command } from '../command.ts'
 
 const listMailboxes = query({

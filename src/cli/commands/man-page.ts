@@ -1,6 +1,6 @@
 /** Writes the manual page from the tables of commands and settings. */
 import type { Command } from '../command.ts'
-import { systemConfFile } from '../configuration/configuration.ts'
+import { systemConfFile } from '../../daemon/configuration/configuration.ts'
 
 /** The manual page, in the language of man(7). */
 export function formatManPage(commands: readonly Omit<Command, 'run'>[], version: string): string {

@@ -1,7 +1,7 @@
 /** The commands for the servers of the cluster and their channels. */
-import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
-import type { Member } from '../../control/schemas.ts'
-import { formatDuration, colourize, formatTable, type Output } from '../terminal.ts'
+import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
+import type { Member } from '../../api/schemas.ts'
+import { formatDuration, colourize, formatTable, type Output } from '../../user-io/terminal.ts'
 import { command, query, type Command } from '../command.ts'
 
 export const memberCommands: readonly Command[] = [

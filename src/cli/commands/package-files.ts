@@ -3,9 +3,9 @@
  * /etc/lampfield can belong to the user of the service.
  */
 import { LampfieldError } from '../../model/error.ts'
-import { systemConfFile } from '../configuration/configuration.ts'
-import { Draft } from '../files/draft.ts'
-import { systemdLosesNotifications } from '../daemon/systemd.ts'
+import { systemConfFile } from '../../daemon/configuration/configuration.ts'
+import { Draft } from '../../setup/files/draft.ts'
+import { systemdLosesNotifications } from '../../daemon/systemd.ts'
 
 const sampleFile = '/usr/share/lampfield/lampfield.conf'
 const dropInFile = '/etc/systemd/system/lampfield.service.d/old-systemd.conf'

@@ -1,9 +1,9 @@
 /** `lampfield status`: the cluster on one screen, as one node sees it. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { Member } from '../../control/schemas.ts'
+import type { Member } from '../../api/schemas.ts'
 import { formatConditions, type Condition, type Severity } from '../../model/condition.ts'
-import { formatProblemLine, severityOf } from '../severity.ts'
-import { formatCount, formatDuration, colourize, type Output } from '../terminal.ts'
+import { formatProblemLine, severityOf } from '../../user-io/severity.ts'
+import { formatCount, formatDuration, colourize, type Output } from '../../user-io/terminal.ts'
 import { query, type CommandContext, type Command } from '../command.ts'
 import { deriveConditionsFor07 } from './compat-0.7.ts'
 import { fetchBridgeStatus, findSetupConditions } from './health.ts'

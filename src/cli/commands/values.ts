@@ -1,6 +1,6 @@
 /** The commands for shared values: `lampfield db`. */
-import type { ApiClient } from '../../control/client/client.ts'
-import type { Progress } from '../../control/schemas.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import type { Progress } from '../../api/schemas.ts'
 import { invalidArgument } from '../../model/error.ts'
 import { shellQuote } from '../../model/name.ts'
 import type { PhoneBookColumns } from '../import/phone-book.ts'
@@ -11,7 +11,7 @@ import {
   printWarning,
   type Output,
   type Terminal,
-} from '../terminal.ts'
+} from '../../user-io/terminal.ts'
 import { alias, command, query, type CommandContext, type Command } from '../command.ts'
 import { ttlFlag, parseTtlOption } from './duration.ts'
 

@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { ifUnreachable } from '../../control/client/fallbacks.ts'
+import { ifUnreachable } from '../../api/client/fallbacks.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import { generateClusterKeyFile } from '../configuration/cluster-key.ts'
-import { colourOf, formatDuration, colourize, type Output } from '../terminal.ts'
+import { generateClusterKeyFile } from '../../daemon/configuration/cluster-key.ts'
+import { colourOf, formatDuration, colourize, type Output } from '../../user-io/terminal.ts'
 import { DemoServer } from './server.ts'
 
 /** The device and the shared value that both sides of a partition change. */

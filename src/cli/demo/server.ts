@@ -1,7 +1,7 @@
 /** One server of the demo: the daemon in a process of its own, behind a firewall. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { basename, join } from 'node:path'
-import { ApiClient } from '../../control/client/client.ts'
+import { ApiClient } from '../../api/client/client.ts'
 import { firewallUrl, type FirewallRules } from './firewall.ts'
 
 export class DemoServer {

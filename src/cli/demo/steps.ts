@@ -2,7 +2,7 @@
  * `lampfield demo`: three nodes replicate a state, and recover from a crash and a network
  * partition.
  */
-import type { Terminal } from '../terminal.ts'
+import type { Terminal } from '../../user-io/terminal.ts'
 import { DemoCluster, demoValueKey, demoDevice, type DemoStep } from './cluster.ts'
 
 /** Performs and checks each step. Resolves with false if one was not seen. */

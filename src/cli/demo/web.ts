@@ -2,10 +2,10 @@
 import { on, once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'
 import { ReadStream } from 'node:tty'
-import type { Terminal } from '../terminal.ts'
+import type { Terminal } from '../../user-io/terminal.ts'
 import { DemoCluster, type DemoStep } from './cluster.ts'
 import { simulatePhones } from './office.ts'
-import { createSteps } from './story.ts'
+import { createSteps } from './steps.ts'
 
 const keysHelp = 'Keys: p partitions pbx3, h heals, k kills pbx1, r restarts it, Ctrl-C quits.'
 const ctrlC = '\u0003'

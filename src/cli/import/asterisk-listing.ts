@@ -1,5 +1,5 @@
 /** Reads and writes the listing of Asterisk's `database show`. */
-import type { DatabaseValue } from '../../control/schemas.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
 import type { RowHandler } from './row.ts'
 
 const keyColumnWidth = 50

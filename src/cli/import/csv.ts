@@ -1,6 +1,6 @@
 /** Reads and writes shared values as CSV, also after a spreadsheet has saved the file. */
 import { CsvError, parse } from 'csv-parse/sync'
-import type { DatabaseValue } from '../../control/schemas.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
 import { parseFieldName, parseRow, type RowProblem, type RowField, type RowHandler } from './row.ts'
 
 /** In English, German, French and Spanish. */

@@ -1,9 +1,9 @@
 /** Reads the file of `db import`, and checks all of it before the node gets any value. */
 import { createReadStream } from 'node:fs'
-import { importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
-import type { DatabaseValue } from '../../control/schemas.ts'
-import { readTextStream, type TextFile } from '../../control/text-file.ts'
-import { formatCount, printWarning, type Terminal } from '../terminal.ts'
+import { importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
+import { readTextStream, type TextFile } from '../../user-io/text-file.ts'
+import { formatCount, printWarning, type Terminal } from '../../user-io/terminal.ts'
 import { readRows, unsupportedFormatOf } from './formats.ts'
 import {
   findLikelyHeader,
@@ -12,7 +12,7 @@ import {
   type SkippedRowCounts,
 } from './phone-book.ts'
 import { sanitizeForTerminal, importRefusedError, type RowProblem } from './row.ts'
-import { RowCollector } from './selection.ts'
+import { RowCollector } from './row-collector.ts'
 
 /** A file with more errors mostly has the same one on each line. */
 const maxProblemsShown = 10

@@ -1,7 +1,7 @@
 /** Collects the values that an import will write, and what is wrong with the rows of its file. */
-import { importErrorMessage, importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
-import type { DatabaseValue } from '../../control/schemas.ts'
-import { formatCount } from '../terminal.ts'
+import { importErrorMessage, importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
+import { formatCount } from '../../user-io/terminal.ts'
 import { parseCallerId } from './phone-number.ts'
 import { sanitizeForTerminal, importRefusedError, type RowProblem, type ImportRow } from './row.ts'
 

@@ -1,5 +1,5 @@
 /** What the readers of all formats return, and the named fields that CSV and JSON share. */
-import type { DatabaseValue } from '../../control/schemas.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 /** A value of a file. Lines count from 1. */

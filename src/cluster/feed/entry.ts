@@ -1,6 +1,6 @@
 /** Entries and retired ranges as JSON arrays, which is their form on the wire and on disk. */
 import { tombstoneWriter } from '../../model/crdt/registers.ts'
-import type { DotRange } from '../../model/crdt/retired.ts'
+import type { DotRange } from '../../model/crdt/causal-context.ts'
 import { maxTtlMs, type WriteMetadata, type WrittenEntry } from '../../model/crdt/version.ts'
 
 /** Each release ignores the fields that it does not know. 0 stands for none and for false. */

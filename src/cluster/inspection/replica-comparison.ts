@@ -3,8 +3,8 @@
  * In a busy cluster they are never all equal at one moment. So a feed agrees once both nodes have
  * what either of them had at the first look.
  */
-import type { MerkleTree } from '../../model/crdt/buckets.ts'
-import { ChecksumDifferences } from '../../model/crdt/differences.ts'
+import type { MerkleTree } from '../../model/crdt/merkle-tree.ts'
+import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
 import type { SyncResponse } from '../feed/messages.ts'
 import type { DescribedMember } from '../membership/member.ts'
 import type { Finding } from './findings.ts'

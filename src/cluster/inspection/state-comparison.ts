@@ -3,7 +3,7 @@
  * on their way make other keys differ each time, and a fault the same ones.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
-import { ChecksumDifferences } from '../../model/crdt/differences.ts'
+import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
 import { digestSlotOf } from '../../model/state-digest.ts'
 import {
   runStateQuery,
@@ -11,7 +11,7 @@ import {
   maxQueryValueLength,
   type StateQuery,
   type StateQueryResult,
-} from '../replication/sync/state-inquiry.ts'
+} from '../replication/sync/state-query.ts'
 import type { Finding } from './findings.ts'
 
 /** The maximum number of keys reported per channel. */

@@ -9,7 +9,7 @@ import type { GossipTopic } from './gossip-topic.ts'
 import { respondedEvent, type Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import type { NetworkHandlers } from './network.ts'
-import type { PendingConnections } from './openings.ts'
+import type { PendingConnections } from './pending-connections.ts'
 import { probePort } from './port-probe.ts'
 import { clusterNameOf, type Protocols } from './protocols.ts'
 

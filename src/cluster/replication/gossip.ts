@@ -11,7 +11,7 @@ import type { FailureDetector } from '../membership/liveness/failure-detector.ts
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
 import type { ReplicationEvent } from './events.ts'
-import { PublishRateLimiter } from './pace.ts'
+import { PublishRateLimiter } from './rate-limiter.ts'
 import type { Receiver } from './receiver.ts'
 
 /** A turn of the event loop that brings this many changes is part of a burst. */

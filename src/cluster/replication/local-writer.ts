@@ -18,10 +18,10 @@ import type { EntryLimit } from './entry-limit.ts'
 import type { Gossip } from './gossip.ts'
 import { withExpiryTime } from './lasting/compat-0.5.ts'
 import type { LastingValues } from './lasting/lasting-values.ts'
-import { DotGenerator } from './lasting/stamper.ts'
+import { DotGenerator } from './lasting/dot-generator.ts'
 import { Lifetimes, type Lifetime } from './lifetimes.ts'
 import type { Replica } from './replica.ts'
-import type { Acknowledgements } from './sync/receipts.ts'
+import type { Acknowledgements } from './sync/acknowledgements.ts'
 
 /** A tombstone stays in the own feed for this time, which brings it to the live nodes. */
 const tombstoneInFeedMs = 60_000

@@ -18,9 +18,9 @@ import { entityIdFromInterfaces } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import { Monitor, type MonitorPlugins } from './monitor.ts'
-import { createComponents, type EngineEvent, type Components } from './parts.ts'
-import type { WithdrawalIntent, WriteOptions } from '../replication/author.ts'
-import { Handoff } from '../replication/sync/hand-over.ts'
+import { createComponents, type EngineEvent, type Components } from './components.ts'
+import type { WithdrawalIntent, WriteOptions } from '../replication/local-writer.ts'
+import { Handoff } from '../replication/sync/handoff.ts'
 import { Reporter, type NodeListeners } from './reporter.ts'
 import {
   SelfDescription,

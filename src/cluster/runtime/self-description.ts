@@ -11,7 +11,7 @@ import {
 } from '../membership/description.ts'
 import { describeSite } from '../membership/liveness/distance.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
-import type { KnownServers } from '../membership/roster.ts'
+import type { KnownServers } from '../membership/known-servers.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import type { Gossip } from '../replication/gossip.ts'

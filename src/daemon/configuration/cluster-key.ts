@@ -1,6 +1,6 @@
 /** Makes and reads the file of the cluster key. */
 import { randomBytes } from 'node:crypto'
-import { readSecretFile, stripQuotes } from '../../control/text-file.ts'
+import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
 import { invalidArgument } from '../../model/error.ts'
 
 /** The format of libp2p's private networks, which other programs read too. */

@@ -1,5 +1,5 @@
 /** Splits a configuration file in the style of Asterisk into sections and entries. */
-import { stripQuotes } from '../../control/text-file.ts'
+import { stripQuotes } from '../../user-io/text-file.ts'
 
 /** Something in the configuration that the user should correct. */
 export interface ConfigProblem {

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { isIP, isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { readTextFile, stripQuotes, type TextFile } from '../../control/text-file.ts'
+import { readTextFile, stripQuotes, type TextFile } from '../../user-io/text-file.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { parseConf, type ConfEntry, type ConfigProblem } from './conf-file.ts'
 import {

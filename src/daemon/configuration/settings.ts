@@ -12,8 +12,8 @@ import {
   parsePeerAddress,
 } from '../../cluster/network/address.ts'
 import { logLevels } from '../../cluster/environment.ts'
-import { readSecretFile, stripQuotes } from '../../control/text-file.ts'
-import type { HttpOptions } from '../../control/token.ts'
+import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
+import type { HttpOptions } from '../../api/token.ts'
 import { eventChannelNames } from '../../model/built-in-channels.ts'
 import { normalizeDeviceName } from '../../model/device-name.ts'
 import { parseEntityId } from '../../model/entity-id.ts'

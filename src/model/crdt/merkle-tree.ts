@@ -4,7 +4,7 @@
  * differences from the top.
  */
 import { checksumOf } from '../checksum.ts'
-import type { DotRange } from './retired.ts'
+import type { DotRange } from './causal-context.ts'
 import { hasLooseExpiry, type Version } from './version.ts'
 
 export const fanOut = 64

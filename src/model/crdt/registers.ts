@@ -18,8 +18,13 @@
  * the same time are all kept for the reader.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { MerkleTree } from './buckets.ts'
-import { newlyCoveredRanges, CausalContext, type RangeMerge, type DotRange } from './retired.ts'
+import { MerkleTree } from './merkle-tree.ts'
+import {
+  newlyCoveredRanges,
+  CausalContext,
+  type RangeMerge,
+  type DotRange,
+} from './causal-context.ts'
 import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
 /** Deletions are retired by their time, as if that were a serial number of this writer. */

@@ -1,6 +1,6 @@
 /** What the setup prints, and what it asks. */
-import { formatProblemLine } from '../severity.ts'
-import { colourize, withPrompt, type Output, type Terminal } from '../terminal.ts'
+import { formatProblemLine } from '../../user-io/severity.ts'
+import { colourize, withPrompt, type Output, type Terminal } from '../../user-io/terminal.ts'
 import type { SetupPlan, PlanOptions } from './plan/plan.ts'
 import type { ClusterReport } from './verify/cluster.ts'
 

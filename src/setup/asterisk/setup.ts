@@ -7,9 +7,10 @@
  * 4. `apply` writes the draft to the disk, reloads Asterisk and restarts the node.
  * 5. `verify` tests the result. If it finds a problem, `apply` rolls back.
  */
+import type { ApiClient } from '../../api/client/client.ts'
 import { DeviceFilter } from '../../asterisk/state/device-context.ts'
-import { CommandError } from '../command-error.ts'
-import type { CommandContext } from '../command.ts'
+import { CommandError } from '../../user-io/command-error.ts'
+import type { Terminal } from '../../user-io/terminal.ts'
 import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
 import { readSharedSwitches, storeSwitchesInAsterisk } from './apply/switches.ts'
 import { SetupTransaction } from './apply/transaction.ts'
@@ -32,7 +33,20 @@ import { undefinedIfUnavailable, readBoundAddress } from './inspect/running-node
 import { planSetup, planUndo, type SetupPlan } from './plan/plan.ts'
 import { readClusterReport, verifyCluster } from './verify/cluster.ts'
 
-type SetupContext = CommandContext<{ config?: string; dryRun?: true; yes?: true; undo?: true }>
+type SetupOptions = Readonly<{
+  config?: string
+  dataDir?: string
+  dryRun?: boolean
+  yes?: boolean
+  undo?: boolean
+}>
+
+interface SetupContext {
+  readonly options: SetupOptions
+  readonly terminal: Terminal
+  /** The client for the daemon on this server. */
+  readonly client: ApiClient
+}
 
 /**
  * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It is

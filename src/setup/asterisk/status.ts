@@ -3,11 +3,11 @@
  * Asterisk on this machine and its files show.
  */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ApiClient } from '../../control/client/client.ts'
+import type { ApiClient } from '../../api/client/client.ts'
 import type { Symptom } from '../../model/condition.ts'
 import { LampfieldError } from '../../model/error.ts'
-import { CommandError } from '../command-error.ts'
-import type { Flags } from '../configuration/configuration.ts'
+import { CommandError } from '../../user-io/command-error.ts'
+import type { Flags } from '../../daemon/configuration/configuration.ts'
 import type { PlannedChange } from '../files/draft.ts'
 import { checkHintSpelling } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'

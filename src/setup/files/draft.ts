@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
-import { decodeText } from '../../control/text-file.ts'
+import { decodeText } from '../../user-io/text-file.ts'
 import {
   hasWrongPermissions,
   applyChange,

@@ -10,20 +10,19 @@ import {
   parsePeerAddress,
   formatPeerAddress,
 } from '../../cluster/network/address.ts'
-import type { ApiClient } from '../../control/client/client.ts'
-import { ifUnreachable } from '../../control/client/fallbacks.ts'
-import type { Member, NodeInfo } from '../../control/schemas.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { ifUnreachable } from '../../api/client/fallbacks.ts'
+import type { Member, NodeInfo } from '../../api/schemas.ts'
 import { invalidArgument } from '../../model/error.ts'
-import { readClusterKeys } from '../configuration/cluster-key.ts'
-import type { CommandContext } from '../command.ts'
+import { readClusterKeys } from '../../daemon/configuration/cluster-key.ts'
 import {
   resolveConfigFile,
   configurationError,
   readConfiguration,
   systemConfFile,
-} from '../configuration/configuration.ts'
+} from '../../daemon/configuration/configuration.ts'
 import { controlUnit, readUnit } from '../systemctl.ts'
-import { printWarning, withPrompt, type Terminal } from '../terminal.ts'
+import { printWarning, withPrompt, type Terminal } from '../../user-io/terminal.ts'
 import { pollUntil } from '../wait.ts'
 import { writeClusterConf } from './cluster-conf.ts'
 import {
@@ -34,10 +33,16 @@ import {
 } from './invitation.ts'
 import { lastingDataWarning } from './lasting-data.ts'
 
-type JoinContext = CommandContext<
-  { config?: string; address?: string; yes?: true },
-  readonly string[]
->
+type JoinOptions = Readonly<{ config?: string; dataDir?: string; address?: string; yes?: boolean }>
+
+interface JoinContext {
+  /** The invitation, which the shell may have split into several words. */
+  readonly args: readonly string[]
+  readonly options: JoinOptions
+  readonly terminal: Terminal
+  /** The client for the daemon on this server. */
+  readonly client: ApiClient
+}
 
 /** One address that answers is enough. A few more help when the inviting server is down. */
 const maxInvitationPeers = 8

@@ -1,10 +1,10 @@
 /** The warning that a node brings its lasting values and deletions into another cluster. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ApiClient } from '../../control/client/client.ts'
-import { ifUnreachable } from '../../control/client/fallbacks.ts'
+import type { ApiClient } from '../../api/client/client.ts'
+import { ifUnreachable } from '../../api/client/fallbacks.ts'
 import { shellQuote } from '../../model/name.ts'
-import { formatCount } from '../terminal.ts'
+import { formatCount } from '../../user-io/terminal.ts'
 
 /** Returns undefined if the node brings nothing along. */
 export async function lastingDataWarning(

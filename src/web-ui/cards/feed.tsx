@@ -1,10 +1,10 @@
 /** The card of the recent events. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { StreamedEvent } from '../../schemas.ts'
+import type { StreamedEvent } from '../../api/schemas.ts'
 import { IsolatedText } from '../marks.tsx'
 import type { Searchable } from '../search.ts'
-import { formatTime, formatStatus, formatValue } from '../words.ts'
+import { formatTime, formatStatus, formatValue } from '../format.ts'
 import { PagedList, type SearchableCardProps } from './list.tsx'
 
 export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {

@@ -1,7 +1,7 @@
 /** The card of the hints: extensions, and what phones show for them. */
 import type { JSX } from 'preact'
-import { combineDeviceStates } from '../../../model/device-state.ts'
-import { extensionStateOf } from '../../../model/hint.ts'
+import { combineDeviceStates } from '../../model/device-state.ts'
+import { extensionStateOf } from '../../model/hint.ts'
 import { IsolatedText } from '../marks.tsx'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 

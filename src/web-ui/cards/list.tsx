@@ -1,7 +1,7 @@
 /** What the cards share whose lists the search field filters. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { LiveCluster } from '../live.ts'
+import type { LiveCluster } from '../live-cluster.ts'
 import type { SearchFilter } from '../search.ts'
 
 /** A long list grows by this many lines. */

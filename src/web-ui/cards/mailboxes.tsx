@@ -1,7 +1,7 @@
 /** The card of the mailboxes. Those with new messages are first. */
 import type { JSX } from 'preact'
 import { IsolatedText } from '../marks.tsx'
-import { formatValue } from '../words.ts'
+import { formatValue } from '../format.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Element {

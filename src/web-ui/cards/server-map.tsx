@@ -3,9 +3,9 @@
  * behind a line.
  */
 import type { JSX } from 'preact'
-import { maxServersOnMap } from '../../inspection/connections.ts'
-import type { Member } from '../../schemas.ts'
-import { isLiveMember } from '../live.ts'
+import { maxServersOnMap } from '../../api/inspection/connections.ts'
+import type { Member } from '../../api/schemas.ts'
+import { isLiveMember } from '../live-cluster.ts'
 
 interface MapPoint {
   readonly member: Member

@@ -1,9 +1,9 @@
 /** The card of the servers: their map, and the status of each. */
 import type { JSX } from 'preact'
-import type { Member } from '../../schemas.ts'
-import { isLiveMember } from '../live.ts'
+import type { Member } from '../../api/schemas.ts'
+import { isLiveMember } from '../live-cluster.ts'
 import { IsolatedText } from '../marks.tsx'
-import { formatCount, formatShortTime, formatDuration, formatStatus } from '../words.ts'
+import { formatCount, formatShortTime, formatDuration, formatStatus } from '../format.ts'
 import { ServerMap } from './server-map.tsx'
 
 interface ServerActions {

@@ -1,10 +1,10 @@
 /** The card that sets or withdraws the state of any `Custom:` device. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { DeviceState } from '../../../model/device-state.ts'
-import { encodeKeyForPath } from '../../client/path.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import { encodeKeyForPath } from '../../api/client/path.ts'
 import { sendRequest } from '../api.ts'
-import { stateLabelOf, stateLabels } from '../words.ts'
+import { stateLabelOf, stateLabels } from '../format.ts'
 
 export function SetStateCard({
   showNotice,

@@ -1,10 +1,10 @@
 /** The card of the shared values of `lampfield db`. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import type { DatabaseValue } from '../../schemas.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
 import { ValueEditor } from '../dialogs/value-editor.tsx'
 import { IsolatedText } from '../marks.tsx'
-import { formatExpiryNote } from '../words.ts'
+import { formatExpiryNote } from '../format.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function ValuesCard({

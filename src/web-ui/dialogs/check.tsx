@@ -1,8 +1,8 @@
 /** The dialog with the result of a comparison with all other servers. */
 import type { JSX } from 'preact'
-import type { Check } from '../../schemas.ts'
+import type { Check } from '../../api/schemas.ts'
 import type { QueryResult } from '../api.ts'
-import { ErrorMessage, Dialog } from './sheet.tsx'
+import { ErrorMessage, Dialog } from './dialog.tsx'
 
 function titleOf({ data, error }: QueryResult<Check>): string {
   if (error !== undefined) return 'Comparison failed'

@@ -1,14 +1,14 @@
 /** The dialog of a lamp: why it shows its state, now and during the last hour. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { isCustomDevice } from '../../../model/name.ts'
-import { encodeKeyForPath } from '../../client/path.ts'
-import type { Explanation, History } from '../../schemas.ts'
+import { isCustomDevice } from '../../model/name.ts'
+import { encodeKeyForPath } from '../../api/client/path.ts'
+import type { Explanation, History } from '../../api/schemas.ts'
 import { useQuery } from '../api.ts'
-import type { LiveCluster } from '../live.ts'
+import type { LiveCluster } from '../live-cluster.ts'
 import { stateColourStyle, StateIcon, IsolatedText } from '../marks.tsx'
-import { formatTime, formatExpiryNote, formatShortTime, stateLabelOf } from '../words.ts'
-import { ErrorMessage, Dialog } from './sheet.tsx'
+import { formatTime, formatExpiryNote, formatShortTime, stateLabelOf } from '../format.ts'
+import { ErrorMessage, Dialog } from './dialog.tsx'
 import { LampSwitch } from './switch.tsx'
 
 const hourMs = 3_600_000

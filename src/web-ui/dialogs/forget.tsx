@@ -1,9 +1,9 @@
 /** The dialog that asks before a dead server is removed from all member lists. */
 import type { JSX } from 'preact'
-import type { Member } from '../../schemas.ts'
+import type { Member } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
-import type { LiveCluster } from '../live.ts'
-import { ErrorMessage, Dialog, useAction } from './sheet.tsx'
+import type { LiveCluster } from '../live-cluster.ts'
+import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
 
 interface ForgetDialogProps {
   readonly server: Member

@@ -1,12 +1,12 @@
 /** The buttons that switch a `Custom:` lamp in its dialog. */
 import type { JSX } from 'preact'
-import type { DeviceState } from '../../../model/device-state.ts'
-import { encodeKeyForPath } from '../../client/path.ts'
-import type { Explanation } from '../../schemas.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import { encodeKeyForPath } from '../../api/client/path.ts'
+import type { Explanation } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
 import { StateIcon } from '../marks.tsx'
-import { stateLabels } from '../words.ts'
-import { ErrorMessage, useAction } from './sheet.tsx'
+import { stateLabels } from '../format.ts'
+import { ErrorMessage, useAction } from './dialog.tsx'
 
 const offeredStates: readonly DeviceState[] = ['NOT_INUSE', 'INUSE', 'RINGING', 'BUSY']
 

@@ -1,13 +1,13 @@
 /** The dialog that adds, changes or deletes a shared value. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { encodeKeyForPath } from '../../client/path.ts'
-import type { DatabaseValue } from '../../schemas.ts'
+import { encodeKeyForPath } from '../../api/client/path.ts'
+import type { DatabaseValue } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
-import type { LiveCluster } from '../live.ts'
+import type { LiveCluster } from '../live-cluster.ts'
 import { IsolatedText } from '../marks.tsx'
-import { formatTime } from '../words.ts'
-import { ErrorMessage, Dialog, useAction } from './sheet.tsx'
+import { formatTime } from '../format.ts'
+import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
 
 interface ValueEditorProps {
   /** The value to edit. A new one has an empty key. */

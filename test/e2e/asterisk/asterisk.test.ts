@@ -16,7 +16,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', () => {

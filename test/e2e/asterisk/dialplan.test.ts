@@ -5,7 +5,7 @@ import { example } from '../../support/manual-pages.ts'
 import { expectThroughout, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../support/pbx/server.ts'
 
 /** The name of the second server. */

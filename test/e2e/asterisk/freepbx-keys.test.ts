@@ -9,7 +9,7 @@ import { expectThroughout, sleep, until } from '../../support/wait.ts'
 import { freepbx, generatedFiles, type FreepbxOptions } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { notifyMailboxCommand } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const berlin: FreepbxOptions = {

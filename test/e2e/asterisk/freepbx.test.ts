@@ -18,7 +18,7 @@ import {
 } from '../../support/pbx/freepbx.ts'
 import { revisions } from '../../support/releases.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { notifyMailboxCommand } from '../../support/pbx/plain.ts'
+import { notifyMailboxCommand } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const root = join(import.meta.dirname, '../../..')

@@ -7,7 +7,7 @@ import {
   notifyMailboxCommand,
   plainAsterisk,
   sipPublicationConfig,
-} from '../../support/pbx/plain.ts'
+} from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const template = {

@@ -7,7 +7,7 @@ import { sleep, until } from '../../support/wait.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
-import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../support/pbx/server.ts'
 
 const canRun = hasPrerequisites('root', 'ip', 'mmdebstrap')

@@ -10,7 +10,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 type Files = Readonly<Record<string, string | undefined>>

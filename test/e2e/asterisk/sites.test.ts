@@ -4,7 +4,7 @@ import { Lan } from '../../support/lan.ts'
 import { addRouter, WanLink } from '../../support/wan-link.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { sleep, until } from '../../support/wait.ts'
-import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers } from '../../support/pbx/server.ts'
 
 describe('branches behind a head office', () => {

@@ -1,12 +1,12 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { NodeConf } from '../../../src/cli/setup/inspect/node-conf.ts'
+import { NodeConf } from '../../../src/setup/asterisk/inspect/node-conf.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
-import { sipPublicationConfig } from '../../support/pbx/plain.ts'
+import { sipPublicationConfig } from '../../support/pbx/plain-asterisk.ts'
 import { until } from '../../support/wait.ts'
 
 const sitesDirectory = makeTempDirectory()

@@ -10,7 +10,7 @@ import { promisify } from 'node:util'
 import { createNode, defineChannel, isFiniteNumber, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { systemClock } from '../../../src/cluster/environment.ts'
-import { ApiClient, controlSocketPath } from '../../../src/control/client/client.ts'
+import { ApiClient, controlSocketPath } from '../../../src/api/client/client.ts'
 import {
   conditionKinds,
   formatCondition,
@@ -109,9 +109,7 @@ class Daemon {
 
   /** What the web UI renders above its lamps. */
   async banners(): Promise<string> {
-    const { Banners } = await import(
-      join(import.meta.dirname, '../../../src/control/page/banners.tsx')
-    )
+    const { Banners } = await import(join(import.meta.dirname, '../../../src/web-ui/banners.tsx'))
     const textOf = (part: any): string => {
       if (Array.isArray(part)) return part.map(textOf).join('')
       return part?.props === undefined ? String(part || '') : textOf(part.props.children)

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { createContainer, Lan } from '../../support/lan.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
-import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const dockerEntity = '02:42:ac:11:00:02'

@@ -17,7 +17,7 @@ import {
   startProcess,
   type Container,
 } from '../../support/pbx/container-network.ts'
-import { plainAsterisk } from '../../support/pbx/plain.ts'
+import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import type { PbxTemplate } from '../../support/pbx/server.ts'
 
 const updateCount = Number(process.env['UPDATES'] ?? 1)

@@ -25,7 +25,7 @@ describe('demo --web', () => {
   test.runIf(hasPrerequisites('chromium', 'script', 'pgrep'))(
     'shows a partition, a crash and their recovery, and cleans up on Ctrl-C',
     async (t) => {
-      execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
+      execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
       chmodSync(directory, 0o777)
       const command = `exec '${process.execPath}' '${await bundle('src/cli/main.ts')}' demo --web`
       const demo = spawn('script', ['-qfec', command, '/dev/null'], {

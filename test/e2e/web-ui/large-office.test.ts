@@ -19,7 +19,7 @@ let pbx1: NodeWithApi
 let pbx2: NodeWithApi
 
 beforeAll(async () => {
-  execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
+  execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
   browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
   pbx1 = await NodeWithApi.start('pbx1')
   pbx2 = await NodeWithApi.start('pbx2', [pbx1])

@@ -30,7 +30,7 @@ const serveHttp = (): Promise<void> =>
   })
 
 beforeAll(async () => {
-  execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
+  execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
   // Under root, the workers of both servers run as another user.
   chmodSync(directory, 0o755)
   const request = 'req -x509 -newkey rsa:2048 -nodes -keyout pbx1.key -out pbx1.pem -subj /CN=pbx1'

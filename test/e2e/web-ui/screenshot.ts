@@ -6,12 +6,12 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chromium } from 'playwright-core'
-import { ApiClient } from '../../../src/control/client/client.ts'
+import { ApiClient } from '../../../src/api/client/client.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 import { until } from '../../support/wait.ts'
 
-const [path = 'src/control/page/screenshot.png'] = process.argv.slice(2)
+const [path = 'src/web-ui/screenshot.png'] = process.argv.slice(2)
 /** The phones that are not idle, by extension. */
 const busyPhones: Record<number, DeviceState> = {
   102: 'INUSE',

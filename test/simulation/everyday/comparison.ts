@@ -10,7 +10,7 @@ import {
   ScenarioRun,
   type Measurements,
   type ScenarioConditions,
-} from './trial.ts'
+} from './scenario-run.ts'
 
 export interface ComparisonCase extends ScenarioConditions {
   readonly scenario: keyof typeof scenarios

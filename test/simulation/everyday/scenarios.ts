@@ -1,5 +1,5 @@
 /** What people do with a cluster every day. */
-import type { ScenarioRun } from './trial.ts'
+import type { ScenarioRun } from './scenario-run.ts'
 
 export const scenarios = {
   async 'start-new'(run) {

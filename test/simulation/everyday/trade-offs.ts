@@ -1,5 +1,5 @@
 /** Where today's engine may be worse than the last release, and why. A new release empties it. */
-import type { Measurements } from './trial.ts'
+import type { Measurements } from './scenario-run.ts'
 
 interface TradeOff {
   /** Matches the names of cases. */

@@ -8,7 +8,7 @@ import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { interruptSync } from '../../support/sync-faults.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { keyIds, LastingOracle, settleMs, type LastingHost, type Write } from '../oracle/lasting.ts'
-import { splitKeyId } from '../oracle/server.ts'
+import { splitKeyId } from '../oracle/tracked-server.ts'
 import { libraryOf, type Release } from '../../support/releases.ts'
 import {
   describeSettings,

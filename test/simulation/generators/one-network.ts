@@ -4,7 +4,12 @@ import { entityIdOf, VirtualCluster } from '../../../src/testing/virtual-cluster
 import { forgeUpdate, corruptRelayedUpdates } from '../../support/hostile-member.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { Oracle } from '../oracle/oracle.ts'
-import { callDevicePrefix, maxEntries, splitKeyId, TrackedServer } from '../oracle/server.ts'
+import {
+  callDevicePrefix,
+  maxEntries,
+  splitKeyId,
+  TrackedServer,
+} from '../oracle/tracked-server.ts'
 import { indirectSettleMs, lastingSettleMs, World } from '../oracle/world.ts'
 
 const keys = [

@@ -1,7 +1,7 @@
 /** Invariant 22: the invariants that the stateful classes of the engine document on their fields. */
 import { AssertionError } from 'node:assert'
 import type { VirtualCluster } from 'lampfield/testing'
-import type { Components } from '../../../src/cluster/runtime/parts.ts'
+import type { Components } from '../../../src/cluster/runtime/components.ts'
 
 /** Throws if a node of today's release violates one. It skips a node in the middle of long work. */
 export function checkInternalState({ servers, clock }: VirtualCluster): void {

@@ -14,7 +14,7 @@ import {
   type Publication,
   type PersistedEntry,
   type TrackedServer,
-} from './server.ts'
+} from './tracked-server.ts'
 import {
   indirectSettleMs,
   lastingSettleMs,

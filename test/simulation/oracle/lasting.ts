@@ -6,7 +6,7 @@ import { AssertionError } from 'node:assert'
 import type { ChangeEvent, CheckReport, Node } from 'lampfield'
 import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import type { Release } from '../../support/releases.ts'
-import { splitKeyId } from './server.ts'
+import { splitKeyId } from './tracked-server.ts'
 
 export const keyIds = ['shared_db a/1', 'shared_db a/2', 'shared_db a/3', 'notes n/1', 'notes n/2']
 

@@ -15,7 +15,7 @@ import {
   type Publication,
   type PersistedEntry,
   type TrackedServer,
-} from './server.ts'
+} from './tracked-server.ts'
 import type { World } from './world.ts'
 
 const sweepIntervalMs = 250

@@ -1,6 +1,6 @@
 /** What has happened to the servers and their network, and so what each node can know by now. */
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
-import type { Publication, TrackedServer } from './server.ts'
+import type { Publication, TrackedServer } from './tracked-server.ts'
 
 /**
  * Between two nodes that stay connected, everything is right within this time: a heartbeat, and a

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import {
   createConnectionsMetadata,
   connectedPeersOf,
-} from '../../../src/control/inspection/connections.ts'
+} from '../../../src/api/inspection/connections.ts'
 
 describe('the map of connections', () => {
   test('is complete on every server, even if one does not publish its own', async () => {

@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { systemClock, type Clock } from '../../../src/cluster/environment.ts'
-import { ApiClient, controlSocketPath } from '../../../src/control/client/client.ts'
+import { ApiClient, controlSocketPath } from '../../../src/api/client/client.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 

@@ -2,7 +2,7 @@ import { rmSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { expectThroughout, sleep, until } from '../../support/wait.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
-import { startServers } from '../../support/bridge/site.ts'
+import { startServers } from '../../support/bridge/bridged-server.ts'
 
 describe.concurrent('the bridge', () => {
   test('delivers every device state to the other Asterisks in order', async (t) => {

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
 import { formatSip } from '../../../src/asterisk/sip/message.ts'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
-import { startServers } from '../../support/bridge/site.ts'
+import { startServers } from '../../support/bridge/bridged-server.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 
 const dayNightDevice = 'Custom:DAYNIGHT10'

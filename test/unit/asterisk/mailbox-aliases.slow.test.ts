@@ -1,6 +1,6 @@
 import { describe, test } from 'vitest'
 import { expectThroughout, until } from '../../support/wait.ts'
-import { startServers } from '../../support/bridge/site.ts'
+import { startServers } from '../../support/bridge/bridged-server.ts'
 
 /** FreePBX publishes each mailbox under two names. */
 const aliases = ['104@default', '104@device']

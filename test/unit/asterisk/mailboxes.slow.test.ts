@@ -1,6 +1,6 @@
 import { describe, expect, test, type TestContext } from 'vitest'
 import { expectThroughout, sleep, until } from '../../support/wait.ts'
-import { startServers, type BridgedServer } from '../../support/bridge/site.ts'
+import { startServers, type BridgedServer } from '../../support/bridge/bridged-server.ts'
 
 const testMailbox = '100@default'
 

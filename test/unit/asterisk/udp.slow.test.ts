@@ -1,7 +1,7 @@
 /** It binds a second loopback address, which only Linux allows by default. */
 import { createSocket } from 'node:dgram'
 import { describe, expect, test } from 'vitest'
-import { startServers } from '../../support/bridge/site.ts'
+import { startServers } from '../../support/bridge/bridged-server.ts'
 
 describe('the real SIP socket', () => {
   test('tells a datagram of another host from one of the host of Asterisk', async (t) => {

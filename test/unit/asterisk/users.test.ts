@@ -1,6 +1,6 @@
 /** What other servers learn of a user of FreePBX, beside the states of her phones. */
 import { describe, expect, test } from 'vitest'
-import { publishUserDevices } from '../../../src/asterisk/state/users.ts'
+import { publishUserDevices } from '../../../src/asterisk/state/user-devices.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { VirtualCluster } from '../../../src/testing.ts'

@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { printSuccess } from '../../../src/cli/setup/dialog.ts'
-import type { SetupPlan } from '../../../src/cli/setup/plan/plan.ts'
-import { readClusterReport } from '../../../src/cli/setup/verify/cluster.ts'
+import { printSuccess } from '../../../src/setup/asterisk/dialog.ts'
+import type { SetupPlan } from '../../../src/setup/asterisk/plan/plan.ts'
+import { readClusterReport } from '../../../src/setup/asterisk/verify/cluster.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
-import { ApiClient } from '../../../src/control/client/client.ts'
-import { ApiServer } from '../../../src/control/server.ts'
+import { ApiClient } from '../../../src/api/client/client.ts'
+import { ApiServer } from '../../../src/api/server.ts'
 import { createNode } from '../../../src/index.ts'
 import type { Symptom } from '../../../src/model/condition.ts'
 import { VirtualCluster } from '../../../src/testing.ts'
@@ -162,9 +162,7 @@ describe('the severity of a condition', () => {
 
   test('is shown by the banners of the web UI', async () => {
     await using served = await nodeWith(pending, alarm)
-    const { Banners } = await import(
-      join(import.meta.dirname, '../../../src/control/page/banners.tsx')
-    )
+    const { Banners } = await import(join(import.meta.dirname, '../../../src/web-ui/banners.tsx'))
     const textOf = (part: any): string => {
       if (Array.isArray(part)) return part.map(textOf).join('')
       return part?.props === undefined ? String(part || '') : textOf(part.props.children)

@@ -43,8 +43,8 @@ describe('the start of a client command', () => {
     expect(urls.filter((url) => /^node:(https|tls|.*undici.*)$/.test(url))).toEqual([])
 
     const unneeded =
-      /^src\/(asterisk|cli\/(setup|join|files|demo)|control\/routes)\/|\/(csv-parse|libp2p|yjs|fastify)\//
-    expect(sources).toContain('src/control/client/client.ts')
+      /^src\/(asterisk|setup|cli\/demo|api\/routes)\/|\/(csv-parse|libp2p|yjs|fastify)\//
+    expect(sources).toContain('src/api/client/client.ts')
     expect(sources.filter((source) => unneeded.test(source))).toEqual([])
   })
 })

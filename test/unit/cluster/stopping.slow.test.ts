@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createNode, type Node } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { watchdogIntervalMs } from '../../../src/cli/daemon/systemd.ts'
+import { watchdogIntervalMs } from '../../../src/daemon/systemd.ts'
 import { silentLog, systemClock } from '../../../src/cluster/environment.ts'
 
 const db = 'shared_db'

@@ -1,13 +1,13 @@
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { generateClusterKeyFile } from '../../../src/cli/configuration/cluster-key.ts'
+import { generateClusterKeyFile } from '../../../src/daemon/configuration/cluster-key.ts'
 import {
   readConfiguration,
   formatSampleConf,
   type Configuration,
-} from '../../../src/cli/configuration/configuration.ts'
-import { readTokenFile } from '../../../src/control/token.ts'
+} from '../../../src/daemon/configuration/configuration.ts'
+import { readTokenFile } from '../../../src/api/token.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()

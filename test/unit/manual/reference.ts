@@ -5,7 +5,7 @@
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { problemKinds } from '../../../src/asterisk/problems.ts'
-import { allSettings } from '../../../src/cli/configuration/configuration.ts'
+import { allSettings } from '../../../src/daemon/configuration/configuration.ts'
 import { commonFlags } from '../../../src/cli/command.ts'
 import { commands } from '../../../src/cli/program.ts'
 import { conditionKinds, severities } from '../../../src/model/condition.ts'

@@ -2,8 +2,8 @@
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { readAsteriskConf } from '../../../src/cli/setup/inspect/asterisk-conf.ts'
-import { Draft } from '../../../src/cli/files/draft.ts'
+import { readAsteriskConf } from '../../../src/setup/asterisk/inspect/asterisk-conf.ts'
+import { Draft } from '../../../src/setup/files/draft.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const tempRoot = makeTempDirectory()

@@ -13,8 +13,8 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
-import { encodeInvitation } from '../../../src/cli/join/invitation.ts'
+import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
+import { encodeInvitation } from '../../../src/setup/join/invitation.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { cli, startNode } from '../../support/cli.ts'
 

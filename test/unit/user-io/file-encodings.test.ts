@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { readClusterKeys } from '../../../src/cli/configuration/cluster-key.ts'
-import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
-import { readTokenFile } from '../../../src/control/token.ts'
+import { readClusterKeys } from '../../../src/daemon/configuration/cluster-key.ts'
+import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
+import { readTokenFile } from '../../../src/api/token.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()

@@ -11,7 +11,7 @@ import type { MembershipEvent } from '../events.ts'
 import { isLive } from '../liveness/health.ts'
 import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
-import { PendingDials, retryDelayMs, responseTimeoutMsOf, type Dial } from './dials.ts'
+import { PendingDials, retryDelayMs, responseTimeoutMsOf, type Dial } from './pending-dials.ts'
 import { Seeds, type Seed } from './seeds.ts'
 
 /**

@@ -6,7 +6,7 @@ import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import type { DialAttempts } from './contact.ts'
-import { longAttemptPeriod, type PendingDials } from './dials.ts'
+import { longAttemptPeriod, type PendingDials } from './pending-dials.ts'
 
 /**
  * A name is looked up again after this time. That is soon while this node is alone or an address

@@ -29,7 +29,7 @@ import {
   planEvidencePoll,
 } from './probing.ts'
 import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
-import { DetectorClock } from './uptime.ts'
+import { DetectorClock } from './detector-clock.ts'
 import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
 
 /** How a heartbeat arrived. */

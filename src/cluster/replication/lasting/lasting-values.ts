@@ -10,7 +10,7 @@ import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { EntityId } from '../../../model/entity-id.ts'
 import { nameErrorMessage } from '../../../model/name.ts'
 import { Registers } from '../../../model/crdt/registers.ts'
-import type { DotRange } from '../../../model/crdt/retired.ts'
+import type { DotRange } from '../../../model/crdt/causal-context.ts'
 import { deepCopy, valueErrorMessage } from '../../../model/value.ts'
 import {
   createExpiryTombstone,

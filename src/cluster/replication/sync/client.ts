@@ -20,10 +20,10 @@ import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { Receiver } from '../receiver.ts'
 import { knownHeartbeatOf } from './compat-0.2.ts'
 import type { DigestExchange } from './compat-0.4.ts'
-import type { MerkleDiffPolicy } from './descent.ts'
+import type { MerkleDiffPolicy } from './merkle-diff-policy.ts'
 import type { LastingExchange, MergedChange } from './lasting-exchange.ts'
-import type { Acknowledgements } from './receipts.ts'
-import type { StateQuery } from './state-inquiry.ts'
+import type { Acknowledgements } from './acknowledgements.ts'
+import type { StateQuery } from './state-query.ts'
 
 /** A failure has been logged and counted. */
 export type SyncResult =

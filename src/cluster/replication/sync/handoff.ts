@@ -20,7 +20,7 @@ import type { Gossip } from '../gossip.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 import { ChecksumHistory } from './checksum-history.ts'
 import { feedLengthIn, type SyncClient } from './client.ts'
-import type { Acknowledgements } from './receipts.ts'
+import type { Acknowledgements } from './acknowledgements.ts'
 
 /** A neighbour gets this time to fetch what it lacks, before it is asked again. */
 const retryDelayMs = 50

@@ -3,8 +3,8 @@
  * its root, and gets the groups if that differs. The second has the buckets of the groups that
  * differ, and gets the content of the buckets that differ.
  */
-import { fanOut } from '../../../model/crdt/buckets.ts'
-import type { DotRange } from '../../../model/crdt/retired.ts'
+import { fanOut } from '../../../model/crdt/merkle-tree.ts'
+import type { DotRange } from '../../../model/crdt/causal-context.ts'
 import {
   matchesEntry,
   createVersion,

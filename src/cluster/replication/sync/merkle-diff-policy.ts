@@ -11,7 +11,7 @@
  *
  * It then descends into all groups that differ, since `Buckets.delta` takes the others for equal.
  */
-import { ChecksumDifferences } from '../../../model/crdt/differences.ts'
+import { ChecksumDifferences } from '../../../model/crdt/checksum-differences.ts'
 import type { Clock } from '../../environment.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'

@@ -10,7 +10,7 @@ import { limits } from '../../network/limits.ts'
 import type { SyncTrigger } from '../events.ts'
 import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { SyncClient } from './client.ts'
-import { isRoutine, type MerkleDiffPolicy } from './descent.ts'
+import { isRoutine, type MerkleDiffPolicy } from './merkle-diff-policy.ts'
 
 /** Regular syncs compare lasting values and clocks, and measure the round trip. */
 const heartbeatsPerSync = 5

@@ -12,7 +12,7 @@ import type { Gossip } from '../gossip.ts'
 import type { Receiver } from '../receiver.ts'
 import type { DigestExchange } from './compat-0.4.ts'
 import { concatParts, type LastingResponse, type LastingExchange } from './lasting-exchange.ts'
-import { runStateQuery } from './state-inquiry.ts'
+import { runStateQuery } from './state-query.ts'
 
 export interface SyncServerDependencies {
   readonly memberlist: Memberlist

@@ -2,8 +2,8 @@
  * After `--undo`, the other servers would retain the message counts of this one, and nothing would
  * correct them. A deletion cannot be rolled back, so it comes after the transaction.
  */
-import type { ApiClient } from '../../../control/client/client.ts'
-import type { EntryView } from '../../../control/schemas.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
+import type { EntryView } from '../../../api/schemas.ts'
 import { undefinedIfUnavailable, isNodeRunning } from '../inspect/running-node.ts'
 import { pollUntil } from '../../wait.ts'
 

@@ -5,7 +5,7 @@
 import { existsSync } from 'node:fs'
 import { Draft } from '../../files/draft.ts'
 import type { SetupPlan } from '../plan/plan.ts'
-import { consoleTimeoutMs, runAsteriskCommand } from '../../programs.ts'
+import { consoleTimeoutMs, runAsteriskCommand } from '../../subprocess.ts'
 import { pollUntil } from '../../wait.ts'
 
 const pjsipModules = [

@@ -5,12 +5,12 @@
 import { nightSwitch } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import { DeviceFilter } from '../../../asterisk/state/device-context.ts'
-import type { ApiClient } from '../../../control/client/client.ts'
-import type { DeviceState } from '../../../control/schemas.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
+import type { DeviceState } from '../../../api/schemas.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
 import { undefinedIfUnavailable } from '../inspect/running-node.ts'
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 
 /** Such as `Custom:DND101`. It must agree with a key in AstDB, whatever the cluster shows. */
 const freepbxLampPattern = /^Custom:[A-Z]+\d/

@@ -3,12 +3,12 @@
  * states flow both ways afterwards, or all files are as before.
  */
 import { formatAddress } from '../../../asterisk/settings.ts'
-import type { ApiClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
-import { CommandError } from '../../command-error.ts'
-import { runAsteriskCommand } from '../../programs.ts'
+import { CommandError } from '../../../user-io/command-error.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 import { controlUnit, type UnitVerb } from '../../systemctl.ts'
-import type { Output } from '../../terminal.ts'
+import type { Output } from '../../../user-io/terminal.ts'
 import { pollUntil } from '../../wait.ts'
 import { checkLoopback } from '../check/loopback.ts'
 import { LogTail } from '../inspect/logs.ts'

@@ -2,7 +2,7 @@
  * Translates the filters of SIP publications into settings of the node. The node names directions
  * from its own side: what Asterisk publishes comes "in", and what Asterisk accepts goes "out".
  */
-import { decodeText } from '../../../control/text-file.ts'
+import { decodeText } from '../../../user-io/text-file.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { publicationEvents, type OldPublications } from '../inspect/publications.ts'
 

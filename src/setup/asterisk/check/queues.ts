@@ -1,7 +1,7 @@
 /** The queue members whose state only Lampfield knows. `--undo` leaves them invalid. */
-import type { ApiClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
 import { undefinedIfUnavailable } from '../inspect/running-node.ts'
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 
 interface QueueMember {
   readonly queue: string

@@ -1,5 +1,5 @@
 /** Detects whether the Asterisk on this machine shares states through res_corosync. */
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 
 /**
  * The console command exists only while the module runs. With the sample configuration, the module

@@ -1,5 +1,5 @@
 /** The dialplan that Asterisk has loaded. */
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 
 export interface Extension {
   readonly name: string

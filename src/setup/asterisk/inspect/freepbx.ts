@@ -1,7 +1,7 @@
 /** The feature codes and users of FreePBX, as its dialplan shows them. */
-import { standardDevicesOf } from '../../../asterisk/state/users.ts'
+import { standardDevicesOf } from '../../../asterisk/state/user-devices.ts'
 import { parseHint } from '../../../model/hint.ts'
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 import { findFeatureCode, readExtensions, type Extension } from './dialplan.ts'
 
 export interface FreepbxInfo {

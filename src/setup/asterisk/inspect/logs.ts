@@ -1,7 +1,7 @@
 /** Quotes from the logs of Asterisk, which alone say why it has refused something. */
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 import { variablesIn } from './asterisk-conf.ts'
 import type { Pbx } from './pbx.ts'
 

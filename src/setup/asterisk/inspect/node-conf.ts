@@ -9,8 +9,8 @@ import {
   readConfiguration,
   type Flags,
   type SettingView,
-} from '../../configuration/configuration.ts'
-import { bridgeSettingsOf, resolvePath } from '../../configuration/settings.ts'
+} from '../../../daemon/configuration/configuration.ts'
+import { bridgeSettingsOf, resolvePath } from '../../../daemon/configuration/settings.ts'
 import { Draft } from '../../files/draft.ts'
 import { createdFileMarker, isMarked } from '../marks.ts'
 

@@ -1,7 +1,7 @@
 /** What the Asterisk on this machine has loaded, as its console shows it. */
 import { lstatSync, statSync } from 'node:fs'
 import type { Address } from '../../../asterisk/settings.ts'
-import { runAsteriskCommand } from '../../programs.ts'
+import { runAsteriskCommand } from '../../subprocess.ts'
 
 /** The console truncates the name of an endpoint here. */
 const maxListedNameBytes = 51

@@ -1,6 +1,6 @@
 /** The node on this machine. During a setup it is normal that it does not run, or has no bridge. */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
-import type { ApiClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 
 /** The result of a request, or undefined if the node does not serve it. */

@@ -4,7 +4,11 @@
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
-import { pauseDeviceOf, userDeviceOf, standardDevicesOf } from '../../../asterisk/state/users.ts'
+import {
+  pauseDeviceOf,
+  userDeviceOf,
+  standardDevicesOf,
+} from '../../../asterisk/state/user-devices.ts'
 import { checkPickup, findShadowedStep } from '../check/pickup.ts'
 import { formatLocation } from '../inspect/asterisk-conf.ts'
 import type { FreepbxInfo } from '../inspect/freepbx.ts'

@@ -1,5 +1,5 @@
 /** Plans the lines of the setup in lampfield.conf. What the administrator has set stays. */
-import { parseConf } from '../../configuration/conf-file.ts'
+import { parseConf } from '../../../daemon/configuration/conf-file.ts'
 import { toUtf8Content, type Draft } from '../../files/draft.ts'
 import { readConfLines, type NodeConf } from '../inspect/node-conf.ts'
 import { appendLine, isMarked, markLine, revertMarkedLines } from '../marks.ts'

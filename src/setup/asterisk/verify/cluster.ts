@@ -1,6 +1,6 @@
 /** With which servers the restarted node shares its states, or why with none. */
-import type { ApiClient } from '../../../control/client/client.ts'
-import type { Check, Member } from '../../../control/schemas.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
+import type { Check, Member } from '../../../api/schemas.ts'
 import type { Condition } from '../../../model/condition.ts'
 import { pollUntil } from '../../wait.ts'
 

@@ -2,7 +2,7 @@
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import { stripRemedies } from '../../../asterisk/problems.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
-import type { ApiClient } from '../../../control/client/client.ts'
+import type { ApiClient } from '../../../api/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 import { pollUntil } from '../../wait.ts'
 

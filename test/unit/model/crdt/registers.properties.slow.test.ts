@@ -1,7 +1,7 @@
 /** The laws of the CRDT of lasting values, and its comparison with a model that forgets nothing. */
 import { entityIdOf } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { fanOut, type Delta } from '../../../../src/model/crdt/buckets.ts'
+import { fanOut, type Delta } from '../../../../src/model/crdt/merkle-tree.ts'
 import { Registers } from '../../../../src/model/crdt/registers.ts'
 import {
   entityDigitsOf,
