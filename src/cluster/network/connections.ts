@@ -17,7 +17,6 @@ interface ConnectionState {
 
 export class Connections {
   readonly #states = new WeakMap<Connection, ConnectionState>()
-  readonly #closedConnections = new WeakSet<Connection>()
   /** The IDs of the connected peers, which each ping would otherwise decode. */
   readonly #peerIds = new Map<string, PeerId>()
 
@@ -38,7 +37,6 @@ export class Connections {
       this.#states.set(connection, { handshakeMs: Date.now() - connection.timeline.open, pinger })
     })
     node.addEventListener('connection:close', ({ detail: connection }) => {
-      this.#closedConnections.add(connection)
       this.#closeUnusableSiblings(connection)
     })
     node.addEventListener('peer:disconnect', ({ detail: peerId }) => {
@@ -89,10 +87,6 @@ export class Connections {
   }
 
   close(connection: Connection): void {
-    // Trap: `abort` reports the close before libp2p removes the connection from its list, so a
-    // second call would recurse.
-    if (this.#closedConnections.has(connection)) return
-    this.#closedConnections.add(connection)
     connection.abort(new Error('replaced or dead'))
   }
 
