@@ -1,4 +1,4 @@
-/** The examples with as many users and keys as a real application has. */
+/** Runs the example applications with as many users and keys as a real deployment has. */
 import { once } from 'node:events'
 import { Server } from 'node:http'
 import { Server as TcpServer, type AddressInfo } from 'node:net'
@@ -15,7 +15,8 @@ const directory = makeTempDirectory()
 const nodes: Node[] = []
 const servers: Server[] = []
 
-// The programs run unchanged, but their nodes and web servers use free ports on loopback.
+// The examples run unchanged, but their nodes and web servers are redirected to free loopback
+// ports.
 vi.mock(import('lampfield'), async (importOriginal) => {
   const library = await importOriginal()
   const createLocalNode: typeof createNode = (options) => {
@@ -100,7 +101,7 @@ describe('the example', () => {
     emit.mockClear()
     socket.close()
 
-    // Both ends emit `close`.
+    // Wait for two `close` events: one from the client's socket and one from the server's.
     await expect.poll(() => emit.mock.results.length).toBe(2)
     expect(emit.mock.results.map(({ type }) => type)).toEqual(['return', 'return'])
     emit.mockRestore()

@@ -1,14 +1,20 @@
-/** A job that one of three servers runs each second. When this server dies, another one goes on. */
+/**
+ * A periodic job that exactly one of three servers, the leader, runs each second. If the leader
+ * dies, another server takes over.
+ */
 import { setTimeout } from 'node:timers/promises'
 import { createNode, defineChannel, isFiniteNumber } from 'lampfield'
 
 const periodMs = 1000
-/** When each job ran last. The next leader must know it, so it outlives the server. */
+/**
+ * The time at which each job last ran. The channel is lasting, so that the time outlives the server
+ * that wrote it and the next leader can read it.
+ */
 const runs = defineChannel({ name: 'runs', value: isFiniteNumber, lasting: true })
 const node = createNode({ cluster: 'reports', channels: [runs] })
 await node.start()
 
-// A job in progress is finished first.
+// On SIGTERM, finish the job in progress before stopping the node.
 const stopping = new AbortController()
 process.once('SIGTERM', () => stopping.abort())
 
@@ -18,7 +24,8 @@ while (!stopping.signal.aborted) {
   const isLeader = node.leader(runs, { servers: 3 })?.status === 'self'
   if (!isLeader || now < (node.get(runs, 'report') ?? 0) + periodMs) continue
   await node.set(runs, 'report', now)
-  // A crash loses a value that has not left the server, and the next leader would repeat the job.
+  // Wait until other servers have the new time. If this server crashed before that, the next leader
+  // would repeat the job.
   await node.settled()
   console.log(`report at ${now}`)
 }

@@ -71,7 +71,7 @@ describe('the example', () => {
 
   test('two-nodes runs to its end as a bundle without node_modules', async () => {
     const outfile = join(directory, 'program.mjs')
-    // Some libraries are CommonJS, so the file needs `require`.
+    // Some bundled dependencies are CommonJS, so the ES module bundle has to define `require`.
     const banner = {
       js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
     }

@@ -1,6 +1,6 @@
 /**
- * Feature flags that every server can change: PUT /checkout switches one on, DELETE /checkout off,
- * and GET /checkout shows it.
+ * Feature flags that any server can change. `PUT /checkout` enables the flag "checkout", `DELETE
+ * /checkout` disables it, and `GET /checkout` returns its value.
  */
 import { createServer } from 'node:http'
 import { createNode, defineChannel } from 'lampfield'
@@ -8,13 +8,15 @@ import { createNode, defineChannel } from 'lampfield'
 const flags = defineChannel({
   name: 'flags',
   value: (value: unknown): value is boolean => typeof value === 'boolean',
-  // A flag stays as it is when the server that set it ends, and when all servers restart.
+  // `lasting` preserves a flag when the server that set it stops, and `persistent` preserves it
+  // when all servers restart.
   lasting: true,
   persistent: true,
 })
 const node = createNode({ cluster: 'shop', channels: [flags], dataDirectory: 'data' })
 await node.start()
-// The flags can have changed while this server was away.
+// Catch up with the cluster before serving requests, because flags may have changed while this
+// server was down.
 await node.settled()
 
 const server = createServer((request, response) => {
@@ -27,5 +29,5 @@ const server = createServer((request, response) => {
   )
 }).listen(8080)
 
-// Requests in progress still need the node.
+// Close the HTTP server first, because requests in progress still need the node.
 process.once('SIGTERM', () => server.close(() => void node.stop()))

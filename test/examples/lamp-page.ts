@@ -13,7 +13,10 @@ new EventSource('/changes').onmessage = ({ data }) => {
 }
 </script>`
 
-/** A web server with a page of lamps. A slow browser gets only the last state of each lamp. */
+/**
+ * Creates a web server that shows device states (BLF lamps) live, using server-sent events. A slow
+ * browser skips intermediate states and gets only the latest state of each device.
+ */
 export function lampServer(node: Node): Server {
   return createServer(({ url }, response) => {
     if (url === '/changes') void stream(node, response)

@@ -3,7 +3,7 @@ import { defineChannel, type Channel, type Reducer } from 'lampfield'
 /** What one server reports about a service. */
 export type Vote = 'up' | 'down'
 
-/** The cluster state of a service. */
+/** The state of a service after the votes of all servers have been counted. */
 export interface Verdict {
   readonly state: Vote | 'disputed'
   readonly up: number
@@ -11,8 +11,8 @@ export interface Verdict {
 }
 
 /**
- * The majority counts. A reducer is a pure function of the entries: it must not use a clock or
- * earlier results.
+ * Decides the state of a service by majority vote. Like every reducer, this must be a pure function
+ * of the entries: it must not read a clock or depend on earlier results.
  */
 export const majority: Reducer<Vote, Verdict> = {
   name: 'majority',
@@ -27,7 +27,7 @@ export const majority: Reducer<Vote, Verdict> = {
   },
 }
 
-/** Services by name. */
+/** The health of each service, keyed by service name. */
 export const services: Channel<Vote, Verdict> = defineChannel({
   name: 'services',
   value: (value: unknown): value is Vote => value === 'up' || value === 'down',

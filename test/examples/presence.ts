@@ -1,6 +1,6 @@
 /**
- * Who is online in a chat with several servers. Each server knows the users of all. When a server
- * dies, its users are gone everywhere.
+ * Tracks who is online in a chat that runs on several servers. Every server sees the users of all
+ * servers. When a server dies, its users disappear from every list.
  */
 import { createNode, defineChannel, isFiniteNumber, sumReducer } from 'lampfield'
 import { WebSocketServer } from 'ws'

@@ -1,4 +1,7 @@
-/** Free places on several servers: GET / shows the sum, and POST / takes one of this server. */
+/**
+ * Tracks free capacity across servers. `GET /` returns the total number of free places, and `POST
+ * /` books one place on this server.
+ */
 import { createServer } from 'node:http'
 import { createNode, defineChannel, isFiniteNumber, sumReducer } from 'lampfield'
 
@@ -14,5 +17,5 @@ const server = createServer((request, response) => {
   response.end(isBooking && own === 0 ? 'no place is free here' : String(node.get(free, 'places')))
 }).listen(8080)
 
-// Requests in progress still need the node.
+// Close the HTTP server first, because requests in progress still need the node.
 process.once('SIGTERM', () => server.close(() => void node.stop()))

@@ -7,21 +7,26 @@ import {
   type Node,
 } from 'lampfield'
 
-/** Running jobs by queue: the sum of all workers. */
+/** The number of running jobs in each queue, summed over all workers. */
 export const jobs: Channel<number> = defineChannel({
   name: 'jobs',
   value: isFiniteNumber,
   reducer: sumReducer,
 })
 
-/** How long the oldest job of a queue has waited, in milliseconds: the maximum of all workers. */
+/**
+ * How long the oldest job in each queue has waited, in milliseconds: the maximum over all workers.
+ */
 export const longestWait: Channel<number> = defineChannel({
   name: 'longest_wait',
   value: isFiniteNumber,
   reducer: maxReducer,
 })
 
-/** Reports what this worker does. When the worker ends, its reports no longer count. */
+/**
+ * Publishes this worker's load for one queue. The figures drop out of the totals when the worker
+ * stops or crashes.
+ */
 export async function report(
   node: Node,
   queue: string,
@@ -31,7 +36,7 @@ export async function report(
   await node.set(longestWait, queue, load.waitMs)
 }
 
-/** One line for each queue. */
+/** Returns one line per queue, with its total number of jobs and its longest wait. */
 export function summary(node: Node): string[] {
   return node.list(jobs).map(({ key, value }) => {
     return `${key}: ${value} jobs, longest wait ${node.get(longestWait, key) ?? 0} ms`

@@ -1,4 +1,7 @@
-/** The bench as a new user runs it, on a machine that has nothing but Node.js. */
+/**
+ * Runs the benchmark as a new user would, with only Node.js in PATH, and tests the tables and plots
+ * that it produces.
+ */
 import { spawn, spawnSync } from 'node:child_process'
 import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
@@ -31,8 +34,8 @@ interface BenchOutput {
 }
 
 /**
- * All processes of the bench share its standard error. So `code` is set only when none of them is
- * left.
+ * Starts the benchmark and collects its output. All of its child processes share its standard
+ * error, so `code` is set only after every one of them has exited.
  */
 function startBench(args: string) {
   const command = `exec ${scripts.bench} --json --out "$PATH" ${args}`
@@ -57,7 +60,10 @@ function startBench(args: string) {
 const rowNamesOf = ({ figures }: BenchOutput['suites'][number]): string[] =>
   Object.keys(Object.values(figures)[0] ?? {})
 
-/** A wait that is over before its event would give a sample of zero or less. */
+/**
+ * Returns all samples of a suite. The tests require them to be positive, because zero or less means
+ * that a measurement finished before the event that it was waiting for.
+ */
 const samplesOf = ({ figures }: BenchOutput['suites'][number]): number[] =>
   Object.values(figures).flatMap((rows) => Object.values(rows).flat())
 
@@ -99,7 +105,8 @@ describe('npm run bench', () => {
   })
 
   test('skips a suite that needs namespaces, and saves the rows so far after Ctrl-C', async () => {
-    // The second row would take minutes.
+    // The second row (a partition of one hour) would take minutes, which leaves time to interrupt
+    // it.
     const run = startBench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
     await until(() => run.err.includes('step 1 of 2 '), 240_000)
     run.pressCtrlC()

@@ -1,4 +1,7 @@
-/** Texts for the dialplan, and states that end by themselves, over HTTP. */
+/**
+ * Tests the HTTP routes for shared values, which dialplans use, and the expiry of values and
+ * states.
+ */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -22,11 +22,13 @@ describe('a device name', () => {
       { state: 'Busy', devices: [{ name: 'Custom:night' }, { name: 'PJSIP/Alice' }] },
     ])
     expect(await client.deviceStates('custom:*')).toHaveLength(1)
-    // Asterisk distinguishes the names of phones by case.
+    // Only the technology prefix is case-insensitive. Asterisk treats `alice` and `Alice` as
+    // different phones.
     expect((await client.deviceState('PJSIP/alice')).state).toBe('INVALID')
     expect(await client.unsetDeviceState('custom:night')).toBe(true)
 
-    // A node of an earlier release publishes names as they were typed.
+    // Imitate a node of an earlier release, which publishes device names without normalizing the
+    // prefix.
     await node.set('device_state', 'custom:door', 'INUSE')
     expect((await client.deviceState('custom:door')).state).toBe('INUSE')
     await client.setDeviceState('custom:door', 'NOT_INUSE')

@@ -24,7 +24,10 @@ afterAll(async () => {
 const fetchApi = (path: string, init?: RequestInit): Promise<Response> =>
   fetch(`${alpha.url}/api/v1${path}`, init)
 
-/** `fetch` does not send the headers Host and Origin. */
+/**
+ * Returns the status code of a GET request with the given headers. Uses `node:http`, because
+ * `fetch` does not let the caller set Host or Origin.
+ */
 const fetchStatus = (headers: Record<string, string>, path = '/api/v1/node'): Promise<number> =>
   new Promise((resolve) =>
     request(alpha.url + path, { headers }, (response) =>
@@ -32,7 +35,7 @@ const fetchStatus = (headers: Record<string, string>, path = '/api/v1/node'): Pr
     ).end(),
   )
 
-/** Reads server-sent events until one contains the text. */
+/** Reads a stream of server-sent events until `text` appears, and returns everything received. */
 async function readEventsUntil(
   text: string,
   path: string,
@@ -112,8 +115,8 @@ describe('the HTTP API', () => {
     expect(Object.keys(paths)).toContain('/api/v1/deviceStates/{name}')
     for (const [path, { get }] of Object.entries(paths)) {
       if (get === undefined) continue
-      // Programs that are generated from the description refuse other paths, and ask for all
-      // parameters that are required.
+      // Clients generated from the OpenAPI description demand every required parameter and refuse
+      // paths that it does not list. A GET must therefore require nothing but the name in its path.
       const required = (get.parameters ?? [])
         .filter((parameter: any) => parameter.required)
         .map(({ name }: any) => name)
@@ -203,7 +206,8 @@ describe('an event stream', () => {
     })
     expect(reset).toContain('event: reset')
 
-    // A reader that breaks off before it has all states has no ID, so it gets them when it returns.
+    // No event ID may precede the snapshot. A client that disconnects before the snapshot is
+    // complete then reconnects without an ID, and gets all states again.
     const [beginning] = (await readEventsUntil('event: snapshot', '/events?snapshot=true')).split(
       'event: snapshot',
     )
@@ -230,7 +234,7 @@ describe('an event stream', () => {
     }
     clearInterval(changes)
 
-    // Lines without an event keep proxies from closing the connection.
+    // The keep-alives carry an ID but no event. They stop proxies from closing the idle connection.
     expect(received).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
   })
 
@@ -343,7 +347,8 @@ describe('the history', () => {
     await busy.node.set('device_state', 'PJSIP/old', 'INUSE')
     wallMs += 1000
     await busy.node.set('device_state', 'PJSIP/kept', 'INUSE')
-    // Each change makes two events, of 200,000.
+    // The history holds 200,000 events and each change adds two, so this loop pushes out exactly
+    // the two events of `PJSIP/old`.
     for (let change = 0; change < 99_999; change += 1) {
       void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
     }
@@ -405,7 +410,7 @@ describe('the metrics', () => {
     if (!hasPrerequisites('promtool')) return t.skip()
     const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
     expect(metrics).toMatch(/^lampfield_messages_in_total [1-9]/m)
-    // It fails with its complaints as the message.
+    // If promtool finds a problem, this call throws an error that contains promtool's output.
     execFileSync('promtool', ['check', 'metrics'], {
       input: metrics,
       stdio: ['pipe', 'ignore', 'pipe'],

@@ -1,4 +1,7 @@
-/** Requests as common HTTP clients send them: nothing is stored as something else. */
+/**
+ * Sends requests the way common HTTP clients do, and checks that each value is either stored
+ * exactly as meant or refused.
+ */
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
 import { NodeWithApi } from '../../support/served-node.ts'
 

@@ -1,4 +1,4 @@
-/** HTTP limits silence, and not the duration of a transfer. */
+/** Checks that HTTP timeouts limit how long a connection is idle, not how long a transfer takes. */
 import { once } from 'node:events'
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { pipeline } from 'node:stream'
@@ -28,7 +28,8 @@ describe('HTTP', () => {
     await using served = await NodeWithApi.start('pbx1')
     const proxyAddress = await listen(t, (client) => {
       const node = connectTo(served)
-      // The commands report a connection that breaks.
+      // Ignore errors in the proxy: the CLI commands under test report a broken connection
+      // themselves.
       pipeline(client, throttleToOneMegabit, node, () => {})
       pipeline(node, throttleToOneMegabit, client, () => {})
     })

@@ -1,4 +1,7 @@
-/** Questions that a dialplan and an administrator ask about one phone or mailbox. */
+/**
+ * Tests the lookups of a single phone or mailbox: `/where` for dialplans, and `explain` for
+ * administrators.
+ */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'

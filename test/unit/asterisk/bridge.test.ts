@@ -154,7 +154,8 @@ describe.concurrent('a failure of Asterisk', () => {
       () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
     )
     expect(a.bridge.status()).toMatchObject({ connected: true, problems: [] })
-    // An Asterisk that starts reports all its devices without being asked.
+    // The node must not request a refresh, because Asterisk reports all its devices by itself when
+    // it starts.
     expect(a.asterisk.refreshes['asterisk-devicestate']).toBe(refreshCountBefore)
   })
 
@@ -292,7 +293,7 @@ describe.concurrent('a device with the reducer latest', () => {
     await sleep(1000)
     b.asterisk.set('Custom:night', 'NOT_INUSE')
     await until(() => allServersShow('NOT_INUSE'))
-    // The database of the first one still has the old state.
+    // Restart the first Asterisk with the old state still in its database.
     a.asterisk.kill()
     a.asterisk.ownStates.set('Custom:night', 'INUSE')
     await a.asterisk.start()
@@ -303,7 +304,8 @@ describe.concurrent('a device with the reducer latest', () => {
     a.asterisk.set('Custom:night', 'BUSY')
     await until(() => allServersShow('BUSY'))
     await expectThroughout(1500, () => allServersShow('BUSY'))
-    // A new server, whose Asterisk has another state in its database.
+    // Replace the third server with a new one that has an empty data directory, and whose Asterisk
+    // has a different state in its database.
     await c.stopNode()
     rmSync(c.directory, { recursive: true })
     c.asterisk.kill()

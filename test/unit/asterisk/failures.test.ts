@@ -1,4 +1,7 @@
-/** What the bridge does when its input, its files or its Asterisk are not as they should be. */
+/**
+ * Tests how the bridge handles bad SIP input, damaged files, a full disk and a misbehaving
+ * Asterisk.
+ */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { describe, expect, test } from 'vitest'
@@ -10,7 +13,9 @@ import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 
 const dayNightDevice = 'Custom:DAYNIGHT10'
 
-/** A server with Asterisk, whose phone 100 is in use, and a second node without one. */
+/**
+ * Starts a server with an Asterisk whose phone 100 is in use, and a second node without Asterisk.
+ */
 async function startSite(settings: Partial<AsteriskSettings> = {}) {
   const cluster = new VirtualCluster({ seed: 1 })
   const [server, other] = await cluster.add(2, {

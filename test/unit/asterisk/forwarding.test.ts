@@ -1,9 +1,13 @@
-/** Asterisk 22 reports nothing when a key changes and its lamp stays, so the node finds it late. */
+/**
+ * Tests conflicts between call forwarding changes on two servers. Asterisk 22 reports nothing when
+ * a forwarding target changes while its BLF lamp stays on, so the node only finds the change later,
+ * by polling. `*73` is the feature code that cancels forwarding.
+ */
 import { describe, expect, test } from 'vitest'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 
-/** Two servers on which 104 forwards to 102. */
+/** Starts two servers, on both of which extension 104 forwards to 102. */
 async function startPair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = await cluster.add(2, {

@@ -1,6 +1,6 @@
 /**
- * The states of the link with Asterisk, and what becomes of changes that a node has missed. All in
- * virtual time.
+ * Tests, in virtual time, the states of the link between a node and its Asterisk, and how a node
+ * recovers changes that it missed.
  */
 import { describe, expect, test } from 'vitest'
 import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
@@ -10,7 +10,7 @@ import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 
 const dayNightDevice = 'Custom:DAYNIGHT0'
 
-/** Two servers whose Asterisks and nodes do not run yet. */
+/** Creates two servers without starting their Asterisks or their nodes. */
 async function createStoppedSites(
   settings: Partial<AsteriskSettings> = {},
 ): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {

@@ -18,7 +18,8 @@ describe('a mailbox with two names', () => {
     await until(() => aliases.every((name) => a.node.explain('mwi', name).entries.length === 1))
     reportMessageCount(b, 1)
     await until(allHaveMwiState(true))
-    // The message was heard on the first server, which had none before either.
+    // The user listens to the message on the first server. That server reports 0 messages, the same
+    // count as in its previous report.
     reportMessageCount(a, 0)
     await until(allHaveMwiState(false))
     await expectThroughout(1000, allHaveMwiState(false))

@@ -5,8 +5,8 @@ import { startServers, type BridgedServer } from '../../support/bridge/bridged-s
 const testMailbox = '100@default'
 
 /**
- * A message waits on the first server. All have the mailbox in their `voicemail.conf`, and the
- * others have an empty spool.
+ * Starts `count` servers that all have the mailbox in `voicemail.conf`. Only the first server has
+ * waiting messages; the others have an empty spool.
  */
 async function startWithWaitingMessage(test: TestContext, count: number): Promise<BridgedServer[]> {
   const servers = await startServers(test, count)
@@ -61,7 +61,8 @@ describe.concurrent('message waiting', () => {
     a.asterisk.reloadVoicemail()
     await sleep(50)
     await a.stopNode()
-    // An error after the end would fail the run.
+    // Leave time for a leftover timer to throw after the stop. Vitest would report that as an
+    // unhandled error.
     await sleep(500)
   })
 })

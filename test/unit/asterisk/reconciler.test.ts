@@ -1,4 +1,4 @@
-/** The two decision tables in `src/asterisk/README.md`, row by row. */
+/** Checks each row of the two decision tables in `src/asterisk/README.md`. */
 import { describe, expect, test } from 'vitest'
 import { decideAction, type ActionInputs } from '../../../src/asterisk/reconciler/action.ts'
 import type { KeyRecord } from '../../../src/asterisk/reconciler/ledger.ts'

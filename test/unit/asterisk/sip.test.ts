@@ -8,7 +8,7 @@ import {
   type SipRequest,
 } from '../../../src/asterisk/sip/message.ts'
 
-/** From a real Asterisk 23, with its own spacing. */
+/** A request captured from Asterisk 23, with its original whitespace. */
 const publishRequest = [
   'PUBLISH sip:lampfield@127.0.0.1:5070 SIP/2.0',
   'Via: SIP/2.0/UDP 127.0.0.1:5060;rport;branch=z9hG4bKPj719427c3-4f95-4137-a6f3-db327fa89151',

@@ -1,4 +1,4 @@
-/** It binds a second loopback address, which only Linux allows by default. */
+/** This test binds a second loopback address (127.0.0.9), which only Linux allows by default. */
 import { createSocket } from 'node:dgram'
 import { describe, expect, test } from 'vitest'
 import { startServers } from '../../support/bridge/bridged-server.ts'

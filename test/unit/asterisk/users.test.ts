@@ -1,4 +1,7 @@
-/** What other servers learn of a user of FreePBX, beside the states of her phones. */
+/**
+ * Tests the summary devices `User:` and `Pause:`, which a node publishes for each FreePBX user in
+ * addition to the states of the user's phones.
+ */
 import { describe, expect, test } from 'vitest'
 import { publishUserDevices } from '../../../src/asterisk/state/user-devices.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
@@ -12,7 +15,7 @@ async function startTwoServers() {
   publishUserDevices(home!, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
   publishUserDevices(other!, new Map(), silentLog)
   await waitUntilAllAlive(cluster)
-  /** An Asterisk reports a state. */
+  /** Publishes a device state as if the node's Asterisk had reported it, and lets it replicate. */
   const report = async (
     device: string,
     state: DeviceState | undefined,
@@ -48,7 +51,8 @@ describe('the summary devices of a FreePBX user', () => {
     const pauseDevice = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
     await report(pauseDevice(400), 'INUSE', other)
     expect(stateOnOther('Pause:201')).toBeUndefined()
-    // Asterisk reports its devices in any order.
+    // Report the queue pause before the user's phone, because Asterisk reports its devices in any
+    // order.
     await report(pauseDevice(400), 'INUSE')
     await report('PJSIP/201', 'NOT_INUSE')
     await report(pauseDevice(401), 'NOT_INUSE')

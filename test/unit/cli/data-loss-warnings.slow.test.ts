@@ -1,4 +1,4 @@
-/** A command that loses data, or deletes it on other servers, says so. */
+/** Checks that a command tells the user when it loses data or deletes data on other servers. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -37,7 +37,7 @@ describe('warnings of data loss', () => {
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
       t.onTestFinished(() => void execFileSync('umount', [disk]))
 
-      // The check waits until the node has joined.
+      // `check` is used here only to wait until the node has joined the cluster.
       await cli(['check', '--data-dir', dataDirectory])
       const command = [
         process.execPath,

@@ -1,4 +1,7 @@
-/** Export, import and the deletion of shared values, and Asterisk's `database` commands. */
+/**
+ * Tests the export, import and deletion of shared values, and the console's imitation of Asterisk's
+ * `database` commands.
+ */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'

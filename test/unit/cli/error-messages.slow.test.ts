@@ -1,4 +1,7 @@
-/** A mistake at the command line or in a file gets a message with its true cause. */
+/**
+ * Checks that a mistake on the command line or in a file produces a message that names the real
+ * cause.
+ */
 import { spawnSync } from 'node:child_process'
 import {
   chmodSync,
@@ -98,7 +101,8 @@ describe('a mistake at the command line', () => {
       await runCli('set', name, 'INUSE')
     }
     expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
-    // An earlier release kept them.
+    // Earlier releases did not trim device names, so an existing name with a trailing blank must
+    // stay readable and removable.
     await served.node.set('device_state', 'Custom:y ', 'BUSY')
     expect((await runCli('get', 'Custom:y ')).out).toBe('BUSY\n')
     await runCli('unset', 'Custom:y ')
@@ -235,7 +239,7 @@ describe('the daemon', () => {
     expect(node.log()).toMatch(
       /cannot run: it has Windows line endings[^]*Custom:a: it has Windows line endings/,
     )
-    // Linux does not run a file that is open for writing.
+    // Hold the hook open for writing, which makes Linux refuse to execute it (ETXTBSY).
     writeFileSync(hook, '#!/bin/sh\ntrue\n')
     const descriptor = openSync(hook, 'a')
     await cli(['set', 'Custom:b', 'INUSE', '--data-dir', data])

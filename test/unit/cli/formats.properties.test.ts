@@ -1,4 +1,6 @@
-/** What one command writes, another one reads back. */
+/**
+ * Round-trip tests: `join` must read what `invite` writes, and `db import` what `db export` writes.
+ */
 import { describe, expect, test } from 'vitest'
 import { formatCsv } from '../../../src/cli/import/csv.ts'
 import { readRows } from '../../../src/cli/import/formats.ts'

@@ -1,4 +1,7 @@
-/** What `check`, `status` and the web UI say about a node that is not simply healthy or broken. */
+/**
+ * Tests what `check`, `status` and the web UI report between healthy and broken: relayed or
+ * restarting servers, pending conditions and maintenance tasks.
+ */
 import { mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
@@ -43,7 +46,8 @@ describe('check', () => {
     await server.start(undefined)
     t.onTestFinished(() => server.stop())
 
-    // The command runs in real time, and the cluster in virtual time.
+    // The command runs in real time but the cluster runs in virtual time, so advance the cluster's
+    // clock until the command finishes.
     const check = async (others: number): Promise<CliResult> => {
       const running = ask(dataDirectory, `check --others ${others}`)
       for (;;) {

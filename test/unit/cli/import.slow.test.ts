@@ -1,4 +1,7 @@
-/** An import stores what its file says or reports the difference, and can replace a family. */
+/**
+ * Checks that `db import` either stores exactly what the file says or reports the difference, and
+ * that `--replace` replaces a whole key family.
+ */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
@@ -55,7 +58,7 @@ describe("db import of Asterisk's listing", () => {
 })
 
 describe('db import of other encodings', () => {
-  // The bytes of the second name are also valid UTF-8.
+  // Two Czech names in Windows-1250. The bytes of the second name happen to be valid UTF-8 too.
   const czech = Buffer.from('key,value\na/1,Dvo\xf8\xe1k\na/2,V\xdd\x8aKA\n', 'latin1')
   const inUtf8 = 'key,value\na/1,Dvořák\na/2,VÝŠKA\n'
 

@@ -28,7 +28,9 @@ const columnArgs = (numbers: string, names: string): string[] => [
 ]
 const headingColumnArgs = columnArgs('Number', 'Name')
 
-/** The arguments that a shell passes to each `lampfield` of a script. */
+/**
+ * Runs a shell script with `lampfield` replaced by a stub, and returns the arguments of each call.
+ */
 function extractCommands(script: string): string[][] {
   const stub = String.raw`lampfield() { printf '%s\t' "$@"; echo; }`
   const lines = execFileSync('sh', ['-c', `${stub}\n${script}`], { encoding: 'utf8' })
@@ -58,7 +60,7 @@ Bo,,Müller,,,,,,,,,030/5550103,,,,,,\r
 `,
 }
 
-/** The arguments with which the manual imports this file. */
+/** Returns the arguments that the manual's example uses to import the named file. */
 function manualArgsFor(name: string): string[] {
   const commands = extractCommands(example('values.md', '--number-columns'))
   return commands.find((words) => words.includes(name))!.slice(3)

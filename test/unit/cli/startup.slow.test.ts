@@ -7,7 +7,7 @@ import { bundle } from '../../support/bundle.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
-/** Runs the built program, and returns its output and the URL of each script that V8 has run. */
+/** Runs the bundled CLI, and returns its output and the URL of each script that V8 executed. */
 async function runWithCoverage(args: readonly string[]): Promise<{ out: string; urls: string[] }> {
   const directory = makeTempDirectory()
   const { stdout } = await promisify(execFile)(
@@ -23,7 +23,10 @@ async function runWithCoverage(args: readonly string[]): Promise<{ out: string; 
   return { out: stdout, urls: result.map(({ url }) => url) }
 }
 
-/** The bundler names each source file in a comment above its code. */
+/**
+ * Returns the source files inside a bundle chunk. The bundler names each one in a comment above its
+ * code.
+ */
 function bundledSourcesOf(url: string): string[] {
   const code = readFileSync(new URL(url), 'utf8')
   return code.match(/(?<=^\/\/ )(src|node_modules)\/\S+$/gm) ?? []

@@ -55,7 +55,7 @@ describe('status', () => {
     await expect
       .poll(() => cli(['check', '--others', '1', '--data-dir', pbx1Directory]))
       .toMatchObject({ code: 0 })
-    // A node saves a new member at its next heartbeat.
+    // Wait a few seconds, because pbx1 persists a new member only at its next heartbeat.
     await expect.poll(async () => (await members())[1].statusForMs).toBeGreaterThan(3000)
     const deadServerStatus = {
       code: 1,
@@ -69,7 +69,7 @@ describe('status', () => {
 
     await pbx1.stop()
     await start('pbx1')
-    // The condition is pending until the node has joined.
+    // The dead server is reported as pending, not as an alarm, until the restarted node has joined.
     expect(await status(pbx1Directory)).toMatchObject({
       code: 1,
       out: expect.stringMatching(/1 dead \(pbx2\)[^]*(pending|alarm): pbx2 .*forget pbx2"/),

@@ -1,4 +1,4 @@
-/** When the daemon runs its hooks, and what becomes of their processes. */
+/** Tests when the daemon runs its hooks, and how it manages their processes. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ const directory = makeTempDirectory()
 const recordRunScript =
   'echo "$2 $3>$4${LAMPFIELD_INITIAL:+ initial}" >> "$LAMPFIELD_DATA_DIR/runs"'
 
-/** A daemon with one hook, which runs one process at a time. */
+/** Prepares a daemon with one hook script. Hooks run one at a time, so their output is in order. */
 function createServerWithHook(t: TestContext, setting: string, script: string, extraConfig = '') {
   const data = mkdtempSync(join(directory, 'data-'))
   const hook = join(data, 'hook')
@@ -40,7 +40,10 @@ function createServerWithHook(t: TestContext, setting: string, script: string, e
   }
 }
 
-/** A zombie does not count: its removal is the job of init. */
+/**
+ * Returns whether the process is running. A zombie is treated as exited, because reaping it is the
+ * job of init.
+ */
 function isRunning(pid: string | undefined): boolean {
   try {
     return !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'))
@@ -53,7 +56,7 @@ describe('on_change', () => {
   test('runs only for differences after a planned restart, and for all states after another start', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
     await other.start()
-    // This many states take a node several steps.
+    // Publish enough states that a joining node needs several steps to receive them all.
     for (let number = 0; number < 10_000; number += 1) {
       await other.set('device_state', `SIP/${number}`, 'INUSE')
     }
@@ -129,7 +132,10 @@ describe('on_change', () => {
   })
 })
 
-/** Returns the port of an SMTP server that accepts all, and the subjects that it has received. */
+/**
+ * Starts an SMTP server that accepts every mail. Returns its port and a live list of the subjects
+ * received.
+ */
 async function startMailServer(t: TestContext): Promise<{ port: number; subjects: string[] }> {
   const subjects: string[] = []
   const server = createServer((socket) => {

@@ -1,4 +1,7 @@
-/** The setup reads the files of Asterisk as Asterisk does, however they were saved. */
+/**
+ * Checks that the setup parses Asterisk's configuration files the way Asterisk does, whatever their
+ * line endings and spacing.
+ */
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'

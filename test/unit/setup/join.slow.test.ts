@@ -1,4 +1,7 @@
-/** `invite` and `join` without systemd. e2e/packages/debian.test.ts has them with the service. */
+/**
+ * Tests `invite` and `join` without systemd. e2e/packages/debian.test.ts tests them with the
+ * systemd service.
+ */
 import {
   chownSync,
   existsSync,
@@ -28,7 +31,10 @@ const invitation = {
 const encodedInvitation = encodeInvitation(invitation)
 let serverCount = 0
 
-/** The files of a server, and the flags that name them. */
+/**
+ * Prepares the paths of one server, and returns them with the CLI flags that select them. Writes
+ * `text`, if given, as the configuration file.
+ */
 function createServerFiles(text?: string | Buffer) {
   const folder = join(directory, String((serverCount += 1)))
   const [config, data] = [join(folder, 'lampfield.conf'), join(directory, `data${serverCount}`)]
@@ -207,7 +213,7 @@ describe('join', () => {
     expect(err).toContain('brings any lasting values and deletions in its store')
     expect(err).toContain(`mv ${data}/store ${data}/store.$(date +%s)`)
 
-    // Name and key stay the same now, and then only the key changes.
+    // Joining again with the same cluster name and key must not warn. A different key alone must.
     expect((await cli(['join', encodedInvitation, ...flags])).err).toBe('')
     const rekeyed = encodeInvitation({ ...invitation, keys: [new Uint8Array(32).fill(8)] })
     expect((await cli(['join', rekeyed, ...flags])).err).toContain('brings any lasting values')
