@@ -63,7 +63,7 @@ async function requestAll(method: string, paths: readonly string[]): Promise<str
 }
 
 describe('the example', () => {
-  test('presence sends few lists when 150 users join 150', async () => {
+  test('presence batches its broadcasts when a server with 150 users joins another', async () => {
     await import('./presence.ts')
     const url = await serverUrl()
     const lengths: number[] = []
@@ -113,7 +113,7 @@ describe('the example', () => {
     expect(nodes[0]!.list('flags')).toHaveLength(200)
   })
 
-  test('slots gives 200 concurrent requests only its 10 places', async () => {
+  test('slots books only its 10 places for 200 concurrent requests', async () => {
     await import('./slots.ts')
     const responses = await requestAll('POST', names('', 200))
     expect(responses.filter((text) => text === 'no place is free here')).toHaveLength(190)

@@ -69,7 +69,7 @@ describe('the example', () => {
     await once(server, 'close')
   })
 
-  test('two-nodes runs to its end as a bundle without node_modules', async () => {
+  test('two-nodes runs to completion as a bundle without node_modules', async () => {
     const outfile = join(directory, 'program.mjs')
     // Some bundled dependencies are CommonJS, so the ES module bundle has to define `require`.
     const banner = {

@@ -222,7 +222,7 @@ describe('a plot', () => {
 })
 
 describe('the timeline of a partition', () => {
-  test('a key differs until all nodes show the same value, or none shows it', () => {
+  test('a key counts as differing until all nodes show the same value or none has it', () => {
     const moments = countDifferingKeys([
       [
         { at: 1, key: 'a', value: 'INUSE' },

@@ -6,7 +6,7 @@ import {
 } from '../../../src/api/inspection/connections.ts'
 
 describe('the map of connections', () => {
-  test('is complete on every server, even if one does not publish its own', async () => {
+  test('is complete on every server, even if one server does not publish its connections', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     for (const branch of ['server3', 'server4']) cluster.hub.line([branch], { nat: true })
     const servers = await cluster.add(4, { peers: ['server1'] })

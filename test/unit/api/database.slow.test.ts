@@ -57,7 +57,7 @@ describe('shared values over HTTP', () => {
   })
 })
 
-describe("the manual's example of a signal", () => {
+describe("the manual's example with an abort signal", () => {
   test('withdraws its state', () => {
     const file = join(root, 'node_modules/.cache/signal.mts')
     mkdirSync(join(file, '..'), { recursive: true })

@@ -4,7 +4,7 @@ import { parseHint } from '../../../src/model/hint.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
 describe('a device name', () => {
-  test('is the same in any case of its technology prefix', async () => {
+  test('has a case-insensitive technology prefix', async () => {
     const hints = new Map([['1234@default', parseHint('custom:night&pjsip/Alice')]])
     await using served = await NodeWithApi.start('names', [], { hints: () => hints })
     const { client, node } = served

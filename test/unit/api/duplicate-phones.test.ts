@@ -32,9 +32,9 @@ describe('the note about duplicate extensions', () => {
   })
 
   test.each([
-    ['its phone is at one server', 'PJSIP/100', 'UNAVAILABLE', true],
+    ['the phone is registered on only one server', 'PJSIP/100', 'UNAVAILABLE', true],
     ['the other server is dead', 'PJSIP/100', 'INUSE', false],
-    ['it is a lamp', 'Custom:door', 'INUSE', true],
+    ['the device is a custom lamp, not a phone', 'Custom:door', 'INUSE', true],
   ])('is absent if %s', (_, key, value, counted) => {
     expect(
       findDuplicatePhonesNote([

@@ -53,7 +53,7 @@ async function readEventsUntil(
 }
 
 describe('the HTTP API', () => {
-  test("shares states in the shapes of Asterisk's REST interface", async () => {
+  test("shares states in the format of Asterisk's REST interface", async () => {
     expect(
       (await fetchApi('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status,
     ).toBe(204)
@@ -95,7 +95,7 @@ describe('the HTTP API', () => {
     await Promise.all([alpha, beta].map(({ node }) => node.unset('device_state', 'PJSIP/300')))
   })
 
-  test('has the current facts of other servers', async () => {
+  test('has the current metadata of other servers', async () => {
     let asterisk = 'connected'
     beta.node.introduce(() => ({ page: 'https://beta.example/', asterisk }))
     const metadataOfBeta = (): unknown =>
@@ -238,7 +238,7 @@ describe('an event stream', () => {
     expect(received).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
   })
 
-  test('ends with the event `end` when the node stops', async () => {
+  test('closes with an `end` event when the node stops', async () => {
     const delta = await NodeWithApi.start('delta', [alpha, beta])
     const types: string[] = []
     const events = await delta.client.events({ snapshot: true })
@@ -253,7 +253,7 @@ describe('an event stream', () => {
   })
 })
 
-describe('the control server', () => {
+describe('the API server', () => {
   test('opens its HTTP port no later than its unix socket', async () => {
     await using served = await NodeWithApi.start('gamma')
     await served.server.stop()
@@ -263,7 +263,7 @@ describe('the control server', () => {
     await started
   })
 
-  test('answers a wrong request with its status and remedy', async () => {
+  test('answers an invalid request with an error status and a remedy', async () => {
     const fetchError = async (path: string, method = 'GET', body?: string): Promise<unknown> =>
       (await fetchApi(path, { method, ...(body && { body }) })).json()
     expect(await fetchError('/deviceStates/PJSIP/a?deviceState=green', 'PUT')).toMatchObject({

@@ -89,12 +89,12 @@ describe('the value in a request', () => {
     },
   )
 
-  test('the route of the dialplan refuses a long number', async () => {
+  test('the dialplan route refuses a number that would lose digits', async () => {
     const result = await send('POST /db/a/b', '{"value":12345678901234567890}')
     expect(result).toEqual(badRequest('send it as a string'))
   })
 
-  test('the route of the dialplan deletes a key for null, as for an empty value', async () => {
+  test('the dialplan route deletes a key for null, as it does for an empty value', async () => {
     await served.node.set('shared_db', 'a/b', 'x')
     await send('POST /db/a/b', '{"value":null}')
     expect(storedValue()).toBeUndefined()
@@ -108,12 +108,12 @@ describe('the value in a request', () => {
     expect(storedValue()).toBeUndefined()
   })
 
-  test('null for ttlMs is no expiry', async () => {
+  test('null for ttlMs means no expiry', async () => {
     await put('{"value":"x","ttlMs":null}')
     expect(await served.client.value('a/b')).toEqual({ key: 'a/b', value: 'x' })
   })
 
-  test('null for a message count is missing, and not 0', async () => {
+  test('null for a message count is treated as missing, not as 0', async () => {
     const result = await send('PUT /api/v1/mailboxes/100', '{"oldMessages":null,"newMessages":1}')
     expect(result).toEqual(badRequest('oldMessages'))
   })

@@ -95,7 +95,7 @@ describe('explain', () => {
     expect(await ask('check')).not.toContain('deleted')
   })
 
-  test('finds a mailbox by its listed name', async () => {
+  test('finds a mailbox by the name under which it is listed', async () => {
     await using alpha = await NodeWithApi.start('alpha')
     await alpha.node.set('mwi', '104@default', { newMessages: 3, oldMessages: 0 })
     expect((await cli(['explain', '104@default', '--data-dir', alpha.directory])).out).toContain(

@@ -121,7 +121,7 @@ describe.concurrent('the bridge', () => {
     expect(a.node.entity).toBe(a.asterisk.eid)
   })
 
-  test('reports a configured entity ID that differs from that of Asterisk', async (t) => {
+  test("reports a configured entity ID that differs from Asterisk's", async (t) => {
     const [a] = await startServers(t, 1)
     a.asterisk.set('Custom:a', 'INUSE')
     await until(() => a.node.get('device_state', 'Custom:a') === 'INUSE')
@@ -192,7 +192,7 @@ describe.concurrent('a failure of Asterisk', () => {
     expect(a.bridge.counts()).toMatchObject({ asterisk_problems: 1 })
   })
 
-  test('a missing configuration is a problem until it is loaded', async (t) => {
+  test('a missing configuration is reported until Asterisk loads it', async (t) => {
     const [a, b] = await startServers(t, 2)
     b.asterisk.set('Custom:b', 'INUSE')
     a.asterisk.kill()
@@ -283,7 +283,7 @@ describe.concurrent('a node that stops', () => {
   })
 })
 
-describe.concurrent('a device with the reducer latest', () => {
+describe.concurrent('a device with the "latest" reducer', () => {
   test('has its newest state on all servers, across restarts', async (t) => {
     const [a, b, c] = await startServers(t, 3)
     const allServersShow = (state: string): boolean =>
@@ -315,7 +315,7 @@ describe.concurrent('a device with the reducer latest', () => {
     await until(() => allServersShow('BUSY'))
   })
 
-  test('keeps the state that a phone set when a server with an older one returns', async (t) => {
+  test('keeps the state that a phone set when a server with an older state returns', async (t) => {
     const [a, b] = await startServers(t, 2)
     const allServersShow = (state: string): boolean =>
       [a, b].every(

@@ -69,7 +69,7 @@ describe('a SIP request that carries no state', () => {
 })
 
 describe('the SIP port', () => {
-  test('ends the start with a remedy if another program has it', async (t) => {
+  test('fails the start with a remedy if another program is using it', async (t) => {
     const [server] = await startServers(t, 1)
     await server.stopNode()
     await using socket = createSocket('udp4')
@@ -94,7 +94,7 @@ describe('a planned restart', () => {
     expect(other.get('device_state', 'PJSIP/100')).toBe('INUSE')
   })
 
-  test('continues with a warning if the saved states are cut off', async () => {
+  test('continues with a warning if the file of saved states is truncated', async () => {
     const { cluster, site, other } = await startSite()
     await site.stopNode({ returns: true })
     site.disk.set('asterisk.journal.own', site.disk.get('asterisk.journal.own')!.slice(0, -5))
@@ -117,7 +117,7 @@ describe('a planned restart', () => {
   })
 })
 
-describe('a stop', () => {
+describe('stopping the bridge', () => {
   test('lets the other server of a pair take over without a flicker', async () => {
     const { cluster, site, other } = await startSite()
     const [server] = await cluster.add(1, site.server.options)
@@ -159,7 +159,7 @@ describe('a stop', () => {
     expect(site.node.own('device_state', 'Custom:door')).toBe('BUSY')
   })
 
-  test('reports the states that an overloaded Asterisk keeps', async () => {
+  test('warns of states that it could not withdraw from an overloaded Asterisk', async () => {
     const { cluster, site, other } = await startSite()
     await other.set('device_state', 'PJSIP/200', 'INUSE')
     await cluster.pass(100)
@@ -171,7 +171,7 @@ describe('a stop', () => {
 })
 
 describe('an Asterisk that accepts states and reports none', () => {
-  test('is a problem until its first report', async () => {
+  test('is reported as a problem until it sends its first state', async () => {
     const { cluster, site } = await startSite()
     const hasProblem = () => site.bridge!.status().problems.join().includes('reports none')
     await site.stopNode()
@@ -185,7 +185,7 @@ describe('an Asterisk that accepts states and reports none', () => {
   })
 })
 
-describe('a report that Asterisk has given up', () => {
+describe('a state report that Asterisk has stopped retransmitting', () => {
   test('is fetched when its publication is overdue', async () => {
     const { cluster, site, other } = await startSite()
     site.asterisk.ownStates.set('PJSIP/100', 'NOT_INUSE')
@@ -195,7 +195,7 @@ describe('a report that Asterisk has given up', () => {
 })
 
 describe('a publication that Asterisk has forgotten', () => {
-  test('begins anew without losing the state', async () => {
+  test('is created again without losing the state', async () => {
     const { cluster, site, other } = await startSite()
     await other.set('device_state', 'PJSIP/200', 'INUSE')
     await cluster.pass(100)
@@ -229,7 +229,7 @@ describe('a shared day/night switch', () => {
 })
 
 describe('a forwarding target with dialplan syntax', () => {
-  test('is a problem, and stays on its server', async () => {
+  test('is reported as a problem and is not replicated', async () => {
     const credentials = { username: 'node', password: 'secret' }
     const { cluster, site, other } = await startSite({ follow: ['forwarding'], credentials })
     site.asterisk.setSwitch('forwarding', '104', '102&103')

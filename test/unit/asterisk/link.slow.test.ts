@@ -61,7 +61,7 @@ describe('the link with Asterisk', () => {
     ).toEqual(['absent', 'starting', 'in step', 'absent', 'catching up', 'in step', 'refused'])
   })
 
-  test('gets in step although a filter in pjsip.conf drops the marker', async () => {
+  test('reaches "in step" even if a filter in pjsip.conf drops the marker device', async () => {
     const [cluster, a, b] = await createStoppedSites()
     a.asterisk.filter = /^PJSIP/
     a.asterisk.ownStates.set('PJSIP/100', 'INUSE')
@@ -138,7 +138,7 @@ describe('the link with Asterisk', () => {
 })
 
 describe('a day/night switch', () => {
-  test('takes a missed change, unless another server has changed it meanwhile', async () => {
+  test('adopts a change made while the node was down, unless another server changed it too', async () => {
     const [cluster, a, b] = await startSites()
     const readSwitchState = (): unknown[] =>
       [a, b].map(({ asterisk }) => asterisk.database.get('DAYNIGHT/C0'))
@@ -183,7 +183,7 @@ describe('a day/night switch', () => {
     expect(readSwitchState()).toEqual(['NIGHT', []])
   })
 
-  test('is not delayed by a missing dialplan for follow', async () => {
+  test('is not delayed when the dialplan for the "follow" setting is missing', async () => {
     const [cluster, a, b] = await startSites({ follow: ['dnd'] })
     b.asterisk.hasFollowDialplan = false
     for (let user = 100; user < 120; user++) a.asterisk.setSwitch('dnd', String(user), 'YES')
@@ -235,7 +235,7 @@ describe('an AstDB key of a user', () => {
     expect(b.asterisk.database.get('DND/139')).toBe('YES')
   })
 
-  test('is a problem while its lamp differs', async () => {
+  test('is reported as a problem while its BLF lamp disagrees with it', async () => {
     const [cluster, a, b] = await startSites({ follow: ['dnd'] })
     a.asterisk.hasOldDialplan = true
     a.asterisk.setLamp('dnd', '103', true)
@@ -251,7 +251,7 @@ describe('an AstDB key of a user', () => {
     ])
   })
 
-  test('is a problem while Asterisk does not write it', async () => {
+  test('is reported as a problem while Asterisk fails to write it', async () => {
     const [cluster, a, b] = await startSites({ follow: ['dnd'] })
     b.asterisk.isLocked = true
     a.asterisk.setSwitch('dnd', '104', 'YES')
@@ -279,7 +279,7 @@ describe('an AstDB key of a user', () => {
 })
 
 describe('the log of the bridge', () => {
-  test('has the rule that decided on each report, at debug level', async () => {
+  test('names the rule that classified each report, at debug level', async () => {
     const [cluster, a, b] = await startSites()
     const lines: string[] = []
     a.onDebug = (line) => lines.push(line)

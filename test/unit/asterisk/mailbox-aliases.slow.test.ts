@@ -6,7 +6,7 @@ import { startServers } from '../../support/bridge/bridged-server.ts'
 const aliases = ['104@default', '104@device']
 
 describe('a mailbox with two names', () => {
-  test('keeps its MWI lamp off after its message was heard', async (t) => {
+  test('keeps its MWI lamp off after the user has listened to the message', async (t) => {
     const [a, b] = await startServers(t, 2)
     const allHaveMwiState = (isWaiting: boolean) => (): boolean =>
       [a, b].every(({ asterisk }) =>

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { startServers } from '../../support/bridge/bridged-server.ts'
 
 describe('the real SIP socket', () => {
-  test('tells a datagram of another host from one of the host of Asterisk', async (t) => {
+  test("distinguishes datagrams from Asterisk's host from those of other hosts", async (t) => {
     const [server] = await startServers(t, 1)
     for (const host of ['127.0.0.9', '127.0.0.1']) {
       const socket = createSocket('udp4').bind(0, host)

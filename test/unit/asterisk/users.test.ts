@@ -34,7 +34,7 @@ async function startTwoServers() {
 }
 
 describe('the summary devices of a FreePBX user', () => {
-  test('User: aggregates only the phones on her own server', async () => {
+  test("User: aggregates only the phones on the user's home server", async () => {
     const { other, report, stateOnOther } = await startTwoServers()
     await report('DAHDI/1', 'INUSE', other)
     await report('DAHDI/1', 'NOT_INUSE')
@@ -46,7 +46,7 @@ describe('the summary devices of a FreePBX user', () => {
     expect(stateOnOther('User:200')).toBeUndefined()
   })
 
-  test('Pause: is in use while a queue of her own server has her paused', async () => {
+  test('Pause: is in use while the user is paused in a queue on the home server', async () => {
     const { other, report, stateOnOther } = await startTwoServers()
     const pauseDevice = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
     await report(pauseDevice(400), 'INUSE', other)

@@ -24,7 +24,7 @@ afterAll(() => node.stop())
 
 describe('warnings of data loss', () => {
   test.runIf(hasPrerequisites('root', 'mount'))(
-    'db export fails when the disk takes only a part of its output',
+    'db export fails when the disk fills up partway through its output',
     async (t) => {
       await client.importValues(
         Array.from({ length: 3000 }, (_, index) => ({

@@ -196,7 +196,7 @@ describe('db import', () => {
     expect(err).toContain(reason)
   })
 
-  test('answers briefly for a file that is missing, too large or full of errors', async () => {
+  test('prints a short message for a file that is missing, too large or full of errors', async () => {
     expect((await lampfield('db', 'import', `${file}.old`)).err).toContain('there is no such file')
     expect((await lampfield('db', 'import', '/dev/zero')).err).toContain('more than 50 MB')
     expect((await runImport(createCsv(250_001))).err).toContain('more than 250,000 values')

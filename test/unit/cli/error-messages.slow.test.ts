@@ -40,7 +40,7 @@ function writeHook(text: string): string {
 }
 
 describe('config check', () => {
-  test('suggests peer for peers with an address', async () => {
+  test('suggests "peer" when "peers" is set to an address', async () => {
     const warning = `${configFile}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
     expect(await checkConfig('[general]\npeers = 10.0.0.2')).toMatchObject({
       code: 0,
@@ -48,7 +48,7 @@ describe('config check', () => {
     })
   })
 
-  test('calls peers with the peer IDs of 0.1 obsolete', async () => {
+  test('reports "peers" as obsolete when it lists peer IDs, as in release 0.1', async () => {
     expect(
       (await checkConfig(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`))
         .out,
@@ -248,7 +248,7 @@ describe('the daemon', () => {
     expect(await node.stop()).toBe(0)
   })
 
-  test('advises chown after a run as root', async (t) => {
+  test('advises chown if it previously ran as root', async (t) => {
     if (!hasPrerequisites('root')) t.skip()
     const nobody = 65_534
     const data = join(directory, 'service')

@@ -89,7 +89,7 @@ describe('check', () => {
     })
   })
 
-  test('does not call a server that has left unknown', async () => {
+  test('does not say "no other server is known" when a server has left', async () => {
     await using pbx2 = await NodeWithApi.start('pbx2')
     await using pbx1 = await NodeWithApi.start('pbx1', [pbx2])
     await pbx1.node.settled()
@@ -103,7 +103,7 @@ describe('check', () => {
       })
   })
 
-  test('does not call a server that it cannot reach unknown', async () => {
+  test('does not say "no other server is known" when a server is unreachable', async () => {
     await using served = await NodeWithApi.start('pbx1')
     served.node.monitorPlugins.rules.add(() => [{ kind: 'alone', message: 'pbx2 is blocked.' }])
 
@@ -197,7 +197,7 @@ describe('a reload that changes a setting which needs a restart', () => {
     return { data, reload, status: async () => (await ask(data, 'status')).out }
   }
 
-  test('is noted by status until the change is taken back', async (t) => {
+  test('is noted by status until the change is reverted', async (t) => {
     const secret = join(directory, 'password')
     writeFileSync(secret, 'first\n', { mode: 0o600 })
     const settings = `[asterisk]\npassword_file = ${secret}\n[general]\n`

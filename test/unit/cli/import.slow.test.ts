@@ -46,7 +46,7 @@ describe("db import of Asterisk's listing", () => {
     })
   })
 
-  test('several listings in a file are counted one by one', async () => {
+  test('each of several listings in a file is checked against its own result count', async () => {
     const { err } = await runImport('/a/1 : x\n1 results found.\n/b/1 : x\n1 results found.\n')
     expect(err).toBe('')
   })
@@ -67,7 +67,7 @@ describe('db import of other encodings', () => {
   })
 
   test.for([czech, `\ufeff${inUtf8}`])(
-    '--encoding yields only to a byte-order mark (%#)',
+    'only a byte-order mark overrides --encoding (%#)',
     async (content) => {
       expect(await runImport(content, '--encoding', 'Windows-1250')).toMatchObject({
         code: 0,
@@ -109,7 +109,7 @@ describe('db import of an oversized file', () => {
     expect(err).toContain(':2: this row has more than 1 MB')
   })
 
-  test('stops at the first value too many', async () => {
+  test('stops reading at the first value over the limit', async () => {
     const rows = Array.from({ length: 250_005 }, (_, index) => `a/${index},x\n`)
     const { err } = await runImport(`key,value\n${rows.join('')}"broken`)
     expect(err).toContain(':250002: there are more than 250,000 values')
@@ -126,7 +126,7 @@ describe('db import of one family', () => {
     ['key,value\n555,Jo\n', 'cidname'],
     ['key,value\n555,Jo\n', '/cidname/', '--replace'],
     ['[{"key": "555", "value": "Jo"}]', 'cidname'],
-  ])('adds it to the keys of a file without families (%#)', async ([content, ...args]) => {
+  ])('prefixes the family to keys that have none (%#)', async ([content, ...args]) => {
     await served.node.settled()
     expect(await runImport(content!, ...args)).toMatchObject({ code: 0, err: '' })
     expect(sharedValues()).toEqual({ 'cidname/555': 'Jo' })
@@ -153,7 +153,7 @@ describe('db import of one family', () => {
   )
 })
 
-describe('db import of a number that only looks right', () => {
+describe('db import of a number with invisible characters or separators', () => {
   test.for([
     ['cidname/\u202d555\u202c', 'Jo', /:2: the key has the invisible character U\+202D/],
     ['cidname/1', '\u200e555', /:2: .* value has the invisible character U\+200E/],
@@ -164,7 +164,7 @@ describe('db import of a number that only looks right', () => {
     expect(sharedValues()).toEqual({ [key]: value })
   })
 
-  test('does not warn of a date, or of the marks in a name', async () => {
+  test('does not warn of a date, or of direction marks in a name', async () => {
     expect((await runImport('key,value\nholiday/2031-12-24,\u200fדן\n')).err).toBe('')
   })
 })
@@ -183,7 +183,7 @@ describe('the console', () => {
 })
 
 describe('an import of JSON over HTTP', () => {
-  test('takes null as no expiry, and a short number as its digits', async () => {
+  test('treats null as no expiry, and stores a short number as a string', async () => {
     await (await sendValues('POST', [{ key: 'a/1', value: 5001, expiresAt: null }])).text()
     expect(sharedValues()).toEqual({ 'a/1': '5001' })
   })

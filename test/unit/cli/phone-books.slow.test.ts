@@ -67,7 +67,7 @@ function manualArgsFor(name: string): string[] {
 }
 
 describe.for(Object.entries(phoneBooks))('the export %s', ([name, content]) => {
-  test('is imported by the command of the manual', async () => {
+  test('is imported by the command in the manual', async () => {
     expect(await runImport(content, ...manualArgsFor(name))).toEqual({
       code: 0,
       out: 'imported 3 values\n',
@@ -89,7 +89,7 @@ describe.for(Object.entries(phoneBooks))('the export %s', ([name, content]) => {
   })
 })
 
-describe('the command of the manual imports every phone column', () => {
+describe('the command in the manual imports every phone column', () => {
   test.for([
     ['google.csv', 'Phone 1 - Value', '1'],
     ['google.csv', 'Phone 1 - Value,Phone 2 - Value,Phone 3 - Value', '1,2,3'],

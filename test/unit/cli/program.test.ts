@@ -56,15 +56,18 @@ describe('config check', () => {
     ['data_dir = token', 'is not a directory'],
     ['listen = 203.0.113.77:4001', 'cannot listen on 203.0.113.77'],
     ['[asterisk]\nmode = bridge\nfollow = forwarding', 'only with a cluster key'],
-  ] as const)('refuses what a start would refuse or switch off: %j', async ([lines, reason]) => {
-    const file = join(directory, 'lampfield.conf')
-    writeFileSync(join(directory, 'token'), 'a-token-of-enough-characters', { mode: 0o600 })
-    writeFileSync(file, `[general]\n${lines}\n`)
-    expect(await cli(['config', 'check', file])).toMatchObject({
-      code: 1,
-      out: expect.stringContaining(reason),
-    })
-  })
+  ] as const)(
+    'reports settings that the daemon would refuse or disable at startup: %j',
+    async ([lines, reason]) => {
+      const file = join(directory, 'lampfield.conf')
+      writeFileSync(join(directory, 'token'), 'a-token-of-enough-characters', { mode: 0o600 })
+      writeFileSync(file, `[general]\n${lines}\n`)
+      expect(await cli(['config', 'check', file])).toMatchObject({
+        code: 1,
+        out: expect.stringContaining(reason),
+      })
+    },
+  )
 
   test('accepts the sample', async () => {
     const file = join(directory, 'lampfield.conf')

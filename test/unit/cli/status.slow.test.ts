@@ -80,7 +80,7 @@ describe('status', () => {
     await expect.poll(() => status(pbx1Directory)).toMatchObject({ code: 0 })
   })
 
-  test('reports an unfinished sync and the problems of Asterisk of an earlier release', async () => {
+  test('reports an unfinished sync and Asterisk problems on a node of an earlier release', async () => {
     await using pbx1 = await NodeWithApi.start('pbx1', [], {
       asterisk: () => ({ problems: ['Start Asterisk.'] }),
     })
@@ -103,7 +103,7 @@ describe('status', () => {
 })
 
 describe('list', () => {
-  test('is another name of mailboxes and db show', async () => {
+  test('is an alias for "mailboxes" and "db show"', async () => {
     await using served = await NodeWithApi.start('pbx1')
     await served.node.set('mwi', '100@default', { newMessages: 2, oldMessages: 1 })
     await served.node.set('shared_db', 'desk/100', 'Ann')

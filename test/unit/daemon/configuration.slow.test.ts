@@ -28,7 +28,7 @@ const errorMessagesOf = (text: string): string[] =>
   )
 
 describe('the configuration', () => {
-  test('takes a flag over a variable over the file over the default', () => {
+  test('prefers flags, then environment variables, then the file, then defaults', () => {
     const text = '[general]\ncluster = file\nname = file\nlog_level = warn'
     const { settings, settingViews, errors } = parseConfig(
       text,
@@ -184,7 +184,7 @@ on_change = /bin/no-such-program`
     expect(readTokenFile(join(directory, 'mounted'))).toBe('ab'.repeat(32))
   })
 
-  test('refuses an oversized file by its name', () => {
+  test('refuses an oversized file and names it', () => {
     const huge = join(directory, 'huge')
     writeFileSync(huge, '', { mode: 0o600 })
     truncateSync(huge, 300e6)

@@ -53,7 +53,7 @@ function isRunning(pid: string | undefined): boolean {
 }
 
 describe('on_change', () => {
-  test('runs only for differences after a planned restart, and for all states after another start', async (t) => {
+  test('runs only for changed states after a planned restart, and for all states after any other start', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
     await other.start()
     // Publish enough states that a joining node needs several steps to receive them all.
@@ -155,7 +155,7 @@ async function startMailServer(t: TestContext): Promise<{ port: number; subjects
 }
 
 describe('on_alarm', () => {
-  test('mails the beginning and end of each alarm with the script of the manual', async (t) => {
+  test('mails the beginning and end of each alarm with the script in the manual', async (t) => {
     if (!hasPrerequisites('curl')) t.skip()
     const { port, subjects } = await startMailServer(t)
     const script = example('monitoring.md', 'smtp://').replace('localhost:25', `127.0.0.1:${port}`)

@@ -106,14 +106,20 @@ describe('join', () => {
 
   test.each([
     ['nothing', ''],
-    ['a cut line', encodedInvitation.slice(0, -3)],
-    ['a line without its middle', encodedInvitation.slice(0, 60) + encodedInvitation.slice(120)],
-    ['a line with a wrong digit', encodedInvitation.replace('0707', '0708')],
+    ['a truncated invitation', encodedInvitation.slice(0, -3)],
     [
-      'a line that would add a setting',
+      'an invitation whose middle is missing',
+      encodedInvitation.slice(0, 60) + encodedInvitation.slice(120),
+    ],
+    ['an invitation with a wrong digit', encodedInvitation.replace('0707', '0708')],
+    [
+      'an invitation that would inject a setting',
       encodeInvitation({ ...invitation, cluster: 'x\n[hooks]\non_change = /bin/sh' }),
     ],
-    ['a line with a wrong address', encodeInvitation({ ...invitation, peers: ['1:2:3'] })],
+    [
+      'an invitation with an invalid address',
+      encodeInvitation({ ...invitation, peers: ['1:2:3'] }),
+    ],
   ])('changes nothing when given %s', async (_, input) => {
     const { flags, config, folder } = createServerFiles('[general]\n')
     const { code, err } = await cli(['join', ...flags], input)
@@ -179,7 +185,7 @@ describe('join', () => {
     ['another user', 4001, 0, 0o701],
     ['a user in its group', 4001, 4001, 0o710],
   ])(
-    'widens a private directory only as far as a node of %s needs',
+    'relaxes the mode of a private directory only as far as a node run by %s needs',
     async (_, user, group, mode) => {
       const { flags, folder, data } = createServerFiles()
       for (const path of [folder, data]) mkdirSync(path, { mode: 0o700 })
