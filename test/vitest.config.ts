@@ -4,13 +4,17 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 const source = join(import.meta.dirname, '..', 'src')
 
-// The path of a file decides its tier. All other files are quick, and `npm test` runs them.
+// A test file's path determines its tier. Files that match none of these patterns are in the quick
+// tier, which `npm test` runs.
 const slow = ['test/**/*.slow.test.ts']
 const long = ['test/**/*.long.test.ts']
 const e2e = ['test/e2e/**/*.test.ts']
 const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
 
-/** Large clusters spend less time in garbage collection if the heap need not grow first. */
+/**
+ * V8 flags that start with a large heap, so that tests of large clusters spend less time in garbage
+ * collection.
+ */
 const largeHeap = [
   '--min-semi-space-size=128',
   '--max-semi-space-size=128',
@@ -19,7 +23,8 @@ const largeHeap = [
 ]
 
 /**
- * The largest clusters begin first. Otherwise they would run last and alone, with one core idle.
+ * Starts the tests of the largest clusters first. Otherwise they would run last and alone, leaving
+ * one core idle.
  */
 class LargestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -30,7 +35,8 @@ class LargestFirst extends BaseSequencer {
 }
 
 const config: ViteUserConfig = defineConfig({
-  // Examples name the package as its users do, and are tested with the sources.
+  // Resolve `lampfield` to the sources, so that the examples can import the package by name, as
+  // users do.
   resolve: {
     alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') },
   },
@@ -58,17 +64,20 @@ const config: ViteUserConfig = defineConfig({
           name: 'quick',
           include: ['test/**/*.test.ts'],
           exclude: [...slow, ...long, ...e2e],
-          // To load libp2p takes longer than most of these files, so they share their modules.
+          // Share modules between test files, because loading libp2p takes longer than running most
+          // of these files.
           isolate: false,
         },
       },
       { extends: true, test: { name: 'slow', include: slow } },
-      // In CI they get only the CPU time that real servers leave.
+      // The long tier has a very generous timeout, because in CI it gets only the CPU time that the
+      // tests with real servers leave over.
       {
         extends: true,
         test: { name: 'long', include: long, testTimeout: 4_500_000, execArgv: largeHeap },
       },
-      // Real processes share two small cores, so one file runs after the other.
+      // Run one file at a time, because these tests start real processes that compete for two small
+      // cores.
       {
         extends: true,
         test: {

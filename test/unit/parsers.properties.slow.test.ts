@@ -1,6 +1,6 @@
 /**
- * Each parser returns a value or throws its own error, whatever it reads. `FUZZ_SECONDS=600` lets
- * all of them together run for that long.
+ * Fuzzes every parser: whatever the input, a parser must return a value or throw its own kind of
+ * error. Set `FUZZ_SECONDS=600` to fuzz for that long in total.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -45,9 +45,12 @@ import { NodeWithApi } from '../support/served-node.ts'
 
 interface Parser {
   readonly parse: (input: Buffer) => unknown
-  /** Valid input, which the test damages. */
+  /** Valid inputs, which the fuzzer mutates. */
   readonly samples: readonly (string | Uint8Array)[]
-  /** Without one, it reports errors in its result and never throws. */
+  /**
+   * Recognises the errors that the parser is allowed to throw. If omitted, the parser must report
+   * errors in its result and never throw.
+   */
   readonly isOwnError?: (error: unknown) => boolean
 }
 
@@ -96,7 +99,10 @@ const addresses = ['10.0.0.7:4001', '[fd00::7]:4001', 'fd00::7', '/dns4/pbx2.exa
 const sipHeaders = ['Via', 'f', 'To', 'Call-ID', 'CSeq', 'Event'].map(
   (name) => [name, 'x'] as const,
 )
-/** A head with one suspect, then a signature and one update. */
+/**
+ * An encoded feed message in hex: a head that lists one suspect, followed by a signature and one
+ * update.
+ */
 const feedMessage = '0161 07 e807 01 02 00 00 02abcd 01 01016203 00  02abcd 01 0103010203'
 
 const parsers: Record<string, Parser> = {
@@ -170,7 +176,7 @@ const parsers: Record<string, Parser> = {
   "Asterisk's configuration": {
     parse(input) {
       writeInputFile('[200]\n', 'site-a1.conf')
-      // Without a slash, no include leaves the directory.
+      // Remove all slashes, so that a fuzzed `#include` cannot read outside the test directory.
       writeInputFile(Buffer.from(input.filter((byte) => byte !== 0x2f)), 'pjsip.conf')
       return readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
     },
@@ -221,7 +227,8 @@ const parsers: Record<string, Parser> = {
     async parse(input) {
       const line = `database ${input.toString()}`
       const { err } = await cli(['-rx', line, '--data-dir', served.directory])
-      // The console prints its own errors to the standard output.
+      // The console prints expected errors to standard output, so anything on standard error is an
+      // unexpected one.
       expect(err).toBe('')
     },
     samples: ['put a 1 "Jo \\"JJ\\" Smith"', 'get a 1', 'show a', 'deltree a 1'],
@@ -250,7 +257,8 @@ describe('arbitrary or damaged input causes no unexpected error', () => {
       for (const sample of samples) await parse(Buffer.from(sample))
 
       const inputs = fc.oneof(arbitraryBytes, { arbitrary: damagedSample(...samples), weight: 3 })
-      // A failure prints its input as a string, with one character for each byte.
+      // Pass the bytes as a Latin-1 string, so that a failure prints its input readably, one
+      // character per byte.
       const printed = inputs.map((bytes) => bytes.toString('latin1'))
       let count = 0
       const property = fc.asyncProperty(printed, async (input) => {

@@ -1,4 +1,7 @@
-/** Neither the functions of an application nor what it does with results can disturb a node. */
+/**
+ * Checks that application code cannot disturb a node, either through callbacks that throw or by
+ * mutating the results it gets.
+ */
 import { defineChannel, latestReducer } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -75,7 +78,7 @@ describe('until()', () => {
 })
 
 describe('a result of the library', () => {
-  /** Empties each array and object inside a value, as far as they allow it. */
+  /** Recursively deletes every property of `value`, except in frozen objects. */
   function wipe(value: any): void {
     if (typeof value !== 'object' || value === null) return
     for (const [name, field] of Object.entries(value)) {

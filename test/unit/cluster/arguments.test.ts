@@ -1,9 +1,12 @@
-/** The mistakes of applications in plain JavaScript. */
+/**
+ * Tests how the library handles invalid arguments, which plain JavaScript applications can pass
+ * because no compiler stops them.
+ */
 import * as lampfield from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 
-/** Without types, as such an application has it. */
+/** The library's exports without their types, as a plain JavaScript application sees them. */
 const { createNode, defineChannel, isFiniteNumber, LampfieldError, latestReducer, maxReducer } =
   lampfield as any
 
@@ -186,7 +189,8 @@ describe('the arguments of the library', () => {
       for (const args of withOneInvalidValue(validArgs)) {
         const call = async (): Promise<unknown> =>
           ((lampfield as any)[name] ?? node[name]).apply(node, args)
-        // Some calls are right all the same, and wait.
+        // Some altered arguments are still valid, and such a call may wait indefinitely, so give
+        // each call only one turn of the event loop.
         const outcome = await Promise.race([
           call().catch((error: unknown) => error),
           new Promise(setImmediate),
@@ -200,7 +204,10 @@ describe('the arguments of the library', () => {
   })
 })
 
-/** The arguments with a wrong value in one place: as an argument, or as one of its fields. */
+/**
+ * Returns variants of an argument list in which one argument, or one field of an argument, is
+ * replaced with an invalid value.
+ */
 function withOneInvalidValue(validArgs: readonly unknown[]): unknown[][] {
   return [undefined, null, 7, 'text', true, [null], [7], {}, Symbol('wrong')].flatMap(
     (invalidValue) =>

@@ -14,7 +14,7 @@ function* createWork(...steps: (() => void)[]): Work {
   }
 }
 
-/** Each event is a function, which the handler calls. */
+/** Creates a queue whose events are functions. Handling an event calls the function. */
 function createQueue() {
   const clock = new VirtualClock()
   const onError = vi.fn()

@@ -1,4 +1,4 @@
-/** The listeners of a node behave like those of an `EventTarget`. */
+/** Checks that a node's event listeners behave like listeners on a standard `EventTarget`. */
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 

@@ -1,4 +1,7 @@
-/** States that end by themselves, and the node of a standby pair. */
+/**
+ * Tests states that are withdrawn automatically, by an abort signal or a time to live, and the
+ * states of a standby pair.
+ */
 import type { Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'

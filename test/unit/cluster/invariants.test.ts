@@ -12,7 +12,7 @@ const defaultDevice = 'PJSIP/alice'
 const stateOf = ({ node }: VirtualServer, device = defaultDevice): string | undefined =>
   node.get('device_state', device)
 
-/** Everything that a server shows of a device from now on. */
+/** Returns a live list of every state that the server shows for the device from now on. */
 function recordStates({ node }: VirtualServer, device = defaultDevice): (string | undefined)[] {
   const observedStates: (string | undefined)[] = []
   node.addEventListener(
@@ -118,7 +118,7 @@ describe('invariant 4: old values never return', () => {
     const [cluster, a, b] = await createCluster(2)
     void a!.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(1000)
-    // The other node misses the end of the former life.
+    // Cut the power, so that the other node gets no notice that the old incarnation is gone.
     a!.kill({ power: true })
     await a!.start()
     void a!.node.set('device_state', defaultDevice, 'INUSE')
@@ -225,8 +225,8 @@ describe('invariant 8: an acknowledged write arrives', () => {
       void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
     }
     const observedStates = recordStates(b!)
-    // These are enough changes for several compactions. With one time, each value is equal to an
-    // earlier one.
+    // 3,000 changes are enough to trigger several compactions. All writes use the same timestamp,
+    // so each entry is identical to an earlier one and must be delivered anyway.
     const states = Array.from({ length: 3000 }, (_, change) =>
       change % 2 === 0 ? 'INUSE' : undefined,
     )
@@ -253,7 +253,8 @@ describe('invariant 8: an acknowledged write arrives', () => {
     for (let device = 0; device < 1000; device += 1) {
       void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
     }
-    // Some of them join during a compaction.
+    // Add 30 servers in turn while the writes continue, so that some of them join during a
+    // compaction.
     for (let start = 0; start < 30; start += 1) {
       const [b] = await cluster.add(1)
       b!.workMs = 0.1
@@ -275,7 +276,8 @@ describe('invariant 8: an acknowledged write arrives', () => {
     }
     void a!.node.set(notes, 'last', 'arrived')
     await waitUntil(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
-    // Libp2p accepts parts of up to 4 MiB.
+    // Record the size of each part of a sync response, because the real libp2p network accepts at
+    // most 4 MiB per part.
     const { onRequest } = a!.network.handlers!
     const sizes: number[] = []
     a!.network.handlers = {
@@ -325,7 +327,8 @@ describe('invariant 9: a stall causes no false verdict', () => {
         ({ detail }) => void (detail.to === 'dead' && declaredDead.push(detail.name)),
       )
     }
-    // At this moment it waits for a sign of life of another one.
+    // Pause server2 until server1 suspects it, so that server1's own stall begins while it is
+    // waiting for server2 to respond.
     cluster.hub.pause('server2')
     await waitUntil(
       cluster,

@@ -1,4 +1,6 @@
-/** What a node shows while it joins, and when it is ready. */
+/**
+ * Tests which values a node shows while it joins a cluster, and when it reports that it is ready.
+ */
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -9,7 +11,10 @@ const db = 'shared_db'
 const channels = [db]
 type TwoServers = [VirtualServer, VirtualServer]
 
-/** server1 has `night` in its feed. server2 has replaced it, written more values, and is gone. */
+/**
+ * Starts a cluster in which server1's feed still holds the outdated value `night`. server2 has
+ * replaced it with `day`, written `moreValues` other values, and left.
+ */
 async function startOffice(moreValues = 0): Promise<VirtualCluster> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = (await cluster.add(2, { channels })) as TwoServers
@@ -128,7 +133,8 @@ describe('invariant 19: a server that restarts with its disk', () => {
     const wanLink = cluster.hub.line(['server3'], { roundTripMs: 80, nat: true })
     const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
     await cluster.pass(5000)
-    // Without a far server in its last run, only the configured peer makes the branch wait.
+    // Stay disconnected until the branch no longer has a far (WAN) member to wait for after its
+    // restart. Only the configured peer can then make it wait.
     wanLink.isOut = true
     await cluster.pass(60_000)
     await branch!.stop()

@@ -1,4 +1,4 @@
-/** What a developer expects of the library, whatever the program does with it. */
+/** Tests the guarantees of the library's public API, including under unusual or careless use. */
 import { getEventListeners } from 'node:events'
 import {
   createNode,
@@ -41,7 +41,7 @@ describe('a server without a data directory', () => {
   test('can restart repeatedly without filling the entry limit', async () => {
     const { cluster, a } = await startFirstServer({ channels: [numbers], entriesMax: 100 })
     for (let start = 1; start <= 10; start += 1) {
-      // Each start is a new server.
+      // Without storage or a fixed entity ID, the cluster sees each start as a new server.
       const [b] = await cluster.add(1, {
         channels: [numbers],
         entityId: undefined,
@@ -69,7 +69,7 @@ describe('a server without a data directory', () => {
     await cluster.pass(5000)
     expect(a.node.members()).toHaveLength(4)
     await cluster.pass(70_000)
-    // One with an entity ID of its own can return, and is missed.
+    // server4 stays listed, because it has a fixed entity ID and can therefore return.
     expect(a.node.members().map(({ name, status }) => `${name} ${status}`)).toEqual([
       'server1 self',
       'server4 left',
@@ -175,7 +175,7 @@ describe('a node', () => {
     const [c] = await cluster.add(1, { channels: [numbers] })
     expect(c!.node.list(numbers)).toHaveLength(0)
     const startedAt = cluster.clock.now()
-    // The others do not stop meanwhile.
+    // Keep another server writing, so that `settled()` cannot rely on the cluster going quiet.
     const change = (): void => {
       void a.node.set(numbers, 'x', cluster.clock.now())
       cluster.clock.after(1, change)
@@ -208,7 +208,8 @@ describe('a node', () => {
       }
       expect(leaders()[0]).toBe(name)
     }
-    // Another program in the cluster does not lead.
+    // server1 is the oldest, but it stands for another application that does not use the channel,
+    // so it must not become the leader.
     await cluster.add(1, { channels: ['device_state'] })
     await cluster.add(1, { channels: [numbers] })
     await expectLeaderDuring(undefined, 10_000)
@@ -264,7 +265,8 @@ describe('a channel of the application', () => {
       expect((await cluster.letRun(b!.node.check())).agreed).toBe(false)
       expect(b!.node.explain(strict, '4').value).toBeUndefined()
 
-      // What another server publishes for the key still counts, and a better value ends the alarm.
+      // A valid value from another server still takes effect for the key, and the alarm clears once
+      // the bad value is replaced.
       await b!.node.set(strict, '4', { name: 'bob' })
       expect(b!.node.get(strict, '4')).toBe(3)
       await a.node.set(users, '4', { name: 'ann' })
@@ -297,7 +299,7 @@ describe('a channel of the application', () => {
       expect(read).toEqual({ name: 'ann' })
       Object.assign(read as object, { name: 'changed' })
     }
-    // A snapshot is one map for all its readers.
+    // A snapshot is shared by all readers instead of being copied, so its values are frozen.
     expect(() => Object.assign(a.node.snapshot(users).get('x')!, { name: 'changed' })).toThrow(
       TypeError,
     )
@@ -339,16 +341,16 @@ describe('a channel of the application', () => {
     })
     const plain = defineChannel({ name: 'plain', value: isFiniteNumber })
     const { a } = await startFirstServer({ channels: [inferred, plain, 'device_state'] })
-    // @ts-expect-error A text is no value of this channel.
+    // @ts-expect-error The channel accepts numbers, not strings.
     await expect(a.node.set(inferred, 'x', 'text')).rejects.toMatchObject({
       code: 'invalid-argument',
     })
-    // @ts-expect-error Nor of this one.
+    // @ts-expect-error The type is also inferred for a channel without a reducer.
     await expect(a.node.set(plain, 'x', 'text')).rejects.toMatchObject({ code: 'invalid-argument' })
     defineChannel({
       name: 'texts',
       value: (value: unknown): value is string => typeof value === 'string',
-      // @ts-expect-error A sum needs numbers.
+      // @ts-expect-error `sumReducer` needs a channel of numbers.
       reducer: sumReducer,
     })
     const sums: number[] = []
@@ -408,7 +410,7 @@ describe('a channel of the application', () => {
     await b!.node.set(rooms, 'lobby', ['bob', 'eve'])
     const people = (): string[] | undefined => a!.node.get(rooms, 'lobby')
     await waitUntil(cluster, () => people()?.join() === 'ann,bob,eve', 5000)
-    // @ts-expect-error The schema wants texts.
+    // @ts-expect-error The schema requires an array of strings.
     const refused = a!.node.set(rooms, 'lobby', [1])
     await expect(refused).rejects.toMatchObject({
       code: 'invalid-argument',

@@ -1,4 +1,4 @@
-/** Calls that overlap with the start or the stop of a node. */
+/** Tests API calls that are made while a node is starting or stopping. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'

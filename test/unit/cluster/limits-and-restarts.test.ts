@@ -132,7 +132,8 @@ describe('the entry limit', () => {
     }
     await cluster.pass(2000)
     expect(refused).toBe(35)
-    // Known devices can still change, and other servers can add new ones.
+    // The limit blocks only new keys on server1: its existing devices can still change, and other
+    // servers can still add devices.
     await a!.node.set('device_state', 'AudioSocket/0', 'RINGING')
     await b!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(2000)
@@ -192,7 +193,8 @@ describe('the entry limit', () => {
     cluster.hub.heal()
     await cluster.pass(5000)
     expect(shown()).toEqual([90, 90])
-    // A night switch that the cluster has is no new name.
+    // Overwriting a lasting key that the cluster already has adds no key, so even a server at its
+    // limit may do it.
     await c!.node.set('device_state', 'Custom:night', 'INUSE')
     await cluster.pass(100)
     await a!.node.set('device_state', 'Custom:night', 'NOT_INUSE')
@@ -262,7 +264,8 @@ describe('a machine restored from a memory snapshot', () => {
       )
       await cluster.pass(100)
     }
-    // The node has the same key as before, and knows nothing of what it published since.
+    // Simulate the restore: the node comes back with the same private key (peer ID), but has no
+    // record of what it has published with that key.
     a!.kill()
     await cluster.pass(1000)
     a!.isSetBack = true
@@ -291,7 +294,7 @@ describe('a machine restored from a memory snapshot', () => {
         await cluster.pass(100)
       }
       await cluster.pass(2000)
-      // For the second server the old feed still counts when it continues.
+      // Pause server2, so that it still treats its copy of the old feed as current when it resumes.
       cluster.hub.pause(b!.name)
       cluster.hub.cut(a!.name, b!.name)
       a!.kill({ power: true })
@@ -350,7 +353,8 @@ describe('a partition', () => {
     ) {
       return [...addresses.call(this), '/docker/1']
     })
-    // A real host that is off does not answer, so a dial fails only at its time limit.
+    // A real host that is powered off does not answer at all, so make failed dials run into a 3 s
+    // timeout.
     vi.spyOn(VirtualNetwork.prototype, 'dial').mockImplementation(async function (
       this: VirtualNetwork,
       ...args

@@ -1,4 +1,7 @@
-/** What a node tells of itself and of others: facts, reasons, alarms and changes. */
+/**
+ * Tests what a node reports about itself and other members: metadata, reasons for a status, alarms
+ * and change events.
+ */
 import type { MemberView, Node, NodeEvents } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -58,7 +61,10 @@ describe('the first member event of a server', () => {
     node.standBy(true)
   }
 
-  /** Records how `members()` shows a server at the moment of each event that reports it alive. */
+  /**
+   * Returns a live list of what `members()` shows for a server at the moment of each `member` event
+   * that reports it alive.
+   */
   function recordArrivals(node: Node): (MemberView | undefined)[] {
     const views: (MemberView | undefined)[] = []
     node.addEventListener('member', ({ detail }) => {
@@ -184,7 +190,8 @@ describe('a node', () => {
     [{ power: false }, /port is closed/],
     [{ power: true }, /timed out/],
   ] as const)('reports why a member is dead: %o', async ([killOptions, reason]) => {
-    // Across a line the virtual network always tells that a port is closed.
+    // Use a WAN link, because there the virtual network always reports a closed port. On a LAN it
+    // does so only at random.
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1 })
     const servers = (await cluster.add(2, { peers: ['server1'] })) as Servers

@@ -1,6 +1,5 @@
 /**
- * What a node spends, counted in messages, timers and dials. How long these take is a matter of the
- * bench.
+ * Checks a node's overhead by counting messages, timers and dials. Timing is left to the benchmark.
  */
 import { VirtualCluster } from 'lampfield/testing'
 import { afterEach, describe, expect, test, vi } from 'vitest'
@@ -60,7 +59,7 @@ describe('an idle node', () => {
     await cluster.pass(120_000)
     const timers = vi.spyOn(cluster.clock, 'after')
     await cluster.pass(60_000)
-    // One for the heartbeat, and one for maintenance.
+    // Expect two timers per second: one for the heartbeat and one for maintenance.
     expect(timers.mock.calls.length / 60).toBeLessThan(2.5)
   })
 })

@@ -1,6 +1,6 @@
 /**
- * Servers are replaced one by one with new ones that have an empty disk and another entity ID, as
- * containers are.
+ * Tests rolling updates as done with containers: each server in turn is replaced by a new one with
+ * an empty disk and a new entity ID.
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'

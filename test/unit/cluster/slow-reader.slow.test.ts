@@ -1,4 +1,4 @@
-/** A node that gets changes faster than it can apply them. */
+/** Tests a node that receives changes faster than it can apply them. */
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
@@ -11,7 +11,9 @@ async function startIdleNodes(count: number) {
   return [cluster, ...servers] as const
 }
 
-/** A node that works this long at a time pauses wherever it can. */
+/**
+ * Simulated duration of one step of work, long enough that the node yields at every opportunity.
+ */
 const stepMs = 8
 
 const phones = (count: number, first = 0): string[] =>
@@ -23,7 +25,8 @@ describe('a node with a backlog', () => {
     const publishSpy = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
     for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
     await cluster.pass(1)
-    // A socket hands over all that it has in one turn.
+    // Deliver all messages in one turn of the event loop, as a socket does with the data it has
+    // buffered.
     for (const [data] of publishSpy.mock.calls) {
       reader!.network.handlers!.onMessage(data, writer!.network.peer)
     }
@@ -57,7 +60,8 @@ describe('a node with a backlog', () => {
     expect(messages).toHaveLength(100)
     const requests = vi.spyOn(slow!.network, 'request')
     for (const [index, data] of messages.entries()) {
-      // It pauses in the first one.
+      // Make the node yield while it applies the first message, so that the others pile up in its
+      // inbox.
       slow!.workMs = index === 0 ? stepMs : 0
       slow!.network.handlers!.onMessage(data, writer!.network.peer)
     }

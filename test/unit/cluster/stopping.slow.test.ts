@@ -1,4 +1,7 @@
-/** Stops that depend on libp2p and on real timers, over loopback. */
+/**
+ * Tests the aspects of stopping a node that depend on real libp2p connections and real timers, over
+ * loopback.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createNode, type Node } from 'lampfield'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -8,7 +11,10 @@ import { silentLog, systemClock } from '../../../src/cluster/environment.ts'
 const db = 'shared_db'
 const options = { mdns: false, listen: ['127.0.0.1:0'], channels: [db], clusterKey: [] }
 
-/** `warnings` collects the warnings of the script. */
+/**
+ * Starts a server and a node that stands for a short-lived script. `warnings` collects the warnings
+ * that the script's node logs.
+ */
 async function startPair() {
   const warnings: string[] = []
   const server = createNode({ ...options, name: 'server', entityId: '02:00:00:00:00:01' })
@@ -20,12 +26,13 @@ async function startPair() {
   await script.start()
   onTestFinished(() => script.stop())
   await script.settled()
-  // Under load the first pings are slow, and large commits are not gossiped to a far member.
+  // Wait until the server is classified as near (LAN). Under load the first pings are slow enough
+  // to make it look far, and large commits are not gossiped to a far member.
   await script.until(() => script.members()[1]?.distance === 'near')
   return { server, script, warnings }
 }
 
-/** Each value has 3 kB. */
+/** Writes `count` values of about 3 kB each. */
 async function write(node: Node, count: number): Promise<void> {
   for (let number = 0; number < count; number += 1) {
     await node.set(db, `notes/${number}`, String(number).padEnd(1000, '€'))
@@ -51,7 +58,8 @@ describe('a script that writes 6 MB without drain', () => {
     const statusOfScript = (): string | undefined => server.members()[1]?.status
     await server.until(() => !['alive', 'suspect'].includes(statusOfScript() ?? ''))
     expect(statusOfScript()).not.toBe('dead')
-    // On an overloaded machine, the 5 s of a stop can be too short for the transfer.
+    // Accept a warning instead of the values, because on an overloaded machine the transfer can
+    // take longer than the 5 s that a stop waits.
     await server.until(() => server.snapshot(db).size === 2000 || warnings.length > 0)
   })
 })

@@ -1,4 +1,4 @@
-/** What a node logs and counts when something fails. */
+/** Tests the log lines and counters that a node produces when something fails. */
 import type { NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -6,7 +6,7 @@ import { GossipMessage } from '../../../src/cluster/feed/messages.ts'
 import { forgeUpdate } from '../../support/hostile-member.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
 
-/** Three servers, of which the first one has these options, and logs into `lines`. */
+/** Starts three servers. The first one uses `options`, and its log is collected in `lines`. */
 async function startWithLogCapture(options: NodeOptions = {}) {
   const lines: string[] = []
   const logAt = (level: string) => (line: string) => void lines.push(`${level} ${line}`)

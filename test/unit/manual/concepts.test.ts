@@ -1,4 +1,4 @@
-/** The rules and tables that explain the product are what it does. */
+/** Checks that the rules and tables in the manual's concepts page match what the product does. */
 import { defineChannel, deviceStates, isFiniteNumber, type DeviceState } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'

@@ -1,6 +1,6 @@
 /**
- * What holds for every page: links lead somewhere, commands and settings exist, and each example
- * has a test.
+ * Checks every page of the documentation: links resolve, the commands and settings mentioned exist,
+ * and each example is run by a test.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
@@ -31,7 +31,7 @@ const documents = [
 ]
 const proseOf = (path: string): string => read(path).replaceAll(/```[^]*?```/g, '')
 
-/** As GitHub makes them from headings. */
+/** Returns the anchors that GitHub generates for the headings of a page. */
 const anchorsOf = (path: string): string[] =>
   [...proseOf(path).matchAll(/^#+ (.+)/gm)].map(([, title]) =>
     title!

@@ -1,6 +1,6 @@
 /**
- * The pages in src/manual/reference say what the program and the library have. `npm run manual`
- * writes them.
+ * Checks that the generated pages in src/manual/reference match the current daemon and library.
+ * `npm run manual` regenerates them.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -34,7 +34,8 @@ describe('the generated reference is up to date', () => {
   test('for the library', () => expectPage('library.md', libraryPage()))
 
   test('for routes and metrics', async (t) => {
-    // The bridge has metrics of its own. Its Asterisk need not exist.
+    // Enable the Asterisk bridge, so that its metrics are listed too. No Asterisk has to be
+    // running.
     const config = join(directory, 'lampfield.conf')
     writeFileSync(
       config,

@@ -1,6 +1,6 @@
 /**
- * Makes the reference pages of the manual from the tables of the program and the types of the
- * library.
+ * Generates the manual's reference pages from the daemon's tables of commands, settings and alarms,
+ * and from the library's type declarations.
  */
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
@@ -19,14 +19,15 @@ const wrap = (text: string, prefix = '', indent = ' '.repeat(prefix.length)): st
   text
     .replaceAll(/\s+/g, ' ')
     .trim()
-    // A line that begins with one of these signs would be a list, a quotation or a table.
+    // Never break before one of these characters, because Markdown would read the new line as a
+    // list, quotation, table or heading.
     .replaceAll(
       new RegExp(`(.{1,${120 - indent.length}})(?: (?![-+*>|#])|$)`, 'g'),
       `$1\n${indent}`,
     )
     .trimEnd()
 
-/** Text of a help, in which no sign is markup. */
+/** Escapes `*` and `<` outside code spans, so that Markdown shows a help text literally. */
 const escapeMarkdown = (text = ''): string =>
   text.replaceAll(/`[^`]*`|[*<]/g, (match) => (match.length > 1 ? match : `\\${match}`))
 const inlineCode = (text: string): string =>
@@ -157,7 +158,8 @@ export function httpPage({ paths }: any): string {
 }
 
 export function metricsPage(exposition: string): string {
-  // Totals also have the names of earlier releases, without `_total`.
+  // Skip the aliases without `_total`, which counters still have for compatibility with earlier
+  // releases.
   const metrics = [
     ...exposition.matchAll(
       /^# HELP (lampfield_\w+) (?!The same as lampfield_)(.*)\n# TYPE \w+ (\w+)/gm,
@@ -194,7 +196,7 @@ type Declaration = ts.NamedDeclaration & { readonly name: ts.Identifier }
 const parse = (path: string): ts.SourceFile =>
   ts.createSourceFile(path, read(path), ts.ScriptTarget.Latest, true)
 
-/** The declarations that a file exports, from its own text and from other files. */
+/** Returns the declarations that a file exports, following its re-exports from other files. */
 function exportsOf(path: string): Declaration[] {
   return parse(path).statements.flatMap((statement) => {
     if (ts.isExportDeclaration(statement) && statement.moduleSpecifier !== undefined) {
@@ -216,7 +218,10 @@ const hasModifier = (node: ts.Node, kind: ts.SyntaxKind): boolean =>
   ts.canHaveModifiers(node) &&
   ts.getModifiers(node)?.some((modifier) => modifier.kind === kind) === true
 
-/** False for the implementation behind overloads. */
+/**
+ * Returns false for the implementation signature of an overloaded function, which callers cannot
+ * see.
+ */
 const isVisibleSignature = (
   node: ts.NamedDeclaration,
   index: number,
@@ -271,14 +276,15 @@ function formatDeclaration(
   ]
 }
 
-/** The members of a union that have a comment, as the items of a list. */
+/** Formats each documented member of a union type as a Markdown list item. */
 function formatUnionMembers(declaration: ts.Node): string[] {
   if (!ts.isTypeAliasDeclaration(declaration) || !ts.isUnionTypeNode(declaration.type)) return []
 
   const { text } = declaration.getSourceFile()
   const { pos, types } = declaration.type
   return types.flatMap((member, index) => {
-    // The comment is before the bar, so TypeScript does not attach it to the member.
+    // Read the comment from the source text. It comes before the `|`, so TypeScript does not attach
+    // it to the member.
     const before = text.slice(types[index - 1]?.end ?? pos, member.getStart())
     const comment = /\/\*\*([^]*?)\*\//.exec(before)?.[1]?.replaceAll(/^ *\*/gm, '')
     return comment === undefined
@@ -287,7 +293,10 @@ function formatUnionMembers(declaration: ts.Node): string[] {
   })
 }
 
-/** A declaration without its body. A constant without a type keeps its value. */
+/**
+ * Returns the source of a declaration without its body. A constant that has no type annotation
+ * keeps its initial value.
+ */
 function signatureOf(node: ts.Node): string {
   const { body, initializer, type } = node as {
     body?: ts.Node

@@ -16,7 +16,8 @@ import { isCustomDevice, createGlobMatcher, nameErrorMessage } from '../../../sr
 import { deviceStateReducer, mailboxReducer } from '../../../src/model/reducer.ts'
 
 /**
- * What Asterisk's own aggregation gives for each pair of states, in the order of `deviceStates`.
+ * The state that Asterisk itself computes for each pair of device states. Rows and columns are in
+ * the order of `deviceStates`.
  */
 const expectedAggregates = `
   UNKNOWN     NOT_INUSE  INUSE     BUSY      UNKNOWN     UNAVAILABLE RINGING   RINGINUSE ONHOLD

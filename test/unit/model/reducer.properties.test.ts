@@ -15,7 +15,7 @@ import {
 } from '../../../src/model/reducer.ts'
 import { fc } from '../../support/properties.ts'
 
-/** The cluster state of a key whose entries arrive in this order. */
+/** Returns the reduced state of a key after its entries have arrived in the given order. */
 function stateAfter(reducer: Reducer<any>, entries: readonly Entry[]): unknown {
   const channel = defineChannel({ name: 'any', value: (_): _ is unknown => true, reducer })
   const state = new ClusterState(channel, { emit() {} })
@@ -25,14 +25,17 @@ function stateAfter(reducer: Reducer<any>, entries: readonly Entry[]): unknown {
   return state.get('key')
 }
 
-/** The entries of some servers, and the same ones shuffled. Few times make ties frequent. */
+/**
+ * Generates entries from up to eight servers, paired with a shuffled copy. There are only three
+ * possible timestamps, so that ties are frequent.
+ */
 const entriesInTwoOrders = (value: fc.Arbitrary<unknown>) =>
   fc
     .array(fc.record({ value, time: fc.nat(2) }), { minLength: 1, maxLength: 8 })
     .map((all) => all.map((entry, index) => ({ ...entry, entity: `02:00:00:00:00:0${index}` })))
     .chain((all) => fc.tuple(fc.constant(all), fc.shuffledSubarray(all, { minLength: all.length })))
 
-/** The floating-point sum of tenths depends on their order. */
+/** Multiples of 0.1, chosen because their floating-point sum depends on the order of addition. */
 const tenths = fc.integer().map((number) => number / 10)
 
 describe('the order in which entries arrive does not matter (invariant 2)', () => {

@@ -1,4 +1,4 @@
-/** The licence notices that the npm package and the Debian package include. */
+/** Tests the third-party licence notices that ship in the npm and Debian packages. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** The packed tarball, as the projects of applications use it. */
+/** Tests the packed npm tarball from inside an application's project. */
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,7 +8,10 @@ import { read, root } from '../../support/manual-pages.ts'
 
 const directory = makeTempDirectory()
 
-/** Returns the output of a script, or fails with it. `$1` is the checkout. */
+/**
+ * Runs a shell script with `$1` set to the repository root, and returns its output. Fails the test
+ * with that output if the script fails.
+ */
 function shell(script: string): string {
   const { status, stdout, stderr } = spawnSync('sh', ['-ec', script, 'sh', root], {
     cwd: directory,
@@ -18,7 +21,10 @@ function shell(script: string): string {
   return stdout
 }
 
-/** Builds and packs the library, and unpacks it in `app`, with the dependencies of the checkout. */
+/**
+ * Builds and packs the library, then unpacks it into `app/node_modules`. Its dependencies come from
+ * the repository's node_modules.
+ */
 function installTarball(): void {
   mkdirSync(join(directory, 'app/node_modules/lampfield'), { recursive: true })
   shell(`ln -s "$1/node_modules"
@@ -28,7 +34,10 @@ function installTarball(): void {
     tar -xf lampfield-*.tgz -C app/node_modules/lampfield --strip-components 1`)
 }
 
-/** The settings of NestJS 10. TypeScript 5 implies `node10`, which ignores `exports`. */
+/**
+ * The compiler options of a NestJS 10 project. With these, TypeScript 5 defaults to `node10` module
+ * resolution, which ignores `exports` in package.json.
+ */
 const compilerOptions = {
   module: 'commonjs',
   moduleResolution: 'node10',

@@ -1,4 +1,7 @@
-/** The waits of `lampfield/testing` give a test the right verdict. */
+/**
+ * Checks that waiting in `lampfield/testing` is reliable: calls finish in virtual time, and a wait
+ * that cannot succeed fails the test.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -54,7 +57,7 @@ describe('a call without letRun', () => {
       }
       await writer.node[method]()
     }
-    // A drain waits for the ping that the previous one has sent.
+    // Drain once beforehand, because a drain only waits for the ping that the previous drain sent.
     if (method === 'drain') await writeBatch('Ann')
 
     const call = writeBatch('Bob')

@@ -8,7 +8,9 @@ import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()
 
-/** The same text as editors of other systems save it. */
+/**
+ * Functions that encode a text in the ways that different editors and operating systems save it.
+ */
 const fileVariants: Readonly<Record<string, (text: string) => Buffer>> = {
   'as it is': (text) => Buffer.from(text),
   'with a byte-order mark': (text) => Buffer.from(`\ufeff${text}`),

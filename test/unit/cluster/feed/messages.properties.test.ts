@@ -42,7 +42,10 @@ const message = { ...head, signature: bytes, first: uint, updates: list(bytes) }
 
 type Fields = Record<string, fc.Arbitrary<unknown>>
 
-/** A message as any release sends it: the later fields end where its knowledge does. */
+/**
+ * Generates a message as any release might send it: all base fields, followed by the first few
+ * extension fields. An older release omits the fields that were added after it.
+ */
 function withExtensionFields(fields: Fields, extensionFields: Fields): fc.Arbitrary<unknown> {
   const extensions = Object.entries(extensionFields)
   return fc

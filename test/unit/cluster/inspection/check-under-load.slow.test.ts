@@ -1,4 +1,4 @@
-/** Checks of a cluster in which writes are always in flight. */
+/** Tests `check()` on a busy cluster, where some writes are always still in flight. */
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -6,7 +6,10 @@ import { keepOnlyHeaders } from '../../../support/sync-faults.ts'
 
 const channels = ['device_state', 'shared_db']
 
-/** Three sites at 80 ms. Each changes lamps and shared values among this many keys. */
+/**
+ * Starts three sites linked by WAN links with an 80 ms round trip. Each server keeps writing device
+ * states and shared values, to keys chosen at random from `keyCount`.
+ */
 async function startSites(writesPerSecond: number, keyCount: number, options: NodeOptions[] = []) {
   const cluster = new VirtualCluster({ seed: 1 })
   for (const name of ['server2', 'server3']) cluster.hub.line([name], { roundTripMs: 80 })
@@ -30,7 +33,7 @@ async function startSites(writesPerSecond: number, keyCount: number, options: No
   return cluster.servers as [VirtualServer, VirtualServer, VirtualServer]
 }
 
-/** The findings of this many checks, which overlap. */
+/** Runs `count` overlapping checks, and returns the findings of those that failed. */
 async function runChecks({ cluster, node }: VirtualServer, count: number): Promise<string[]> {
   const checks = []
   while (checks.length < count) {

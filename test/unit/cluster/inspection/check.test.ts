@@ -1,4 +1,4 @@
-/** Each way in which two nodes can differ has its finding. */
+/** Checks that `check()` has a specific finding for each way in which two nodes can differ. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { failSyncs, keepOnlyHeaders } from '../../../support/sync-faults.ts'

@@ -1,4 +1,7 @@
-/** When conditions begin and end, across restarts. */
+/**
+ * Tests when health conditions (alarms and notes) are raised and cleared, including across
+ * restarts.
+ */
 import type { MemberEvent, Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -11,7 +14,10 @@ type ThreeServers = [VirtualServer, VirtualServer, VirtualServer]
 const conditionsOn = ({ node }: { readonly node: Node }): string[] =>
   node.conditions().map(({ severity, kind, server }) => `${severity} ${kind} ${server}`)
 
-/** What `on_alarm` gets from the nodes that `watch` is called for. */
+/**
+ * Records in `calls` the notifications that the `on_alarm` hook would receive, from every node
+ * passed to `watch`.
+ */
 function createAlarmRecorder() {
   const calls: string[] = []
   const watch = (node: Node): void => {

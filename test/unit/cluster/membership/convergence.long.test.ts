@@ -1,6 +1,7 @@
 /**
- * Any connected cluster converges. `simulation/generators/topologies` has the random histories, and
- * `e2e/network/convergence.test.ts` real nodes.
+ * Checks that any connected cluster converges, whatever its topology.
+ * `simulation/generators/topologies` tests this with random histories, and
+ * `e2e/network/convergence.test.ts` with real nodes.
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
@@ -18,7 +19,7 @@ const publishOwnDevice = ({ node, name }: VirtualServer): Promise<void> =>
 const startAndPublish = (server: VirtualServer): Promise<void> =>
   server.start({ prepare: () => publishOwnDevice(server) })
 
-/** The lamps that go out from now on. */
+/** Returns a live list of the device states that disappear from any of the servers from now on. */
 function recordLostStates(servers: readonly VirtualServer[]): string[] {
   const lostStates: string[] = []
   for (const { node, name } of servers) {
@@ -31,7 +32,10 @@ function recordLostStates(servers: readonly VirtualServer[]): string[] {
   return lostStates
 }
 
-/** Only these pairs of servers, by their numbers from 0, can connect. */
+/**
+ * Starts `count` servers, where only the pairs accepted by `isEdge` can connect. `isEdge` gets
+ * zero-based indexes, the smaller one first.
+ */
 async function startGraph(
   count: number,
   isEdge: (a: number, b: number) => boolean,
@@ -49,7 +53,10 @@ async function startGraph(
   return cluster
 }
 
-/** A head office, and branches of one server behind NAT. Each server has a lamp with its name. */
+/**
+ * Starts a head office and branches that each have one server behind NAT. Every server publishes a
+ * device named after itself.
+ */
 async function startBranches(officeCount: number, branchCount: number, roundTripMs = 40) {
   const cluster = new VirtualCluster({ seed: 1 })
   const wanLinks = serverNames(officeCount + 1, officeCount + branchCount).map((name) =>
@@ -86,8 +93,8 @@ describe('a partly connected cluster', () => {
       wanLink.isOut = false
       await waitUntil(cluster, () => allSeeEachOther(servers), 15_000, 100)
       const lostStates = recordLostStates(servers)
-      // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched hop by
-      // hop, after each heartbeat of its author.
+      // Wait for the cluster to catch up. Gossipsub needs 250 ms to change its mesh, and anything
+      // published in that time is fetched hop by hop, after each heartbeat of its author.
       await cluster.pass(250 + 3 * 200 * size)
       for (const writer of [servers[size - 1]!, servers.at(-1)!]) {
         void writer.node.set('device_state', writer.name, 'RINGING')
@@ -171,8 +178,8 @@ describe('an overloaded server', () => {
 })
 
 /**
- * Two branches behind NAT. The last server reaches the head office only through the other one of
- * its branch.
+ * Starts a head office and two branches behind NAT. The last server can reach the head office only
+ * through the other server in its branch, which acts as a relay.
  */
 async function startBranchWithRelay(roundTripMs: number) {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -314,7 +321,7 @@ describe('a planned restart', () => {
     await cluster.pass(5000)
     const lostStates = recordLostStates([survivor])
     vi.spyOn(survivor.network, 'isRefused').mockResolvedValue(true)
-    // A busy machine takes its time to close the connections.
+    // Delay closing the connections by 500 ms, as happens on a busy machine.
     const close = restarting.network.stop.bind(restarting.network)
     vi.spyOn(restarting.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
     await restarting.stop({ returnMs: 10_000 })
@@ -348,8 +355,8 @@ describe('a WAN link', () => {
     expect([lostStates, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
   })
 
-  // The round trip decides when TCP retransmits. With 100 and 400 ms it just misses the end of an
-  // outage of 5 s.
+  // The round-trip time determines when TCP retransmits. At 100 ms and 400 ms, a retransmission
+  // just misses the end of a 5 s outage, which is the worst case.
   test.for([
     [10_000, 0, 40],
     [10_000, 0, 170],
@@ -384,8 +391,8 @@ describe('a WAN link', () => {
     async ([, startCluster, recoveryMs]) => {
       const { cluster, wanLink } = await startCluster()
       const lostStates = recordLostStates(cluster.servers)
-      // A timeout ends before the new connection only if the outage begins at certain moments
-      // between two heartbeats.
+      // Repeat with random offsets. A timeout can expire before the reconnection only if the outage
+      // begins at certain moments between two heartbeats.
       for (let round = 0; round < 30; round += 1) {
         wanLink.isOut = true
         await cluster.pass(10_000)
@@ -410,7 +417,8 @@ describe('a WAN link', () => {
     await seedServer.stop()
     wanLink.isOut = true
     await cluster.pass(2 * 86_400_000)
-    // Each side knows that it misses the other.
+    // `check` must fail on both sides, because each still remembers the servers that it cannot
+    // reach.
     for (const { node } of [office, branches[0]]) {
       expect((await cluster.letRun(node.check())).agreed).toBe(false)
     }
@@ -453,7 +461,8 @@ describe('check', () => {
     const cluster = await startGraph(3, (a, b) => b === a + 1)
     const [a, b] = cluster.servers as Servers
     await cluster.pass(5000)
-    // The neighbour neither forwards nor passes anything on, as releases before 0.5 can.
+    // Make the neighbour stop forwarding gossip and leave other servers' feeds out of its sync
+    // responses, as releases before 0.5 can.
     const { onRequest, onMessage } = b.network.handlers!
     b.network.handlers = {
       ...b.network.handlers!,

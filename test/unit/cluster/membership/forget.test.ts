@@ -18,7 +18,7 @@ describe('forget', () => {
     await cluster.pass(10_000)
     const mailboxesOn = (server = a): string[] => server!.node.list('mwi').map(({ key }) => key)
     expect(mailboxesOn(b)).toEqual(['100@default', '200@default'])
-    // The same mail is stored for two servers.
+    // server2 reports the same mailbox too, so this mailbox must survive when server3 is forgotten.
     void b!.node.set('mwi', '200@default', { newMessages: 2, oldMessages: 0 })
     await cluster.pass(100)
 

@@ -3,7 +3,7 @@ import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('a large cluster', () => {
-  // To connect all pairs of 200 servers takes minutes, so one cluster serves all checks.
+  // Connecting every pair of 200 servers takes minutes, so all assertions share one cluster.
   test.for([100, 200] as const)(
     'of %s servers replicates and detects failures with little traffic',
     async (count) => {

@@ -68,7 +68,8 @@ describe('failure detection on a LAN', () => {
       for (let round = 0; round < 5; round += 1) {
         await cluster.pass(5000 + 1000 * cluster.random())
         const failing = servers.pop()!
-        // Now each of the others has heard another heartbeat of it.
+        // After these checks, each of the other servers has seen a different latest heartbeat from
+        // the failing server.
         await cluster.letRun(failing.node.check())
         await cluster.letRun(servers[0]!.node.check())
         failing.kill({ power: true })

@@ -1,14 +1,14 @@
 /**
- * Several sites in virtual time. `simulation/generators/sites.ts` has their random histories, and
- * `e2e/network/wan-links.test.ts` real processes.
+ * Tests clusters that span several sites, in virtual time. `simulation/generators/sites.ts` tests
+ * them with random histories, and `e2e/network/wan-links.test.ts` with real processes.
  */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 /**
- * A head office, and a branch of one server that knows only the first one. Each server has a lamp
- * with its name.
+ * Starts a head office and a branch with one server, whose only configured peer is server1. Every
+ * server publishes a device named after itself.
  */
 async function startSites(officeCount: number, options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -58,7 +58,8 @@ describe('failure detection across sites', () => {
     },
   )
 
-  // The times lie differently between the syncs with the site on the full line.
+  // The three durations put the failure at different points between two syncs with the site behind
+  // the saturated link.
   test.for([32_000, 35_000, 39_000])(
     'drops a relayed branch within 60 s, when another link has been saturated for %i ms (invariant 5)',
     async (saturatedMs) => {

@@ -1,4 +1,4 @@
-/** Connections that work in part, or deliver their messages late. */
+/** Tests connections that only partly work or that deliver their messages late. */
 import type { Topology } from '@libp2p/interface'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'

@@ -1,11 +1,14 @@
-/** A standby is a member like any other, and a pair has one vote. */
+/**
+ * Tests standby pairs (two servers with one entity ID). The standby is monitored like any other
+ * member, and the pair has a single vote in leader elections.
+ */
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 
 const startAsStandby = (server: VirtualServer): Promise<void> =>
   server.start({ prepare: async () => server.node.standBy(true) })
 
-/** Two single servers and a pair. */
+/** Starts two ordinary servers (`x` and `y`) and a standby pair. */
 async function startPair(prepare?: (cluster: VirtualCluster) => void, peers: string[] = []) {
   const cluster = new VirtualCluster({ seed: 1 })
   prepare?.(cluster)
@@ -59,7 +62,8 @@ describe('a standby pair', () => {
     const { cluster, x, active: earlier, standby: later } = await startPair()
     void earlier.node.set('device_state', 'PJSIP/alice', 'INUSE')
     void later.node.set('device_state', 'PJSIP/alice', 'RINGING')
-    // Several rounds, so that no heartbeat of the earlier one can happen to mend it each time.
+    // Repeat several times, so that a well-timed heartbeat from the earlier server cannot make the
+    // test pass by luck.
     for (let round = 0; round < 5; round += 1) {
       later.node.standBy(false)
       await cluster.pass(1300)
@@ -102,7 +106,8 @@ describe('a standby', () => {
       expect(serverEvents.splice(0)).toEqual(['server4 dead', 'partner-missing begun'])
     }
     expect(describeMembers(x)).toContain('server4 dead standby')
-    // A server that has never met the standby misses it too.
+    // Restart `y`: a process that has never been connected to the standby must report it as missing
+    // too.
     await y.stop()
     await y.start()
     await cluster.pass(5000)

@@ -1,10 +1,10 @@
-/** The table of verdicts in `src/README.md`, row by row. */
+/** Checks each row of the failure detector's table of verdicts in `src/README.md`. */
 import { describe, expect, test } from 'vitest'
 import { Health, type Probe } from '../../../../src/cluster/membership/liveness/health.ts'
 import { Link } from '../../../../src/cluster/membership/liveness/link.ts'
 import { verdictOf } from '../../../../src/cluster/membership/liveness/verdict.ts'
 
-/** A member with a connection, which was heard last at time 0. */
+/** Creates a directly connected member whose last evidence of life dates from time 0. */
 function member(overrides: Partial<Health> = {}): Health {
   const link = new Link()
   link.onOpen(0, 0)

@@ -4,7 +4,8 @@ import { expect, test } from 'vitest'
 import { generatePrivateKey } from '../../../../src/cluster/network/identity.ts'
 
 test('a garbage collection while the key of a node is exported does not hang its start', async () => {
-  // With a small heap and many exports, some collection falls into one of them.
+  // Export keys many times with a small heap, so that a garbage collection is bound to happen
+  // during an export.
   const program = `
     import { ${generatePrivateKey.name} as generate } from './src/cluster/network/identity.ts'
     for (let keys = 0; keys < 300; keys += 1) {

@@ -1,6 +1,6 @@
 /**
- * What the core relies on from every `Network`. The invariants are checked on the virtual network,
- * so it must behave as the real one does.
+ * Acceptance suite for the `Network` interface. The cluster's invariants are tested on the virtual
+ * network, so the virtual network must behave like the real libp2p one.
  */
 import { once } from 'node:events'
 import {
@@ -34,7 +34,10 @@ import { sleep } from '../../../support/wait.ts'
 interface TestEnvironment {
   network(name: string): Network
   pass(ms: number): Promise<void>
-  /** The address at which the network `far` reaches another one over the slow line. */
+  /**
+   * Returns the address that the network named `far` must dial to reach `address` over the slow
+   * link.
+   */
   viaSlowLink(address: string): Promise<string>
 }
 
@@ -62,7 +65,10 @@ function createLoopbackEnvironment(): TestEnvironment {
   return { network: () => new Libp2pNetwork(options), pass: sleep, viaSlowLink: startSlowLinkProxy }
 }
 
-/** A TCP proxy with the delay and the rate of the line. It takes one connection. */
+/**
+ * Starts a TCP proxy with the latency and bandwidth of `slowLink`, and returns its address. The
+ * proxy accepts only one connection.
+ */
 async function startSlowLinkProxy(address: string): Promise<string> {
   const forward = async (from: Socket, to: Socket): Promise<void> => {
     let [busyUntil, written] = [0, Promise.resolve()]
@@ -94,7 +100,7 @@ const addressOf = (server: Server): string =>
 const connectToAddress = (address: string): Socket =>
   connectTo({ port: Number(address.split('/')[4]), host: '127.0.0.1', noDelay: true })
 
-/** A network with handlers that note each call. */
+/** Wraps a network with handlers that record every call, for the tests to inspect. */
 class TestPeer {
   readonly identity = createIdentity()
   readonly peer = this.identity.peerId
@@ -179,7 +185,7 @@ describe.each([
       await environment.pass(20)
     }
   }
-  /** The result of a promise that needs the time of the medium. */
+  /** Awaits a promise while advancing the environment's time, which may be virtual. */
   const advanceUntilSettled = async <T>(promise: Promise<T>): Promise<T> => {
     let isSettled = false
     const markSettled = (): void => void (isSettled = true)
@@ -234,8 +240,8 @@ describe.each([
   })
 
   /**
-   * Publishes until a message arrives at all of them, because a new connection loses the first
-   * ones.
+   * Publishes `text` repeatedly until every peer in `to` has received it, because the first
+   * messages on a new connection can be lost.
    */
   const deliver = async (from: TestPeer, text: string, to: readonly TestPeer[]): Promise<void> => {
     for (let count = 1; count <= 200; count += 1) {
@@ -327,7 +333,7 @@ describe.each([
     a.publish('long'.repeat(50_000))
     await waitUntil(() => far.dataCount > countBefore + 1)
     expect(far.hasReceived('long')).toBe(false)
-    // The ack waits behind the message.
+    // This ping's response is queued behind the long message, so its round trip must be longer.
     far.network.greet!(a.peer)
     await waitUntil(() => far.hasReceived('long') && far.roundTripsMs.length > 1)
     expect(far.roundTripsMs[1]).toBeGreaterThan(2 * slowLink.roundTripMs)
@@ -337,7 +343,8 @@ describe.each([
     const [address] = b.network.addresses()
     expect(await a.network.isRefused(address!)).toBe(false)
     await b.network.stop()
-    // A host that failed as well refuses nothing, which the virtual network decides by chance.
+    // Retry, because the virtual network decides at random whether the host is down too, in which
+    // case nothing refuses the connection.
     let isRefused = false
     for (let attempt = 0; attempt < 50 && !isRefused; attempt += 1) {
       isRefused = await a.network.isRefused(address!)
@@ -415,7 +422,10 @@ describe('the libp2p network', () => {
 })
 
 describe('the libp2p network with a slow peer', () => {
-  /** Resolves when the link of a peer has failed, as it accepts the stream of gossipsub. */
+  /**
+   * Connects a peer that goes silent just as it accepts the gossipsub stream, as if its link had
+   * failed. Resolves once that has happened.
+   */
   async function connectAndFail(t: TestContext, address: string): Promise<void> {
     const failed = new AbortController()
     const muxer = yamux()()
@@ -452,7 +462,8 @@ describe('the libp2p network with a slow peer', () => {
       office.publish(`lamp ${performance.now()}`)
       return healthy.hasReceived('lamp')
     }
-    // By default, libp2p ends the failed opening after 10 s, so the wait must be shorter.
+    // By default libp2p gives up opening the stalled stream after 10 s. Wait less than that, or the
+    // test would pass without the workaround.
     await expect.poll(isDelivered, { timeout: 8000 }).toBe(true)
   })
 
@@ -489,7 +500,8 @@ describe('the libp2p network with a slow peer', () => {
     const parts = branch.network.request(office.peer, Buffer.from('all'))[Symbol.asyncIterator]()
     await parts.next()
     await parts.next()
-    // Two parts have arrived, and the window of 256 KiB ends in the third.
+    // The sender must stop in the third part: two parts have been read, and the 256 KiB
+    // flow-control window is smaller than a part.
     expect(response.partCount).toBeLessThanOrEqual(3)
 
     await parts.return?.()

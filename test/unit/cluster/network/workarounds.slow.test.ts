@@ -1,4 +1,7 @@
-/** Each test fails without a workaround in the table of `src/cluster/network/README.md`. */
+/**
+ * Regression tests for the libp2p workarounds listed in `src/cluster/network/README.md`. Each test
+ * fails if its workaround is removed.
+ */
 import { once } from 'node:events'
 import net, { type AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream'
@@ -37,7 +40,10 @@ async function createNode(pubsub = gossipsub()): Promise<Libp2pNode> {
   return node
 }
 
-/** The parts of a `Libp2pNetwork`, which hides its connections and streams. */
+/**
+ * The components of a `Libp2pNetwork`, assembled by hand because that class hides the connections
+ * and streams that these tests inspect.
+ */
 interface Peer {
   readonly id: string
   readonly node: Libp2pNode
@@ -65,7 +71,10 @@ async function startPeer(cluster = 'ours', pubsub?: ReturnType<typeof gossipsub>
   return { id: node.peerId.toString(), node, topic, connections, received }
 }
 
-/** Opens a new connection, even if the two have one. */
+/**
+ * Opens a new connection, even if the peers are already connected, and waits until they are gossip
+ * neighbours.
+ */
 async function connect(from: Peer, to: Peer): Promise<Connection> {
   const connection = await from.node.dial(to.node.getMultiaddrs(), { force: true })
   const areNeighbours = (): boolean =>
@@ -94,7 +103,7 @@ describe('gossip', () => {
     const { a, connection } = await startPair()
     const stream = connection.streams.find(isOutboundGossip)!
 
-    // The peer cannot read before this turn of the event loop ends.
+    // Publish 6 MB in one turn of the event loop, so that the peer has no chance to read any of it.
     for (let count = 0; count < 6; count += 1) publish(a, 1_000_000)
     await new Promise((resolve) => process.nextTick(resolve))
 
@@ -115,7 +124,7 @@ describe('gossip', () => {
     const hub = await startPeer()
     const peers = await Promise.all(Array.from({ length: 14 }, () => startPeer()))
     for (const peer of peers) await connect(peer, hub)
-    // gossipsub caches scores for one heartbeat.
+    // Wait for gossipsub to recompute its peer scores, which it caches for one heartbeat.
     await sleep(300)
 
     publish(hub)
@@ -126,7 +135,7 @@ describe('gossip', () => {
   test('forwards to a grafted peer although the mesh is full', async () => {
     const { a: author, b: hub } = await startPair()
     for (let count = 0; count < 5; count += 1) await connect(await startPeer(), hub)
-    // The next heartbeat fills the mesh with these six.
+    // Wait for the next gossipsub heartbeat, which fills the hub's mesh with these six peers.
     await sleep(400)
     const neverGrafts = gossipsub({ globalSignaturePolicy: 'StrictNoSign', D: 0, Dlo: 0, Dout: 0 })
     const late = await startPeer('ours', neverGrafts)
@@ -180,7 +189,8 @@ describe('gossip', () => {
       await vi.waitUntil(() => b.received.length === 20, { timeout: 10_000 })
       return (write.mock.contexts as net.Socket[]).filter(belongsToPair).length
     }
-    // The first bursts can coincide with the messages that build the mesh.
+    // Retry, because the first bursts can coincide with the control messages that build the
+    // gossipsub mesh.
     await expect.poll(countBurstWrites).toBe(1)
   })
 })
@@ -206,7 +216,8 @@ describe('a libp2p node', () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
     const { connection } = await startPair()
 
-    // After a stall, timeouts expire before the process reads its sockets.
+    // Simulate a stalled process: when it resumes, its timeouts expire before it has read its
+    // sockets.
     const stall = new AbortController()
     vi.spyOn(AbortSignal, 'timeout').mockReturnValue(stall.signal)
     vi.advanceTimersByTime(60_000)
@@ -219,7 +230,7 @@ describe('a libp2p node', () => {
   test('keeps no connection without gossip', async () => {
     const { a, b, connection: first } = await startPair()
     const second = await connect(a, b)
-    // Identify finishes on the second connection.
+    // Wait for the identify protocol to finish on the second connection.
     await sleep(200)
 
     first.abort(new Error('the link has failed'))
@@ -258,7 +269,10 @@ describe('a dial', () => {
     return network
   }
 
-  /** Returns another address of the peer, which accepts at once and forwards after the delay. */
+  /**
+   * Starts a proxy for the peer and returns its address. The proxy accepts connections at once, but
+   * starts forwarding only after `delayMs`.
+   */
   async function startProxy(peer: Peer, delayMs = 0): Promise<string> {
     const port = portOf(peer)
     const proxy = net.createServer((socket) => {
@@ -292,7 +306,8 @@ describe('a dial', () => {
     const network = await startNetwork()
     const peer = await startPeer()
     const addresses = [await startProxy(peer), await startProxy(peer)]
-    // Loopback drops no packets, so the first attempt gets a socket that never connects.
+    // Loopback never drops packets, so simulate a silent address by giving the first attempt a
+    // socket that never connects.
     const connectSocket = vi.spyOn(net, 'connect').mockReturnValueOnce(new net.Socket())
     const startedAt = performance.now()
 

@@ -1,4 +1,7 @@
-/** Every server shows the same lasting value, and `check` compares what they show. */
+/**
+ * Checks that all servers show the same lasting values (values that outlive the server that wrote
+ * them), and that `check` detects when they do not.
+ */
 import type { Node } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -23,7 +26,10 @@ async function startServers(count: number, options = {}) {
 const valuesOn = (servers: readonly VirtualServer[], key: string): unknown[] =>
   servers.map(({ node }) => node.get(db, key))
 
-/** Collects the values that a node shows, in their order. */
+/**
+ * Returns a function that subscribes to a node and appends each new value it shows to
+ * `observedValues`.
+ */
 const recordChangesInto = (observedValues: unknown[]) => (node: Node) =>
   node.addEventListener('change', ({ detail }) => observedValues.push(detail.after))
 

@@ -1,4 +1,3 @@
-/** Bulk writes across WAN links. */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 
@@ -18,7 +17,10 @@ const createValues = (count: number): [key: string, value: string][] =>
     `Customer ${(index * 7919) % 100_000}`,
   ])
 
-/** Writes as an import does, and returns how long that took. */
+/**
+ * Writes the values in batches of 500, as `db import` does, and returns the elapsed virtual time in
+ * milliseconds.
+ */
 async function importValues({ cluster, node }: VirtualServer, values: readonly [string, string][]) {
   const startedAt = cluster.clock.now()
   for (let first = 0; first < values.length; first += 500) {

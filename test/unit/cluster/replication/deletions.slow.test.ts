@@ -1,6 +1,6 @@
 /**
- * A deletion is final, and an expiry destroys nothing. `simulation/generators/lasting-values.ts`
- * has the random histories.
+ * Checks that a deleted value never comes back, and that the expiry of one value never removes a
+ * newer one. `simulation/generators/lasting-values.ts` tests this with random histories.
  */
 import { defineChannel, type NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
@@ -162,7 +162,8 @@ describe('a lasting value with a lifetime', () => {
     }
     await cluster.pass(1000)
     expect(valuesOn(cluster.servers)).toEqual([...allUndefined, undefined])
-    // It stays hidden when a server restarts alone with a clock that was set back.
+    // The expired value must stay hidden, even on a server that restarts alone with its clock set
+    // back.
     for (const server of cluster.servers) server.kill()
     b.clockOffsetMs -= 20_000
     await b.start()
@@ -245,7 +246,8 @@ describe('a cluster with an earlier release', () => {
       for (let number = 0; number < 900; number += 1) {
         void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
       }
-      // All servers report this one for the first time.
+      // Create a three-way tie: every server writes this mailbox with time 0, which marks a first
+      // report from Asterisk.
       for (const [newMessages, { node }] of [old, b, a].entries()) {
         void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
       }
@@ -260,7 +262,8 @@ describe('a cluster with an earlier release', () => {
         a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
       const before = bytesReceived()
       await cluster.pass(60_000)
-      // The values of the server that has left alone have 30 kB.
+      // The departed server's values alone take 30 kB, so this limit shows that they are not being
+      // sent again.
       expect(bytesReceived() - before).toBeLessThan(20_000)
     },
   )

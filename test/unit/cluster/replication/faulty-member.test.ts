@@ -1,4 +1,7 @@
-/** A member has the cluster key, and can still send anything. */
+/**
+ * Checks that a node survives malformed messages from a faulty member. Holding the cluster key does
+ * not make a member's messages valid.
+ */
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import {

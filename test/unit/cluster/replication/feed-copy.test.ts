@@ -1,4 +1,7 @@
-/** A copy of a feed whose author has signed two different histories. */
+/**
+ * Tests a copy of a feed whose author has signed two different histories, as happens when a virtual
+ * machine is restored from a snapshot.
+ */
 import { describe, expect, test } from 'vitest'
 import { FeedCopy } from '../../../../src/cluster/feed/feed-copy.ts'
 import { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
@@ -27,11 +30,13 @@ describe('a copy of a forked feed', () => {
     publish(restoredFeed, 'NOT_INUSE')
     sync(copy, restoredFeed)
 
-    // The author learns what others have, and continues after it. Only its heartbeat arrives.
+    // The restored author learns how far its old feed went and continues after that point. The copy
+    // receives only the heartbeat, not the updates.
     restoredFeed.continueAfter(originalFeed.head!.heartbeat, originalFeed.length)
     copy.recordAnnouncement(restoredFeed.commit())
 
-    // The first sync with a neighbour shows that the hashes differ, and the second asks for all.
+    // Sync twice with a neighbour that holds the old fork: the first sync reveals that the hashes
+    // differ, and the second requests the whole feed.
     sync(copy, originalFeed)
     sync(copy, originalFeed)
     expect(valueInCopy()).toBe('NOT_INUSE')

@@ -1,6 +1,6 @@
 /**
- * What lasting values cost follows the difference and the live values, counted in bytes and
- * records.
+ * Measures the cost of lasting values in bytes and records. Sync traffic must depend only on what
+ * differs, and memory and disk use only on the live values.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -76,13 +76,17 @@ describe('the sync of lasting values', () => {
   )
 })
 
-/** A million take some minutes. */
+/** Returns the heap size after a forced garbage collection. */
 function heapBytes(): number {
   setFlagsFromString('--expose-gc')
   runInNewContext('gc')()
   return process.memoryUsage().heapUsed
 }
 
+/**
+ * Number of keys to create and delete. `NAMES=1000000` runs a larger test, which takes a few
+ * minutes.
+ */
 const keyCount = Number(process.env['NAMES'] ?? 150_000)
 
 describe('memory and disk (invariant 7)', () => {
@@ -100,7 +104,8 @@ describe('memory and disk (invariant 7)', () => {
     await setDevices(50_000, 'INUSE')
     const filledBytes = heapBytes() - emptyBytes
 
-    // A compaction begins when the overwritten values outnumber the live ones.
+    // Overwrite enough values to trigger a compaction, which starts when overwritten values
+    // outnumber live ones.
     await setDevices(50_000, 'RINGING')
     await setDevices(5000, 'INUSE')
     expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
@@ -128,8 +133,8 @@ describe('memory and disk (invariant 7)', () => {
     const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
     await waitUntilAllAlive(cluster)
     for (let incarnation = 0; incarnation < 10_000; incarnation += 1) {
-      // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and
-      // keeps the test quick.
+      // Restarts are slow because each one reads the whole disk. After the first 300, change the
+      // entity ID instead, which creates a new writer just as a restart does.
       if (incarnation < 300) await writer.stop().then(() => writer.start())
       else await writer.node.useEntity(entityIdOf(incarnation))
       for (const value of ['first', 'second']) {

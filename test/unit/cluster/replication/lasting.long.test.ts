@@ -37,7 +37,7 @@ describe('a lasting value', () => {
       expect([nightStateOn(server), newMessagesOn(server)]).toEqual(['INUSE', 2])
     }
     expect(changes).toEqual([])
-    // Also in the lists of a server that never met the dead one.
+    // Even a server that never met the dead author must list the entry under that author.
     expect([...d!.node.entries('mwi')]).toEqual([
       expect.objectContaining({ entity: entityIdOf(1), value: mailboxCounts(2), status: 'dead' }),
     ])
@@ -107,7 +107,7 @@ describe('a lasting value', () => {
       expect(nightStateOn(server)).toBeUndefined()
       expect(server.node.list('device_state')).toEqual([])
     }
-    // After a minute, only the record of the deletion is left.
+    // After a minute, each disk holds only the tombstone for the key.
     await cluster.pass(62_000)
     for (const { node, disk } of [a!, b!, c!]) {
       const records = [...disk].flatMap(([name, record]) =>
@@ -127,7 +127,7 @@ describe('a lasting value', () => {
     await cluster.pass(60_000)
     expect([b!, c!, d!].map(newMessagesOn)).toEqual([1, undefined, undefined])
     cluster.hub.heal()
-    // The last server is connected with one of the others only.
+    // Cut server4 off from server2, so that the value can reach it only through server3.
     cluster.hub.cut('server2', 'server4')
     await waitUntil(cluster, () => newMessagesOn(c!) === 1, 15_000)
     await waitUntil(cluster, () => newMessagesOn(d!) === 1, 200)
@@ -182,7 +182,8 @@ describe('a lasting value', () => {
 
   test('converges when an author that lost its disk reuses its timestamp', async () => {
     const [cluster, a, b] = await createCluster(2)
-    // The first report of an Asterisk has this time.
+    // Time 0 is the timestamp that a first report from Asterisk gets, so the same author can use it
+    // twice.
     void a!.node.set('device_state', nightDevice, 'NOT_INUSE', { time: 0 })
     await cluster.pass(1000)
     a!.kill()

@@ -1,4 +1,7 @@
-/** Writes that were acknowledged take effect on all servers. */
+/**
+ * Checks that once `set` or `unset` has resolved, the write reaches all servers, or the node warns
+ * that it may be lost.
+ */
 import type { NodeOptions, StopOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
@@ -10,7 +13,7 @@ const channels = [db, 'device_state', 'mwi']
 const range = (length: number): number[] => Array.from({ length }, (_, number) => number)
 const valueCountOn = ({ node }: VirtualServer): number => node.snapshot(db).size
 
-/** server1 is the head office, and server2 a branch. */
+/** Starts a head office (server1) and a branch (server2) behind a WAN link. */
 async function startSites(options: NodeOptions = {}) {
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.line(['server2'], { roundTripMs: 80, kbitPerSecond: 2000, nat: true })
@@ -21,7 +24,9 @@ async function startSites(options: NodeOptions = {}) {
   return { cluster, office: office!, branch: branch! }
 }
 
-/** A node without a data directory. */
+/**
+ * Starts a node without a data directory, as a short-lived script would, and collects its warnings.
+ */
 async function startJob(cluster: VirtualCluster, options: NodeOptions = {}) {
   const warnings: string[] = []
   const log = { ...silentLog, warn: (wanLink: string) => void warnings.push(wanLink) }
@@ -138,7 +143,7 @@ describe('invariant 8: a clean stop with default options', () => {
 
   test('warns at once if discovery has not found a server yet', async () => {
     const { cluster } = await startSites()
-    // No multicast response reaches the job.
+    // Put the job behind a WAN link, so that multicast discovery cannot find any server.
     cluster.hub.line(['server3'])
     const { job, warnings } = await startJob(cluster)
 

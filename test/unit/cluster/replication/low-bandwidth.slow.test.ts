@@ -1,11 +1,17 @@
-/** Lamps during an import, on narrow links that the importing node does not see as far. */
+/**
+ * Checks that device states still arrive promptly during an import, over slow links that the
+ * importing node does not recognise as WAN links.
+ */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 
 const channels = ['shared_db', 'device_state']
 const valueCount = 10_000
 
-/** Imports, and changes a lamp in each step. Returns the longest time that a lamp took. */
+/**
+ * Imports values in batches and changes one device state after each batch. Returns the longest time
+ * that a state took to reach `watcher`.
+ */
 async function measureMaxStateDelayMs(
   { cluster, node }: VirtualServer,
   watcher: VirtualServer,

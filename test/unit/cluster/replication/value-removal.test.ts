@@ -1,4 +1,7 @@
-/** The ways in which a lasting value ends, where they meet restarts, ties and the entry limit. */
+/**
+ * Tests the deletion, expiry and withdrawal of lasting values in combination with restarts,
+ * timestamp ties and the entry limit.
+ */
 import type { NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'

@@ -1,4 +1,7 @@
-/** Anti-entropy tells writes in flight from real differences. */
+/**
+ * Checks that anti-entropy distinguishes writes that are still in flight from real differences
+ * between two servers.
+ */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { SyncResponse } from '../../../../src/cluster/feed/messages.ts'
@@ -6,7 +9,7 @@ import { changeResponses, interruptSync } from '../../../support/sync-faults.ts'
 
 const db = 'shared_db'
 const options = { channels: [db], peers: ['server1'] }
-/** The interval of periodic syncs. */
+/** The interval between a node's periodic anti-entropy syncs. */
 const syncIntervalMs = 5000
 
 const bytesReceivedBy = ({ network }: VirtualServer): number => network.stats()['bytes_in']!
@@ -18,7 +21,10 @@ function writeValues({ node }: VirtualServer, first: number, count: number): voi
   }
 }
 
-/** Returns the bytes that each side has received. The nodes take the link for a LAN. */
+/**
+ * Imports 15,000 values and returns the bytes that each side received. The round trip is only 1 ms,
+ * so the nodes treat the link as a LAN whatever its bandwidth.
+ */
 async function measureImportTraffic(kbitPerSecond: number) {
   const valueCount = 15_000
   const cluster = new VirtualCluster({ seed: 1 })
@@ -37,7 +43,7 @@ async function measureImportTraffic(kbitPerSecond: number) {
   return { office: bytesReceivedBy(office!), branch: bytesReceivedBy(branch!) }
 }
 
-/** Changes the header of each response that the server reads. */
+/** Applies `change` to the header of every sync response that the server receives. */
 function changeHeaders(
   server: VirtualServer,
   change: (header: SyncResponse) => SyncResponse,
@@ -48,7 +54,11 @@ function changeHeaders(
   ])
 }
 
-/** The office has a value that is in no feed, and the branch lacks it. No sync shows that yet. */
+/**
+ * Starts an office with a value that the branch lacks. The value's author has left, so no feed
+ * carries it and only a Merkle diff can find it. Checksums are stripped from sync responses until
+ * `reveal` is called.
+ */
 async function startWithHiddenDifference() {
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.line(['server3'], { roundTripMs: 80 })
@@ -71,7 +81,7 @@ async function startWithHiddenDifference() {
   return { cluster, office: office!, branch: branch!, reveal }
 }
 
-/** Overwrites 1,000 keys in turn, this many every 20 ms. */
+/** Writes `count` values every 20 ms without end, cycling through 1,000 keys. */
 function keepWriting(server: VirtualServer, count: number, step = 0): void {
   for (let number = step * count; number < (step + 1) * count; number += 1) {
     void server.node.set(db, `${server.name}/${number % 1000}`, `${number}`)
@@ -116,7 +126,8 @@ describe('invariant 1: a real difference is repaired', () => {
 
   test('within about a minute if no group ever differs in the same way twice', async () => {
     const { cluster, office, branch, reveal } = await startWithHiddenDifference()
-    // The checksums look like this when thousands of writes are always in flight.
+    // Randomise the checksums, which is how they look to a peer when thousands of writes are always
+    // in flight.
     const randomChecksum = (): number => Math.floor(cluster.random() * 2 ** 32)
     for (const server of [office, branch]) {
       keepWriting(server, 2)

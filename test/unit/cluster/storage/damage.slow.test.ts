@@ -1,6 +1,7 @@
 /**
- * Damage to a real store. A damaged record is left out, with an alarm. The remedy for a store that
- * cannot be opened gives up its data, so nothing else is called `store-damaged`.
+ * Tests damage to a real LevelDB store. A damaged record is skipped, with an alarm. The remedy for
+ * `store-damaged` discards the store's data, so other failures to open the store must not use that
+ * code.
  */
 import {
   cpSync,
@@ -87,7 +88,10 @@ async function damageAlarmsOf(node: Node): Promise<string[]> {
   return alarms.filter((alarm) => alarm.includes('damaged'))
 }
 
-/** Returns a data directory whose table has these values. */
+/**
+ * Creates a data directory that holds the values in a LevelDB table file (.ldb), and returns its
+ * path.
+ */
 async function createDataDirectoryWith(values: Record<string, string>): Promise<string> {
   const dataDirectory = mkdtempSync(join(directory, 'data-'))
   const node = createNodeIn(dataDirectory)
@@ -112,7 +116,7 @@ describe('a damaged store', () => {
   test.for(cases)('reports %s as %s', async ([, code, change]) => {
     const dataDirectory = mkdtempSync(join(directory, 'data-'))
     await using node = createNode({ dataDirectory, mdns: false, listen: ['127.0.0.1:0'] })
-    // The second start writes a table.
+    // Start twice, because LevelDB writes its first table file only when the store is reopened.
     for (let run = 0; run < 2; run += 1) await node.start().then(() => node.stop())
     await change(join(dataDirectory, 'store'))
     await expect(node.start()).rejects.toMatchObject({ code })
@@ -138,7 +142,7 @@ describe('a damaged store', () => {
     await healthy.until(() => healthy.get('shared_db', 'desk/1'))
     await damaged.stop()
 
-    // Opening the store moves its log into a table.
+    // Open and close the store, which makes LevelDB move its write-ahead log into a table file.
     const store = join(dataDirectory, 'store')
     const level = new ClassicLevel(store, { compression: false })
     await level.open()

@@ -1,4 +1,7 @@
-/** What a start does with a real data directory: after a crash, and while another node uses it. */
+/**
+ * Tests starting a node on a real data directory, after a crash and while another node is using the
+ * directory.
+ */
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
 import {
@@ -28,7 +31,10 @@ const optionsFor = (dataDirectory = mkdtempSync(join(directory, 'data-'))) => ({
   listen: ['127.0.0.1:0'],
 })
 
-/** A store with Custom:door in a table. */
+/**
+ * Creates a store that holds `Custom:door` in a LevelDB table file, and also returns the bytes of
+ * that file.
+ */
 async function createPopulatedStore() {
   const options = optionsFor()
   const node = createNode(options)
@@ -61,7 +67,8 @@ describe('invariant 18: a start after a crash', () => {
 
   test('opens the store with a warning if a suspect table cannot be tested', async () => {
     const { options, store, table } = await createPopulatedStore()
-    // After a power failure, an unfinished table can have its end and lack its beginning.
+    // Zero the start of the table file: after a power failure, the end of an unfinished file can be
+    // on disk while its beginning is not.
     writeFileSync(join(store, '000099.ldb'), table.fill(0, 0, 20))
     vi.stubEnv('NODE_OPTIONS', '--no-such-option')
 

@@ -46,7 +46,8 @@ describe('a node on a full disk', () => {
         const node = await start()
         const { bavail, bsize } = statfsSync(directory)
         writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
-        // LevelDB has some room in the last block of its log.
+        // Write many values, because the first few still fit into the last disk block of LevelDB's
+        // log.
         const fill = async (): Promise<void> => {
           for (let number = 0; number < 100; number += 1) {
             await node.set('device_state', `Custom:${number}${'x'.repeat(400)}`, 'INUSE')
@@ -63,7 +64,7 @@ describe('a node on a full disk', () => {
         expect(next.get('device_state', 'Custom:late')).toBe('BUSY')
         await next.stop()
       } finally {
-        // After a failure the node still uses it.
+        // Unmount lazily, because the node still has the file system open if the test has failed.
         execFileSync('umount', ['--lazy', directory])
       }
     },
@@ -78,7 +79,8 @@ describe('a node on a full disk', () => {
         const { entity } = first
         await first.set('device_state', 'Custom:kept', 'INUSE')
         await first.stop()
-        // LevelDB frees some room when it replaces its own notes.
+        // Delete LevelDB's diagnostic log first. Otherwise LevelDB would free some space when it
+        // replaces that file at startup.
         rmSync(join(directory, 'store/LOG'))
         const { bavail, bsize } = statfsSync(directory)
         writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))

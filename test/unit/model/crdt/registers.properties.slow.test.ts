@@ -1,4 +1,7 @@
-/** The laws of the CRDT of lasting values, and its comparison with a model that forgets nothing. */
+/**
+ * Property tests for the CRDT that stores lasting values. They check the merge laws, and compare
+ * the CRDT with a reference model that remembers every write.
+ */
 import { entityIdOf } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { fanOut, type Delta } from '../../../../src/model/crdt/merkle-tree.ts'
@@ -15,7 +18,10 @@ import { fc, type ValueOf } from '../../../support/properties.ts'
 const keys = ['a', 'b', 'c', 'd']
 type Write = readonly [key: string, version: Version]
 
-/** The value null makes a deletion. A write of an earlier release has no dot. */
+/**
+ * Creates a version of a key. A `null` value creates a tombstone. Omitting `dot` imitates a write
+ * by an earlier release.
+ */
 function createTestVersion(
   key: string,
   entity: string,
@@ -27,7 +33,10 @@ function createTestVersion(
   return createVersion(key, entity, { value, time, metadata }, () => expect.unreachable())
 }
 
-/** What `to` lacks of `from`, as a sync finds it. */
+/**
+ * Returns the delta that `to` is missing from `from`, found by comparing their Merkle trees as a
+ * sync does.
+ */
 function deltaOf(from: Registers, to = new Registers()): Delta {
   const groups = Array.from({ length: fanOut }, (_, group) => group).filter(
     (group) => from.merkleTree.groupChecksums[group] !== to.merkleTree.groupChecksums[group],
@@ -58,8 +67,8 @@ const contentOf = (state: Registers): unknown => [
 ]
 
 /**
- * The model: of all writes ever heard of, the different values with the highest time. A deletion
- * loses a tie.
+ * The reference model: returns the distinct values with the highest timestamp among all known
+ * writes to the key. A deletion loses a tie with a value.
  */
 function expectedWinners(knownWrites: ReadonlySet<Write>, key: string): string[] {
   const all = [...knownWrites].flatMap(([writtenKey, version]) =>
@@ -94,9 +103,12 @@ const anyStep = fc.oneof(
 
 class Replica {
   readonly state = new Registers()
-  /** All writes that it has heard of. */
+  /** Every write that this replica has made or learned of through a sync. */
   readonly knownWrites = new Set<Write>()
-  /** The values that it has seen lose, or of which another replica has told it so. */
+  /**
+   * The versions that this replica knows to be superseded, from its own merges or from another
+   * replica.
+   */
   readonly superseded = new Set<Version>()
   readonly #entity: string
   readonly #writer: string
@@ -153,7 +165,10 @@ class Replica {
 
 type ThreeReplicas = [Replica, Replica, Replica]
 
-/** Checks three replicas after they have written with wrong clocks, synced, and lost disks. */
+/**
+ * Runs `check` on three replicas after each of 300 random histories of writes with skewed clocks,
+ * syncs and lost disks.
+ */
 function afterAnyHistory(
   check: (...replicas: ThreeReplicas) => void,
   { prunes = false, hasEarlierReleases = false } = {},
