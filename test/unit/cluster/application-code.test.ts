@@ -18,7 +18,7 @@ const throwForBadKey =
     return result
   }
 
-describe('a function of a channel that throws for the key of another node', () => {
+describe('a channel callback that throws for a key written by another node', () => {
   test.for([
     ['keyFault', false, { keyFault: throwForBadKey(undefined) }],
     ['keyFault of a lasting key', true, { keyFault: throwForBadKey(undefined) }],
@@ -87,7 +87,7 @@ describe('a result of the library', () => {
     }
   }
 
-  test('can be changed without changing the node', async () => {
+  test('can be mutated without affecting the node', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [{ node } = expect.unreachable()] = await cluster.add(2)
     node.introduce(() => ({ page: 'here' }))

@@ -28,7 +28,7 @@ async function startNode(options: object = {}): Promise<any> {
 }
 
 describe('the arguments of the library', () => {
-  test('cause a warning for a cluster key that is undefined, but not for one left out', () => {
+  test('cause a warning if the cluster key is undefined, but not if it is omitted', () => {
     const warnings = collectWarnings()
     createNode({})
     createNode({ clusterKey: [] })
@@ -68,7 +68,7 @@ describe('the arguments of the library', () => {
     ])
   })
 
-  test('take a cluster key as hexadecimal digits or as bytes', async () => {
+  test('accept a cluster key as hexadecimal digits or as bytes', async () => {
     const [hexKey, localOptions] = ['0aF1'.repeat(16), { mdns: false, listen: ['127.0.0.1:0'] }]
     await using a = createNode({ ...localOptions, clusterKey: `${hexKey}\r\n` })
     await a.start()
@@ -140,7 +140,7 @@ describe('the arguments of the library', () => {
     )
   })
 
-  test('cause no error but a LampfieldError, whichever of them is wrong', async () => {
+  test('cause only LampfieldErrors, whichever argument is invalid', async () => {
     collectWarnings()
     const signal = AbortSignal.abort()
     const node = await startNode({ latestDevices: ['Custom:*'] })
@@ -222,7 +222,7 @@ function withOneInvalidValue(validArgs: readonly unknown[]): unknown[][] {
 }
 
 describe('defineChannel', () => {
-  test('refuses a bare combining function as reducer, with the right form', async () => {
+  test('refuses a bare combining function as reducer, and shows the correct form', async () => {
     const expectedError = invalidArgumentError(
       /gets a key, and must return a reducer.*\{ name: 'count', reduce: /,
     )

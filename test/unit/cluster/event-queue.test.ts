@@ -49,7 +49,7 @@ describe('the event queue', () => {
     expect(onError).not.toHaveBeenCalled()
   })
 
-  test('ends paused work when it stops', async () => {
+  test('cancels paused work when it stops', async () => {
     const { clock, queue, laterTask } = createQueue()
     const finished = queue.runToCompletion(createWork(() => {}, laterTask))
     queue.flush()

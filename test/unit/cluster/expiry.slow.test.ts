@@ -16,7 +16,7 @@ async function startTwo(): Promise<[VirtualCluster, VirtualServer, VirtualServer
 
 const jobStateOn = ({ node }: { node: Node }) => node.get('device_state', 'Custom:job')
 
-describe('a state with a signal', () => {
+describe('a state with an abort signal', () => {
   test('is withdrawn only by the signal of its last write', async () => {
     const [cluster, a, b] = await startTwo()
     const [first, second] = [new AbortController(), new AbortController()]

@@ -186,7 +186,7 @@ describe('invariant 6: only the author changes its entries', () => {
   })
 })
 
-describe('invariant 7: memory follows the live entries', () => {
+describe('invariant 7: memory is proportional to the live entries', () => {
   test('overwritten values are not sent to a new server', async () => {
     const [cluster, a] = await createCluster(1)
     for (let change = 0; change < 20_000; change += 1) {

@@ -52,19 +52,22 @@ describe('invariant 12: a replaced value is never shown', () => {
     expect(modes).toEqual([['day'], ['day']])
   })
 
-  test.for([1, 2, 3, 4])('when an outage cuts the first sync off after %i parts', async (parts) => {
-    const cluster = await startOffice(10)
-    const wanLink = cluster.hub.line(['server3'])
-    const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
-    const modes = recordModes(branch!)
-    interruptSync(branch!, parts, () => void (wanLink.isOut = true))
+  test.for([1, 2, 3, 4])(
+    'when an outage interrupts the first sync after %i parts',
+    async (parts) => {
+      const cluster = await startOffice(10)
+      const wanLink = cluster.hub.line(['server3'])
+      const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
+      const modes = recordModes(branch!)
+      interruptSync(branch!, parts, () => void (wanLink.isOut = true))
 
-    await cluster.waitFor(() => wanLink.isOut)
-    await cluster.pass(20_000)
-    wanLink.isOut = false
-    await cluster.pass(30_000)
-    expect(modes).toEqual(['day'])
-  })
+      await cluster.waitFor(() => wanLink.isOut)
+      await cluster.pass(20_000)
+      wanLink.isOut = false
+      await cluster.pass(30_000)
+      expect(modes).toEqual(['day'])
+    },
+  )
 })
 
 describe('invariant 19: a new server of a branch is ready only with all 10,000 values', () => {
@@ -181,7 +184,7 @@ describe('invariant 19: a server that restarts with its disk', () => {
   })
 })
 
-describe('a new branch that ignores the feed of the head office for its size', () => {
+describe("a new branch that ignores the head office's feed because it is too large", () => {
   test('is ready only with the lasting values of the head office', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [office] = await cluster.add(1, { channels })

@@ -229,7 +229,7 @@ describe('a node', () => {
   })
 })
 
-describe('a channel of the application', () => {
+describe('a channel defined by the application', () => {
   test.each(['check', 'reducer'])(
     'hides only the remote value for which its %s throws, with an alarm',
     async (throwingFunction) => {
@@ -390,7 +390,7 @@ describe('a channel of the application', () => {
     expect(warnings).toEqual([expect.stringMatching(/saved.*dataDirectory/)])
   })
 
-  test('takes a Standard Schema as the validator of a union', async () => {
+  test('accepts a Standard Schema as the validator of a union channel', async () => {
     const isString = (value: unknown): value is string => typeof value === 'string'
     const schema = {
       '~standard': {

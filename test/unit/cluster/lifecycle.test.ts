@@ -22,7 +22,7 @@ describe('a node that stops', () => {
     [0, 'not-running', undefined],
     [1000, 'resolved', 'INUSE'],
   ] as const)(
-    'rejects or delivers a concurrent write, with a hand-over of %d ms',
+    'rejects or delivers a concurrent write, with a handoff of %d ms',
     async ([handOverMs, outcome, value]) => {
       const [cluster, { node }, other] = await startPair()
       const stopped = node.stop({ handOverMs })
@@ -33,7 +33,7 @@ describe('a node that stops', () => {
     },
   )
 
-  test('ends a late unset and a late watch without effect', async () => {
+  test('completes a late unset and a late watch without effect', async () => {
     const [cluster, { node }] = await startPair()
     await node.set('device_state', 'Custom:night', 'INUSE')
     const stopped = node.stop()

@@ -27,7 +27,7 @@ describe('a restart', () => {
     for (const { node } of sites) expect(node.list('device_state')).toHaveLength(sites.length)
   })
 
-  test('does not bring old states back when the next run stops after a lost message', async () => {
+  test('does not bring old states back when the next incarnation stops after a lost message', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     await waitUntilAllAlive(cluster)
@@ -76,7 +76,7 @@ describe('an entity ID', () => {
     expect(observedStates).toEqual(['RINGING'])
   })
 
-  test('that changes takes the entries of its server along', async () => {
+  test("that changes moves the server's entries to the new ID", async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     await waitUntilAllAlive(cluster)

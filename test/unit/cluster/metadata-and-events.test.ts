@@ -22,8 +22,8 @@ function recordEvents<TName extends keyof NodeEvents>({ node }: VirtualServer, n
   return details
 }
 
-describe('the facts of a server', () => {
-  test('reach a server that joins after a compaction, even if one is a number', async () => {
+describe('the metadata of a server', () => {
+  test('reaches a server that joins after a compaction, even if a field is a number', async () => {
     const { cluster, servers } = await startServers(1)
     const { node } = servers[0]
     node.introduce((() => ({ port: 8080 })) as never)
@@ -38,7 +38,7 @@ describe('the facts of a server', () => {
     expect(late!.node.members()[1]).toMatchObject({ facts: { port: '8080' } })
   })
 
-  test('stay as they were while the facts function throws', async () => {
+  test('stays unchanged while the metadata callback throws', async () => {
     const { cluster, servers } = await startServers(2)
     let facts: Record<string, string> | undefined = { page: 'http://pbx1' }
     servers[0].node.introduce(() => facts ?? expect.unreachable('no facts'))
@@ -73,18 +73,21 @@ describe('the first member event of a server', () => {
     return views
   }
 
-  test.for(['before the start', 'in prepare'])('shows what it set %s', async (when) => {
-    const { cluster, servers } = await startServers(2)
-    const [viewer, joiner] = servers
-    await joiner.stop()
-    await cluster.pass(1000)
-    const arrivals = recordArrivals(viewer.node)
+  test.for(['before the start', 'in prepare'])(
+    'shows the metadata that the server set %s',
+    async (when) => {
+      const { cluster, servers } = await startServers(2)
+      const [viewer, joiner] = servers
+      await joiner.stop()
+      await cluster.pass(1000)
+      const arrivals = recordArrivals(viewer.node)
 
-    if (when === 'in prepare') await joiner.start({ prepare: async () => introduce(joiner.node) })
-    else await joiner.start({}, introduce)
-    await waitUntilAllAlive(cluster)
-    expect(arrivals).toMatchObject([expectedView])
-  })
+      if (when === 'in prepare') await joiner.start({ prepare: async () => introduce(joiner.node) })
+      else await joiner.start({}, introduce)
+      await waitUntilAllAlive(cluster)
+      expect(arrivals).toMatchObject([expectedView])
+    },
+  )
 
   test('shows metadata that changed in prepare, even if the feed arrives in parts', async () => {
     const { cluster, servers } = await startServers(2)

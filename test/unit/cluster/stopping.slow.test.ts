@@ -65,7 +65,7 @@ describe('a script that writes 6 MB without drain', () => {
 })
 
 describe('a duration that is too long for a timer', () => {
-  test('in handOverMs waits for the hand-over', async () => {
+  test('in handOverMs waits for the handoff', async () => {
     const { server, script, warnings } = await startPair()
     await write(script, 500)
     await script.stop({ handOverMs: Number.POSITIVE_INFINITY })

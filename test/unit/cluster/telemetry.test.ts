@@ -26,7 +26,7 @@ async function startWithLogCapture(options: NodeOptions = {}) {
 }
 
 describe('the log', () => {
-  test('tells of a join, a partition and its healing at the level debug', async () => {
+  test('records a join, a partition and its healing at debug level', async () => {
     const { cluster, lines } = await startWithLogCapture()
     cluster.hub.partition(['server1'])
     await cluster.pass(8000)
@@ -55,7 +55,7 @@ describe('the log', () => {
     expect(lines.filter((line) => !line.startsWith('debug'))).toEqual([])
   })
 
-  test('cannot be filled by a peer', async () => {
+  test('cannot be flooded by a peer', async () => {
     const { cluster, lines, a, b } = await startWithLogCapture()
     for (let count = 0; count < 1000; count += 1) b.network.publish(Uint8Array.of(255))
     await cluster.pass(100)
@@ -104,7 +104,7 @@ describe('stats()', () => {
     expect(a.node.stats()['dropped_signature']).toBe(1)
   })
 
-  test('counts a message whose updates have another hash', async () => {
+  test('counts a message whose updates do not match its hash', async () => {
     const { cluster, a, b } = await startWithLogCapture()
     await cluster.pass(100)
     const publish = b.network.publish.bind(b.network)

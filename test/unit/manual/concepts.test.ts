@@ -8,7 +8,7 @@ import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 const page = 'src/manual/concepts.md'
 
-describe('the concepts', () => {
+describe('the concepts in the manual', () => {
   test('give the result of every combination of device states', () => {
     const order = readTable(page, 'Device states').map(([state]) => state as DeviceState)
     const [ringing, ...inUse] = /^1\. .*/m.exec(read(page))![0].match(/[A-Z]{2,}/g) as DeviceState[]
@@ -31,7 +31,7 @@ describe('the concepts', () => {
   })
 
   test.for(readTable(page, 'What survives'))(
-    'say what survives of a value that is %s',
+    'say which restarts a value survives if it is %s',
     async ([kind = '', , ...expected]) => {
       const channel = defineChannel({
         name: 'values',

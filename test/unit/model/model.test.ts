@@ -34,7 +34,7 @@ const expectedAggregates = `
   .map((row) => row.trim().split(/\s+/))
 
 describe('the aggregation of device states', () => {
-  test('equals that of Asterisk, in any order and grouping', () => {
+  test("matches Asterisk's, in any order and grouping", () => {
     for (const [row, a] of deviceStates.entries()) {
       for (const [column, b] of deviceStates.entries()) {
         expect([a, b, combineDeviceStates([a, b])]).toEqual([
@@ -103,7 +103,7 @@ describe('a hint', () => {
 })
 
 describe('a name', () => {
-  test('of a mailbox loses the blanks that were pasted with it', () => {
+  test('of a mailbox is trimmed of pasted whitespace', () => {
     for (const pasted of ['100 ', ' 100@default', '\t100@default\r\n', '\u00a0100\u200b']) {
       expect(parseMailbox(pasted)).toBe('100@default')
     }
@@ -139,7 +139,7 @@ describe('a name', () => {
     ).toEqual([false, true, true, true])
   })
 
-  test('is that of a custom device if it begins with Custom: in any case', () => {
+  test('denotes a custom device if it begins with Custom:, ignoring case', () => {
     expect([
       isCustomDevice('custom:door'),
       isCustomDevice('Custom:'),
@@ -160,7 +160,7 @@ describe('a pattern', () => {
     expect(['SIP/1', 'front-doors', 'acb', 'ab'].map(matches)).toEqual([false, false, false, false])
   })
 
-  test('with 200 wildcards does not backtrack without end', () => {
+  test('with 200 wildcards causes no catastrophic backtracking', () => {
     expect(createGlobMatcher(`${'*a'.repeat(200)}b`)('a'.repeat(500))).toBe(false)
   })
 })

@@ -122,7 +122,7 @@ describe('the wire format', () => {
     )
   })
 
-  test('round-trips a retired range', () => {
+  test('round-trips a range of superseded dots', () => {
     fc.assert(
       fc.property(text, uint, fc.nat(), (writer, last, length) => {
         const range = { writer, first: last - length, last }

@@ -67,7 +67,7 @@ describe('invariant 20: a healthy cluster', () => {
     expect(await runChecks(office, 20)).toEqual([])
   })
 
-  test('is settled when the earlier writes have arrived', async () => {
+  test('resolves settled() once all earlier writes have arrived', async () => {
     const servers = await startSites(30, 200)
     const [{ cluster, node }] = servers
     for (let number = 0; number < 3000; number += 1) {

@@ -69,7 +69,7 @@ describe('the health of a node, as an application reads it', () => {
 })
 
 describe('invariant 21: the alarm for a dead server', () => {
-  test('lasts for more than a day, and ends when it returns', async () => {
+  test('lasts for more than a day, and clears when the server returns', async () => {
     const { cluster, a, b, dead, calls } = await startWithDeadServer()
     for (const { name } of [a, b]) cluster.hub.pause(name)
     await cluster.pass(25 * 3_600_000)
@@ -83,7 +83,7 @@ describe('invariant 21: the alarm for a dead server', () => {
     expect(calls).toEqual(['server-dead begun server3', 'server-dead over server3'])
   })
 
-  test('ends if it has returned while this node was down', async () => {
+  test('clears if the server returned while this node was down', async () => {
     const { cluster, a, dead, calls, watch } = await startWithDeadServer()
     await a.stop()
     await dead.start()
@@ -93,7 +93,7 @@ describe('invariant 21: the alarm for a dead server', () => {
   })
 
   test.for([false, true])(
-    'ends with a member event when it is forgotten (restarts: %s)',
+    'clears with a member event when the server is forgotten (restarts: %s)',
     async (restarts) => {
       const { cluster, a, b, calls, watch } = await startWithDeadServer()
       for (const server of restarts ? [a, b] : []) {
@@ -130,7 +130,7 @@ describe('invariant 20: there is no alarm', () => {
     expect([original, clone].flatMap(conditionsOn)).toEqual([])
   })
 
-  test('for a latest pattern that is written twice', async () => {
+  test('for a pattern that is listed twice in latestDevices', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     await cluster.add(1, { latestDevices: ['Custom:night*'] })
     await cluster.add(1, { latestDevices: ['Custom:night*', 'Custom:night*'] })
@@ -175,7 +175,7 @@ describe('a server and a standby pair, with their bridges', () => {
     return { cluster, single: single!, active: active!, standby: standby!, start, calls }
   }
 
-  test('raise nothing in planned restarts, or in a reboot', async () => {
+  test('raise no alarm during planned restarts or a reboot', async () => {
     const { cluster, single, active, standby, start, calls } = await startSites()
     for (const site of [single, active, standby]) {
       await site.stopNode({ returns: true })
@@ -206,7 +206,7 @@ describe('a server and a standby pair, with their bridges', () => {
     expect(calls.join()).not.toContain('remote-asterisk')
   })
 
-  test('name a stopped Asterisk until its partner takes over', async () => {
+  test('report a stopped Asterisk until its partner takes over', async () => {
     const { cluster, single, active, standby } = await startSites()
     active.asterisk.kill()
     await cluster.pass(10_000)

@@ -314,7 +314,7 @@ describe('a planned restart', () => {
     },
   )
 
-  test('is not taken for a crash when a ping after the goodbye finds the port closed (invariant 10)', async () => {
+  test('is not mistaken for a crash when a ping after the goodbye finds the port closed (invariant 10)', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [survivor, restarting] = (await cluster.add(2)) as Servers
     await publishOwnDevice(restarting)

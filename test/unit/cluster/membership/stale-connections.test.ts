@@ -56,7 +56,7 @@ describe('a connection that has closed while gossipsub opened its stream', () =>
   })
 })
 
-describe('a message of the last run of a server that has waited in a buffer', () => {
+describe("a delayed message from a server's previous incarnation", () => {
   test('raises no alarm for a duplicate entity ID', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = (await cluster.add(2)) as [VirtualServer, VirtualServer]

@@ -58,7 +58,7 @@ describe('a standby pair', () => {
     },
   )
 
-  test('shows the states of its earlier server as soon as the later one stands by', async () => {
+  test('shows the states of its older server as soon as the newer one becomes the standby', async () => {
     const { cluster, x, active: earlier, standby: later } = await startPair()
     void earlier.node.set('device_state', 'PJSIP/alice', 'INUSE')
     void later.node.set('device_state', 'PJSIP/alice', 'RINGING')

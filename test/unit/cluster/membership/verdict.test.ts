@@ -48,13 +48,13 @@ const suspect = (reason: string, until: number) => ({ status: 'suspect', reason,
 const dead = (reason: string) => ({ status: 'dead', reason })
 
 describe('the verdict on a member', () => {
-  test('row 1: a member that restarts is suspect until the time that it asked for', () => {
+  test('row 1: a restarting member is suspect until its announced deadline', () => {
     const restarting = member({ restartDeadline: 5000 })
     expect(verdict(restarting, 4999)).toEqual(suspect('restarts', 5000))
     expect(verdict(restarting, 5000)).toEqual(dead('did-not-return'))
   })
 
-  test('row 2: a closed port is a crash if a second node misses the member, or none can be asked', () => {
+  test('row 2: a closed port means a crash if a second node suspects the member, or none can be asked', () => {
     expect(verdict(refusingMember('self', 'witness'), 101, [member()])).toEqual(dead('crashed'))
     expect(verdict(refusingMember('self'), 101)).toEqual(dead('crashed'))
     expect(verdict(refusingMember('self'), 101, [member()])).toEqual(suspect('may-refute', 1750))
@@ -79,12 +79,12 @@ describe('the verdict on a member', () => {
     expect(verdict(accused, 2000)).toEqual(suspect('may-refute', 4000))
   })
 
-  test('row 5: a relayed member is held while its relay restarts', () => {
+  test('row 5: a relayed member stays suspect while its relay restarts', () => {
     const relay = member({ restartDeadline: 9000 })
     expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(suspect('relay-restarts', 9000))
   })
 
-  test('row 5: a near member is not held if it was accused before the goodbye of its relay', () => {
+  test('row 5: a near member is dead if it was accused before its relay announced the restart', () => {
     const relay = member({ lastSeenAt: 1000, restartDeadline: 60_000 })
     const accusedAt = (openedAt: number): Health =>
       member({ path: { kind: 'relayed', relay }, probe: probe(['other'], { openedAt }) })
@@ -97,19 +97,19 @@ describe('the verdict on a member', () => {
     expect(verdict(far, 15_000, [relay], [far])).toEqual(heldVerdict)
   })
 
-  test('row 5: a near member is not held if its relay had no evidence in its last sync', () => {
+  test('row 5: a near member is dead if its relay had no evidence of it in the last sync', () => {
     const relay = member({ lastSyncStartedAt: 2500, restartDeadline: 60_000 })
     expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(dead('silent'))
   })
 
-  test('row 6: a relayed member is held until its relay has answered a sync', () => {
+  test('row 6: a relayed member stays suspect until its relay has answered a sync', () => {
     const relay = member({ lastSyncStartedAt: 2499 })
     expect(verdict(relayedMember(relay), 4150, [relay])).toEqual(
       suspect('relay-has-not-answered', 7150),
     )
   })
 
-  test('row 7: a relayed member is held while a WAN link beyond its relay is out', () => {
+  test('row 7: a relayed member stays suspect while a WAN link beyond its relay is down', () => {
     const relay = member({ lastSyncStartedAt: 20_000 })
     const subject = relayedMember(relay)
     const linkEnd = member({ verdict: suspect('may-refute', 0) as never, probe: probe(['relay']) })

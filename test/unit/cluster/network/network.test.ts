@@ -210,7 +210,7 @@ describe.each([
     ).toBe(b.peer)
   })
 
-  it('reports each connection and its end once, on both sides', async () => {
+  it('reports each connect and disconnect once, on both sides', async () => {
     await connect(a, b)
     expect(await advanceUntilSettled(a.network.dial(b.network.addresses(), b.peer))).toBe(b.peer)
     expect(await advanceUntilSettled(b.network.dial(a.network.addresses()))).toBe(a.peer)

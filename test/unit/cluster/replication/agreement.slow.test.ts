@@ -226,7 +226,7 @@ describe('explain', () => {
     expect(used.map(({ value }) => value)).toEqual(['day'])
   })
 
-  test('shows the expiry time of an own entry that is not lasting, as list does', async () => {
+  test('shows the expiry time of a local entry that is not lasting, as list does', async () => {
     const { servers } = await startServers(1)
     const { node } = servers[0]
     await node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: minuteMs })

@@ -120,7 +120,7 @@ describe('a lasting value survives (invariant 13)', () => {
   })
 })
 
-describe('a lasting value with a lifetime', () => {
+describe('a lasting value with a time to live or an abort signal', () => {
   test.for([
     [db, 'dies'],
     ['notes', 'restarts'],

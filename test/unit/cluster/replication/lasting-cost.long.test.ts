@@ -90,7 +90,7 @@ function heapBytes(): number {
 const keyCount = Number(process.env['NAMES'] ?? 150_000)
 
 describe('memory and disk (invariant 7)', () => {
-  test('are freed of the old segment by a compaction', async () => {
+  test('release the old segment after a compaction', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [{ node }] = (await cluster.add(1)) as Servers
     async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
@@ -128,7 +128,7 @@ describe('memory and disk (invariant 7)', () => {
     expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
   })
 
-  test('grow by less than 100 bytes for each of 10,000 runs of another server', async () => {
+  test('grow by less than 100 bytes for each of 10,000 incarnations of another server', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
     await waitUntilAllAlive(cluster)

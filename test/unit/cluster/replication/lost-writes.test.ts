@@ -94,7 +94,7 @@ describe('invariant 8: a clean stop with default options', () => {
     expect([valueCountOn(office), valueCountOn(branch)]).toEqual([0, 0])
   })
 
-  test('warns with the number of writes that it cannot hand over', async () => {
+  test('warns with the number of writes that it cannot hand off', async () => {
     const { cluster } = await startSites()
     const wanLink = cluster.hub.line(['server3'])
     const { job, warnings } = await startJob(cluster, { peers: ['server1'] })
@@ -128,7 +128,7 @@ describe('invariant 8: a clean stop with default options', () => {
     expect([branch.node.status, valueCountOn(office)]).toEqual(['stopped', 1000])
   })
 
-  test('repeats a write that gossip has lost on a LAN', async () => {
+  test('retransmits a write that gossip has lost on a LAN', async () => {
     const { cluster, office } = await startSites()
     const { job, warnings } = await startJob(cluster)
     await cluster.letRun(job.node.settled())
@@ -162,7 +162,7 @@ describe('invariant 8: a clean stop with default options', () => {
     expect(await measureStopMs(job)).toBeLessThan(200)
   })
 
-  test('takes no time if its lasting writes are confirmed', async () => {
+  test('returns at once if its lasting writes are acknowledged', async () => {
     const { cluster, branch } = await startSites()
     await writeValues(branch, 1000)
     await cluster.pass(10_000)
@@ -171,7 +171,7 @@ describe('invariant 8: a clean stop with default options', () => {
     expect(await measureStopMs(branch)).toBeLessThan(3)
   })
 
-  test('takes no time and does not warn on the only node', async () => {
+  test('returns at once and does not warn on the only node', async () => {
     const { job, warnings } = await startJob(new VirtualCluster({ seed: 1 }))
     await job.cluster.letRun(job.node.settled())
     await writeValues(job, 10)
@@ -197,14 +197,14 @@ describe('a job with more entries than the server accepts', () => {
     expect(warnings).toEqual([expect.stringMatching(/stops with \d+ writes .* may be lost/)])
   })
 
-  test('gets a report of the difference from settled', async () => {
+  test('gets a report of the difference from settled()', async () => {
     const { cluster, job } = await startOversizedJob()
     const { agreed, members } = await cluster.letRun(job.node.settled())
     expect(agreed).toBe(false)
     expect(members[0]!.findings).toContainEqual(expect.stringContaining('Raise entries_max'))
   })
 
-  test('does not block settled on that server', async () => {
+  test('does not block settled() on that server', async () => {
     const { cluster, server } = await startOversizedJob()
     await cluster.add(1, { channels })
     await cluster.pass(5000)
@@ -301,7 +301,7 @@ describe('entries_max', () => {
     expect(office.node.members()[0]!.alarmDetails).toMatchObject([{ kind: 'entry-limit' }])
   })
 
-  test('opens a store above the limit whole, and keeps its lamps working', async () => {
+  test('loads all of a store that exceeds the limit, and keeps device states working', async () => {
     const { cluster, office, branch } = await startSites()
     const { job } = await startJob(cluster)
     await writeValues(job, 320)

@@ -54,7 +54,7 @@ describe('drain()', () => {
     expect(await Promise.race([drained, cluster.pass(1)])).toBe('drained')
   })
 
-  test('keeps lamps within a second at 2 Mbit/s with a round trip of 1 ms', async () => {
+  test('lets device states arrive within a second at 2 Mbit/s with a round trip of 1 ms', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond: 2000 })
     const [office, branch] = await cluster.add(2, { channels, peers: ['server1'] })
@@ -62,7 +62,7 @@ describe('drain()', () => {
     expect(await measureMaxStateDelayMs(office!, branch!)).toBeLessThan(1000)
   })
 
-  test('keeps lamps within a second for a branch behind a relay at 512 kbit/s', async () => {
+  test('lets device states reach a branch behind a relay within a second at 512 kbit/s', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server3'], { kbitPerSecond: 512, nat: true })
     cluster.hub.firewall('server3', 'server2')

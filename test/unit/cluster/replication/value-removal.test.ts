@@ -36,7 +36,7 @@ describe('a value that has expired while its server was down', () => {
     expect(cluster.servers.flatMap(({ node }) => node.list(db))).toEqual([])
   })
 
-  test('is not shown by the slow clock of a neighbour that has deleted it', async () => {
+  test('does not reappear because of the slow clock of a neighbour that has deleted it', async () => {
     const { cluster, a, b } = await startTwo()
     await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
     await a.stop()
@@ -92,7 +92,7 @@ describe('tombstones', () => {
   })
 })
 
-describe('a lasting value with a signal', () => {
+describe('a lasting value with an abort signal', () => {
   const { signal } = new AbortController()
 
   test.for([{}, { returnMs: 5000 }, { handOverMs: 1000 }])(
@@ -169,7 +169,7 @@ describe('own()', () => {
 })
 
 describe('a value with a time to live', () => {
-  test('is not own on the other server of a pair', async () => {
+  test('is not returned by own() on the other server of a standby pair', async () => {
     const { cluster, a, b } = await startTwo({ entityId: '02:00:00:00:00:01' })
     await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
     await cluster.waitFor(() => b.node.get(db, 'visitor/1') === 'lobby')

@@ -89,7 +89,7 @@ function keepWriting(server: VirtualServer, count: number, step = 0): void {
   server.cluster.clock.after(20, () => keepWriting(server, count, step + 1))
 }
 
-describe('an import across a narrow link', () => {
+describe('an import across a low-bandwidth link', () => {
   test('sends no values back to their author', async () => {
     const narrow = await measureImportTraffic(2000)
 
@@ -146,7 +146,7 @@ describe('invariant 1: a real difference is repaired', () => {
     expect(hasOrphan(branch)).toBe(true)
   })
 
-  test('by the next periodic sync if those of a new connection were cut off', async () => {
+  test('by the next periodic sync if the first syncs of a new connection were interrupted', async () => {
     const { cluster, office, branch, reveal } = await startWithHiddenDifference()
     keepWriting(office, 4)
     await cluster.pass(syncIntervalMs + 1000)

@@ -53,12 +53,12 @@ const cases: [name: string, code: string, change: (store: string) => unknown][] 
   ],
   ['a table that is missing', 'store-damaged', (store) => rmSync(findStoreFile(store, /\.ldb$/))],
   [
-    'a table that is cut off',
+    'a table that is truncated',
     'store-damaged',
     (store) => writeFileSync(findStoreFile(store, /\.ldb$/), 'x'),
   ],
   [
-    'a file FORMAT that is cut off',
+    'a FORMAT file that is truncated',
     'store-damaged',
     (store) => writeFileSync(join(store, 'FORMAT'), '{'),
   ],

@@ -232,7 +232,7 @@ describe('the merge of registers', () => {
     },
   )
 
-  test('brings a retired version with its replacement, even one written during the sync', () => {
+  test('transfers a superseded dot together with its replacement, even one written during the sync', () => {
     const write = (state: Registers, key: string, serial: number): boolean =>
       state.add(
         key,
@@ -277,7 +277,7 @@ describe('the merge of registers whose tombstones are pruned', () => {
     })
   })
 
-  test('never restores a value that was seen to lose (invariant 12)', () => {
+  test('never restores a value that is known to be superseded (invariant 12)', () => {
     afterPruning((...replicas) => {
       for (const { state, superseded } of replicas) {
         const storedVersions = keys.flatMap((key) => state.get(key))
