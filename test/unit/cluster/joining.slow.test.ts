@@ -142,11 +142,11 @@ describe('invariant 19: a server that restarts with its disk', () => {
     await cluster.pass(60_000)
     await branch!.stop()
     await cluster.servers[0]!.node.set(db, 'site/mode', 'holiday')
-    return { cluster, line: wanLink, branch: branch! }
+    return { cluster, wanLink, branch: branch! }
   }
 
   test('waits for a network that comes up 4 s later', async () => {
-    const { cluster, line: wanLink, branch } = await stopBranch()
+    const { cluster, wanLink, branch } = await stopBranch()
     cluster.clock.after(4000, () => (wanLink.isOut = false))
     await branch.start()
     await cluster.waitFor(() => branch.node.readiness.isReadable)
@@ -168,7 +168,7 @@ describe('invariant 19: a server that restarts with its disk', () => {
   })
 
   test('waits for a handshake on a WAN link that is delayed by 2 s', async () => {
-    const { cluster, line: wanLink, branch } = await stopBranch()
+    const { cluster, wanLink, branch } = await stopBranch()
     wanLink.isOut = false
     wanLink.delayMs = 2000
     await branch.start()

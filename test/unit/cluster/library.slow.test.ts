@@ -244,8 +244,8 @@ describe('a channel defined by the application', () => {
         },
       })
       const { cluster, a } = await startFirstServer()
-      const numberedKeys = Array.from({ length: 100 }, (_, key) => `${key}`)
-      for (const key of numberedKeys) {
+      const keys = Array.from({ length: 100 }, (_, key) => `${key}`)
+      for (const key of keys) {
         await a.node.set(users, key, { name: key === '4' ? null : 'ann' })
       }
       const [b] = await cluster.add(1, { channels: [strict] })

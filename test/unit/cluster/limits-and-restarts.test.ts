@@ -60,10 +60,8 @@ describe('an entity ID', () => {
     void clone!.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(5000)
     for (const { node } of cluster.servers) {
-      const publishDevices = await cluster.letRun(node.check())
-      expect(publishDevices.alarms.join()).toMatch(
-        /server4.* and server1.* Only the states of server4/,
-      )
+      const report = await cluster.letRun(node.check())
+      expect(report.alarms.join()).toMatch(/server4.* and server1.* Only the states of server4/)
       expect(
         node
           .members()

@@ -29,7 +29,7 @@ async function startSites(options: NodeOptions = {}) {
  */
 async function startJob(cluster: VirtualCluster, options: NodeOptions = {}) {
   const warnings: string[] = []
-  const log = { ...silentLog, warn: (wanLink: string) => void warnings.push(wanLink) }
+  const log = { ...silentLog, warn: (line: string) => void warnings.push(line) }
   const [job] = await cluster.add(1, {
     channels,
     storage: undefined,
