@@ -1,6 +1,7 @@
 /**
- * Connects a node with the local Asterisk. Three reconcilers (devices, mailboxes and AstDB) publish
- * the changes of Asterisk to the cluster, and send it those of the other servers. See `README.md`.
+ * Connects a node to the local Asterisk. Three reconcilers (devices, mailboxes and AstDB) publish
+ * Asterisk's changes to the cluster, and send the other servers' changes to Asterisk. See
+ * `README.md` for the design.
  */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
@@ -22,19 +23,26 @@ import { MailboxReconciler } from './state/mailboxes.ts'
 import { systemFiles, type Files } from './storage/files.ts'
 import { BridgeStore } from './storage/store.ts'
 
-/** A starting bridge turns off no lamp until its node has joined. Across a WAN that takes long. */
+/**
+ * How long a starting bridge waits for its node to join the cluster. Until then the bridge turns
+ * off no lamps, because a server that has not been found yet may still need them. The upper limit
+ * allows for a slow join across a WAN.
+ */
 const joinWaitTiming = { minMs: 5000, maxMs: 2 * wanTimeoutRangeMs.max, pollMs: 500 }
-/** Failed writes to the disk are repeated at this interval. */
+/** Interval between retries of failed disk writes. */
 const diskRetryIntervalMs = 5000
 
 export interface BridgeOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /** The names of all files of the bridge begin with this path. Default: nothing is saved. */
+  /** Path prefix for all files that the bridge writes. By default, nothing is persisted. */
   readonly journalFile?: string
-  /** The patterns of the devices with the reducer `latest`, as the node has them. */
+  /** Glob patterns of the devices that use the `latest` reducer. Must match the node's options. */
   readonly latestDevices?: readonly string[]
-  /** The user chose the entity ID of the node. Default: the node adopts that of its Asterisk. */
+  /**
+   * Whether the user configured the node's entity ID explicitly. By default, the node adopts the
+   * entity ID of its Asterisk.
+   */
   readonly entityFixed?: boolean
   readonly clock?: Clock
   readonly udp?: Udp
@@ -44,34 +52,40 @@ export interface BridgeOptions {
 
 interface BridgeStopOptions {
   readonly returns?: boolean
-  /** How long Asterisk may take to accept the withdrawals. */
+  /** How long to wait for Asterisk to accept the withdrawal of the device states it was sent. */
   readonly withdrawMs?: number
 }
 
-/** Plain data that can be printed as JSON. */
+/** A snapshot of the bridge's state, as plain data that can be serialised to JSON. */
 export interface BridgeStatus {
   readonly mode: 'bridge' | 'observe'
   readonly asterisk: string
   readonly sipListen: string
   /** Whether Asterisk responds. */
   readonly connected: boolean
-  /** Devices and mailboxes have a link each. This is the state of the one that is behind. */
+  /**
+   * State of the link to Asterisk. Devices and mailboxes have separate links, and this is the state
+   * of whichever is further behind.
+   */
   readonly link: LinkState
-  /** Whether a device state that the node sent to Asterisk came back: states flow both ways. */
+  /**
+   * Whether a test state sent to Asterisk was reported back, proving that states flow both ways.
+   */
   readonly roundTrip: boolean
   /**
-   * Asterisk does not run here, but on another server with the same entity ID. This is no problem.
+   * Whether this server is a standby: Asterisk is not running here, but is running on another
+   * server with the same entity ID. This is a normal condition.
    */
   readonly standby: boolean
-  /** The entity ID that Asterisk reports. Null before its first report. */
+  /** The entity ID that Asterisk reports, or null before its first report. */
   readonly entity: EntityId | null
-  /** Devices that Asterisk reports. */
+  /** Number of devices for which the local Asterisk reports a state. */
   readonly devices: number
-  /** Device states of other servers that were sent to Asterisk. */
+  /** Number of device states that were sent to Asterisk and have not been withdrawn. */
   readonly devicesTold: number
-  /** Values that Asterisk has not accepted yet. */
+  /** Number of queued or in-flight states that Asterisk has not accepted yet. */
   readonly waiting: number
-  /** What is wrong and what to do about it. */
+  /** One message for each current problem, saying what is wrong and how to fix it. */
   readonly problems: readonly string[]
 }
 
@@ -84,7 +98,10 @@ export class Bridge {
   readonly #astDb: AstDbReconciler
   readonly #devices: DeviceReconciler
   readonly #mailboxes: MailboxReconciler
-  /** The conditions when the stop began. In a shutdown, Asterisk stops at the same time. */
+  /**
+   * The problems that existed when `stop` was called. They are frozen at that point, because during
+   * a system shutdown Asterisk stops at the same time and would cause a false alarm.
+   */
   #symptomsAtStop: readonly Symptom[] | undefined
   #cancelDiskRetries: Cancel | undefined
   #cancelJoinWait: Cancel | undefined
@@ -126,8 +143,9 @@ export class Bridge {
   }
 
   /**
-   * Publishes what Asterisk reported before a planned restart, and begins to listen. Call it in
-   * `prepare` of the node's start, so that others learn of the node and of its states together.
+   * Restores the persisted state, republishes the device states saved before a planned restart, and
+   * opens the SIP socket. Call this from the `prepare` hook of the node's start, so that peers
+   * learn of the node and of its states at the same time.
    */
   async prepare(): Promise<void> {
     this.options.node.standBy(true)
@@ -141,7 +159,7 @@ export class Bridge {
     await this.#connection.open((body) => this.#dialplan.onMessage(body))
   }
 
-  /** Begins to exchange states with Asterisk. Call it when the node runs. */
+  /** Starts exchanging states with Asterisk. Call this once the node is running. */
   start(): void {
     for (const reconciler of this.#reconcilers) reconciler.start()
     this.#connection.start({
@@ -156,8 +174,9 @@ export class Bridge {
   }
 
   /**
-   * Withdraws from Asterisk what it was sent, so that no lamp stays on. Before a planned restart,
-   * with `returns`, it leaves everything as it is: the next start withdraws what is stale.
+   * Stops the bridge, first withdrawing the device states that were sent to Asterisk so that no BLF
+   * lamp stays on. With `returns` (a planned restart) the states are left in place, and the next
+   * start withdraws any that have become stale.
    */
   async stop({ returns = false, withdrawMs = 10_000 }: BridgeStopOptions = {}): Promise<void> {
     this.#symptomsAtStop = this.#collectSymptoms()
@@ -191,7 +210,10 @@ export class Bridge {
     }
   }
 
-  /** What the other servers learn of this Asterisk. With `booting`, its silence is no alarm yet. */
+  /**
+   * Returns the member metadata that informs other servers about the local Asterisk. The `booting`
+   * flag means that Asterisk is not responding, but that this is not an alarm yet.
+   */
   memberMetadata(): Readonly<Record<string, string>> {
     if (this.#connection.isConnected) return { asterisk: 'connected' }
 
@@ -201,7 +223,7 @@ export class Bridge {
     return hasAsteriskAlarm ? { asterisk: 'silent' } : { asterisk: 'silent', booting: 'true' }
   }
 
-  /** Numbers for metrics, by name. */
+  /** Returns the bridge's metric values, by name. */
   counts(): Readonly<Record<string, number>> {
     const { dropped } = this.#connection.socket
     return {

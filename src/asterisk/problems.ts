@@ -1,15 +1,18 @@
-/** The rules for the conditions of Asterisk, here and on other servers. The node reports them. */
+/**
+ * Defines and tracks the problems with Asterisk, on this server and on others, that the node's
+ * monitor reports as alarms.
+ */
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
 import type { Symptom } from '../model/condition.ts'
 
-/** The remedies for problems whose cause the node cannot see. */
+/** Generic remedy for problems whose cause the node cannot determine. */
 export const setupRemedy = 'To check its configuration, run "lampfield asterisk setup".'
 const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
 
 /**
- * The problems behind the alarm `asterisk`. The manual lists them from this table. The remedy is
- * used unless the code that raises a problem knows a more specific one.
+ * The kinds of problem that raise the `asterisk` alarm. The manual's list is generated from this
+ * table. Each `remedy` is a default, which the code that raises the problem can override.
  */
 export const problemKinds = {
   'no-response': {
@@ -58,17 +61,23 @@ export const problemKinds = {
 export type ProblemKind = keyof typeof problemKinds
 export type Problem = Pick<Symptom, 'message' | 'remedy' | 'severity'>
 
-/** A message as the setup prints it, which has just talked to Asterisk. */
+/**
+ * Removes the generic remedies from a message. The setup command prints messages this way, because
+ * it has just talked to Asterisk and the advice to start or set it up would be wrong.
+ */
 export const stripRemedies = (message: string): string =>
   message.replace(` ${setupRemedy}`, '').replace(` ${startRemedy}`, '')
 
-/** What is wrong between a node and its Asterisk. */
+/** Tracks the current problems between a node and its local Asterisk. */
 export class ProblemTracker {
   readonly #activeProblems = new Map<ProblemKind, Problem>()
 
   constructor(private readonly node: Node) {}
 
-  /** Each message is listed once, because both links usually have the same problem. */
+  /**
+   * Returns the current problems as symptoms for the monitor. Duplicate messages are listed once,
+   * because the device link and the mailbox link usually have the same problem.
+   */
   symptoms(): Symptom[] {
     const byMessage = new Map<string, Symptom>()
     for (const [subject, problem] of this.#activeProblems) {
@@ -98,7 +107,10 @@ export class ProblemTracker {
   }
 }
 
-/** The other servers on which Asterisk is stopped, and for which no partner has taken over. */
+/**
+ * Yields a symptom for each other server whose Asterisk is down, unless its standby partner may
+ * have taken over.
+ */
 export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
   const otherServers = node
     .members()
@@ -119,7 +131,8 @@ export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
       entity,
       server: name,
     } as const
-    // A restart of that node does not end the alarm.
+    // An alarm that is already raised stays raised while the remote node restarts, even though that
+    // node then reports its Asterisk as still booting.
     if (state === 'silent' || node.monitor.isRaised(condition)) {
       yield { ...condition, message: `Asterisk on ${name} does not respond.` }
     } else if (state === 'booting') {
@@ -128,7 +141,10 @@ export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
   }
 }
 
-/** Whether Asterisk runs on the other server of a standby pair, also while its node restarts. */
+/**
+ * Returns whether Asterisk is running on the other server of this node's standby pair. A partner
+ * whose node is restarting is assumed to be active.
+ */
 export function hasActivePartner(node: Node): boolean {
   const isActivePartner = (member: MemberView): boolean =>
     member.entity === node.entity && isLive(member) && mayBeActive(member)
@@ -140,7 +156,10 @@ const isLive = ({ status }: MemberView): boolean => status === 'alive' || status
 const mayBeActive = (member: MemberView): boolean =>
   ['connected', 'unknown'].includes(asteriskStateOf(member))
 
-/** The state is `unknown` until a daemon has finished its start, and `none` without a bridge. */
+/**
+ * The state of a member's Asterisk, according to the member's metadata. It is `unknown` until the
+ * member's daemon has finished starting, and `none` if the member has no Asterisk bridge.
+ */
 type AsteriskState = 'connected' | 'booting' | 'silent' | 'none' | 'unknown'
 
 function asteriskStateOf({ facts }: MemberView): AsteriskState {

@@ -1,42 +1,44 @@
-/** The settings of the bridge. */
+/** Settings of the Asterisk bridge. */
 import type { UserFeatureName } from '../model/user-features.ts'
 
-/** An IP address and a port. */
+/** An IP address or host name, and a port. */
 export interface Address {
   readonly host: string
   readonly port: number
 }
 
-/** The `[asterisk]` section, read. */
+/** The parsed `[asterisk]` section of the configuration file. */
 export interface AsteriskSettings {
-  /** `bridge` exchanges states with Asterisk. `observe` receives its states and sends none. */
+  /** `bridge` exchanges states in both directions. `observe` only receives Asterisk's states. */
   readonly mode: 'bridge' | 'observe'
-  /** Where this node receives SIP over UDP. */
+  /** The address on which this node listens for SIP over UDP. */
   readonly sipListen: Address
-  /** The address of a UDP transport of Asterisk. */
+  /** The address of one of Asterisk's UDP transports. */
   readonly asterisk: Address
-  /** Names the sections in pjsip.conf. */
+  /** Base name of the sections that Lampfield generates for pjsip.conf. */
   readonly name: string
-  /** Only for an endpoint to which the user added `auth`. */
+  /**
+   * SIP digest credentials. Needed only if the node's endpoint in Asterisk has an `auth` section.
+   */
   readonly credentials?: Credentials
   /**
-   * Which devices and mailboxes are accepted from Asterisk (in), and which are sent to it (out).
-   * Default: all.
+   * The `…In` patterns select the devices and mailboxes that are accepted from Asterisk, and the
+   * `…Out` patterns select those that are sent to it. By default, all are exchanged.
    */
   readonly devicesIn?: RegExp
   readonly devicesOut?: RegExp
   /**
-   * Devices that mean something else on each server. They are not shared, unless they have the
-   * reducer `latest`.
+   * Matches devices whose name refers to something different on each server. They are not
+   * replicated, unless they use the `latest` reducer.
    */
   readonly devicesLocal?: RegExp
-  /** The features of users that are the same on all servers. Default: none. */
+  /** User features, such as do not disturb, to replicate across all servers. Default: none. */
   readonly follow?: readonly UserFeatureName[]
   readonly mailboxesIn?: RegExp
   readonly mailboxesOut?: RegExp
   /**
-   * Whether all servers read the same voicemail messages. Default: `auto`, which means that this is
-   * not known.
+   * Whether all servers read the same voicemail storage. With the default, `auto`, the bridge
+   * guesses from Asterisk's reports.
    */
   readonly mailboxStorage?: 'auto' | 'separate' | 'shared'
 }

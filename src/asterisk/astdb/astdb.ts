@@ -1,6 +1,7 @@
 /**
- * The reconciler of Asterisk's database (AstDB), by which FreePBX routes calls. Night mode and the
- * features of users share one request queue and one polling timer.
+ * The reconciler for Asterisk's internal database (AstDB), which FreePBX consults to route calls.
+ * It covers night mode and user features such as call forwarding, which share one request queue and
+ * one polling timer.
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -20,15 +21,18 @@ import { Poller } from './poller.ts'
 import { RequestQueue } from './request-queue.ts'
 import { UserKeyReconciler } from './user-keys.ts'
 
-/** A key can change without its lamp, and Asterisk then reports nothing. */
+/**
+ * Interval between polls of AstDB. Polling is needed because Asterisk reports only BLF lamps, and a
+ * key can change while its lamp stays the same.
+ */
 const pollIntervalMs = 10_000
 
 export interface AstDbReconcilerOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /** Whether a device has the reducer `latest`. */
+  /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
   readonly isLatest: (device: string) => boolean
-  /** The link for device states, which reports the lamps. */
+  /** The link for device states, over which Asterisk reports the BLF lamps of AstDB keys. */
   readonly link: Link
   readonly dialplan: DialplanClient
   readonly ledger: Ledger
@@ -124,6 +128,10 @@ export class AstDbReconciler implements Reconciler {
   }
 }
 
-/** Every member can write a call target, and without a cluster key any host can be a member. */
+/**
+ * Returns the user features that are safe to replicate. A feature with a call target (call
+ * forwarding) requires a cluster key, because otherwise any host could join the cluster and
+ * redirect calls.
+ */
 const securedFeaturesOf = ({ node, settings }: AstDbReconcilerOptions): UserFeature[] =>
   dialplanFeaturesOf(settings).filter(({ hasCallTarget }) => !hasCallTarget || node.keyed)

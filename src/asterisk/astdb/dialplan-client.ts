@@ -1,6 +1,7 @@
 /**
- * Runs an extension of the node's dialplan by a SIP MESSAGE (RFC 3428). The response says only
- * whether the extension exists. Its result is a reply: a MESSAGE from Asterisk.
+ * Remote procedure calls into the dialplan that Lampfield installs in Asterisk. A SIP MESSAGE (RFC
+ * 3428) runs an extension. The SIP response only says whether the extension exists, so the
+ * extension sends its result back in a separate MESSAGE, called the reply.
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
@@ -11,16 +12,22 @@ import type { SipSocket } from '../sip/socket.ts'
 
 export interface DialplanCall {
   readonly extension: string
-  /** The arguments are joined with slashes. */
+  /** Arguments for the extension, which are joined with slashes to form the message body. */
   readonly args: readonly string[]
-  /** Asterisk has accepted or refused the call. */
+  /** Called when Asterisk accepts or refuses the SIP request. */
   readonly onResponse: (isAccepted: boolean) => void
-  /** An extension that replies to this callback gets a request ID before its arguments. */
+  /**
+   * Called with the result that the extension sends back. If this callback is set, a request ID is
+   * prepended to the arguments, so that the reply can be matched to the call.
+   */
   readonly onReply?: (result: string) => void
 }
 
 export class DialplanClient {
-  /** By request ID. Only Asterisk learns that ID, so no other program can reply. */
+  /**
+   * Callbacks waiting for a reply, by request ID. The ID is random and is sent only to Asterisk, so
+   * no other program can forge a reply.
+   */
   readonly #replyHandlers = new Map<string, (result: string) => void>()
 
   constructor(
@@ -28,7 +35,10 @@ export class DialplanClient {
     readonly settings: AsteriskSettings,
   ) {}
 
-  /** The caller must cancel the call when it is done with it. */
+  /**
+   * Runs a dialplan extension and returns a function that cancels the call. The caller must always
+   * cancel the call when it is finished, to release the reply handler.
+   */
   call({ extension, args, onResponse, onReply }: DialplanCall): Cancel {
     if (onReply === undefined) return this.#send(extension, args.join('/'), onResponse)
 
@@ -41,7 +51,7 @@ export class DialplanClient {
     }
   }
 
-  /** Asterisk has sent a MESSAGE. */
+  /** Passes the body of a SIP MESSAGE from Asterisk, `ID/RESULT`, to the call that awaits it. */
   onMessage(body: string): void {
     const [, requestId = '', result = ''] = /^(\w+)\/(.*)$/s.exec(body) ?? []
     this.#replyHandlers.get(requestId)?.(result.trim())

@@ -1,6 +1,6 @@
 /**
- * The dialplan through which the node reads and writes AstDB. A SIP MESSAGE runs it, so the node
- * needs no further permission on the server.
+ * Generates the dialplan through which the node reads and writes AstDB. The node runs this dialplan
+ * by sending a SIP MESSAGE, so it needs no other permissions on the server.
  */
 import {
   featureKeyOf,
@@ -12,8 +12,8 @@ import { formatAddress, type AsteriskSettings } from '../settings.ts'
 import { dialplanFeaturesOf, nightSwitch, safeCharacters } from './keys.ts'
 
 /**
- * The context for messages of the node. A night switch has its number as the extension, and its
- * mode as the body.
+ * Returns the dialplan context that handles the node's SIP messages. To set a day/night switch, the
+ * node uses the switch number as the extension and sends the mode as the body.
  */
 export function formatAstDbDialplan(settings: AsteriskSettings): string {
   const dbKey = `${nightSwitch.keyPrefix}\${EXTEN}`
@@ -33,10 +33,13 @@ exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
   ].join('\n')
 }
 
-/** One message reads the keys of this many users. */
+/** Maximum number of users whose AstDB keys are read with one SIP message. */
 export const maxUsersPerRead = 40
 
-/** A loop would log some lines for each user, so one step reads all keys. */
+/**
+ * Returns the `read` extension, which replies with the AstDB keys of a batch of users. It reads all
+ * keys in a single dialplan step, because a loop would log several lines per user.
+ */
 function formatPollExtension(features: readonly UserFeature[], settings: AsteriskSettings): string {
   const numbers = Array.from(
     { length: maxUsersPerRead },
@@ -52,7 +55,8 @@ ${formatReplySteps(settings)}`
 }
 
 /**
- * The message still has the address that it came with, for which MessageSend would log a warning.
+ * Returns the dialplan steps that send the reply to the node. They first clear the To address left
+ * over from the incoming message, because MessageSend would log a warning about it.
  */
 const formatReplySteps = ({
   name,
@@ -61,6 +65,10 @@ const formatReplySteps = ({
  same => n,MessageSend(pjsip:${name}/sip:${name}@${formatAddress(sipListen)})
 `
 
+/**
+ * Returns the extension that performs a compare-and-set on a user's AstDB key for one feature,
+ * updates the user's BLF lamps to match, and replies with the resulting value.
+ */
 function formatCompareAndSetExtension(feature: UserFeature, settings: AsteriskSettings): string {
   const { name, family, lamp } = feature
   const [id, number = '', oldValue, newValue, lightFlag] = [1, 2, 3, 4, 5].map(

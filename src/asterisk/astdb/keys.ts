@@ -1,4 +1,4 @@
-/** The AstDB keys that the bridge shares, their lamps, and the values that they can have. */
+/** Describes the AstDB keys that the bridge replicates, their BLF lamps and their valid values. */
 import type { DeviceState } from '../../model/device-state.ts'
 import {
   featureKeyOf,
@@ -8,7 +8,10 @@ import {
 } from '../../model/user-features.ts'
 import type { AsteriskSettings } from '../settings.ts'
 
-/** A day/night switch of FreePBX has its number after each prefix. */
+/**
+ * How FreePBX represents a day/night switch. The names of its AstDB key and of its BLF lamp are the
+ * respective prefix followed by the switch number.
+ */
 export const nightSwitch = {
   keyPrefix: 'DAYNIGHT/C',
   lampPrefix: 'Custom:DAYNIGHT',
@@ -18,7 +21,7 @@ export const nightSwitch = {
   ]),
 } as const
 
-/** One feature of one user. */
+/** The AstDB key and BLF lamp for one feature of one user, such as do not disturb for 104. */
 export interface UserKey {
   readonly feature: UserFeature
   readonly user: string
@@ -26,16 +29,23 @@ export interface UserKey {
   readonly lamp: string
 }
 
-/** The value of a key that does not exist. */
+/** The value of a feature that is turned off. Its AstDB key does not exist, and reads as empty. */
 export const offValue = ''
 
-/** None of these characters has a meaning in a dialplan expression or in an argument list. */
+/**
+ * Characters allowed in a replicated AstDB value. None of them has a special meaning in a dialplan
+ * expression or argument list.
+ */
 export const safeCharacters = '0-9a-zA-Z+*#'
 const safeValuePattern = new RegExp(`^[${safeCharacters}]{0,40}$`)
 
 export const isSafeValue = (value: string): boolean => safeValuePattern.test(value)
 
-/** The features in the node's dialplan. Without a password, any local program can call it. */
+/**
+ * Returns the user features to include in the generated dialplan. A feature with a call target
+ * (call forwarding) requires a SIP password, because otherwise any local program could run its
+ * extension and redirect calls.
+ */
 export const dialplanFeaturesOf = ({ follow, credentials }: AsteriskSettings): UserFeature[] =>
   findFeaturesByName(follow).filter(
     ({ hasCallTarget }) => !hasCallTarget || credentials !== undefined,
@@ -46,7 +56,10 @@ export function parseNumberAfterPrefix(prefix: string, name: string): string | u
   return name.startsWith(prefix) && /^\d{1,20}$/.test(number) ? number : undefined
 }
 
-/** Finds the feature and the user in the name of a key or of a lamp. */
+/**
+ * Parses the name of an AstDB key or of a BLF lamp into its feature and user. Returns undefined if
+ * the name belongs to none of the given features.
+ */
 export function parseUserKey(
   features: readonly UserFeature[],
   nameKind: 'key' | 'lamp',

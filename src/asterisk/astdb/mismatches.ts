@@ -1,17 +1,22 @@
 /**
- * AstDB keys that disagree with their lamp or with the cluster. Each is checked again with
- * exponential back-off, and becomes a problem if it persists.
+ * Tracks AstDB keys that disagree with their BLF lamp or with the cluster. Each key is rechecked
+ * with exponential backoff, and is reported as a problem if the mismatch persists.
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'
 
-/** FreePBX writes a key up to 20 ms after its lamp. */
+/**
+ * Bounds of the backoff between rechecks. The minimum allows for FreePBX, which can write a key up
+ * to 20 ms after setting its lamp.
+ */
 const recheckDelayMs = { min: 25, max: 60_000 }
 const problemAfterMs = 10_000
 
 interface Mismatch {
   readonly since: number
-  /** Undefined while the mismatch is young, or if it is harmless. */
+  /**
+   * The problem to report. Undefined if the mismatch is harmless or younger than `problemAfterMs`.
+   */
   readonly problem: Problem | undefined
   readonly cancelRecheck: Cancel
 }
@@ -29,11 +34,14 @@ export class MismatchTracker {
     return now - (this.#mismatchesByKey.get(key)?.since ?? now)
   }
 
-  /** A check has found a mismatch. Without a problem, it is harmless. */
+  /**
+   * Records that a check found a mismatch for `key`, and schedules `recheck`. Pass no `problem` for
+   * a harmless mismatch, which is rechecked but never reported.
+   */
   record(key: string, problem: Problem | undefined, recheck: () => void): void {
     const ageMs = this.ageMs(key)
     const isPersistent = ageMs >= problemAfterMs
-    // One check falls on the moment at which the mismatch becomes a problem.
+    // Cap the delay so that a recheck happens just when the mismatch is old enough to report.
     const maxMs = isPersistent ? recheckDelayMs.max : problemAfterMs - ageMs
     const delayMs = Math.max(Math.min(ageMs, maxMs), recheckDelayMs.min)
 

@@ -1,6 +1,7 @@
 /**
- * Makes FreePBX route calls by a shared day/night switch. The cluster shares the lamp of the
- * switch, and the AstDB key follows it. The key is only written, and never read.
+ * Makes FreePBX route calls according to a day/night switch that all servers share. The cluster
+ * replicates the switch's BLF lamp, and this module writes the matching mode to AstDB. The node
+ * never reads the AstDB key back.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -19,13 +20,16 @@ export interface NightModeOptions {
 }
 
 export class NightMode {
-  /** `DAY` or `NIGHT`, by the number of the switch. */
+  /** The mode that each switch should have, `DAY` or `NIGHT`, by switch number. */
   readonly #desiredModes = new Map<string, string>()
   #hasWarned = false
 
   constructor(private readonly options: NightModeOptions) {}
 
-  /** Takes the cluster state of a shared switch. Ignores all but day/night switches. */
+  /**
+   * Updates the AstDB key of a day/night switch to match the cluster-wide state of its lamp.
+   * Devices that are not day/night switches are ignored.
+   */
   followLamp(device: string, state: DeviceState): void {
     const number = parseNumberAfterPrefix(nightSwitch.lampPrefix, device)
     if (number === undefined) return
@@ -40,12 +44,15 @@ export class NightMode {
     }
   }
 
-  /** Repairs keys that were changed without their lamp. */
+  /** Writes the mode of every switch again, to repair keys that were changed without their lamp. */
   rewriteAll(): void {
     for (const number of this.#desiredModes.keys()) this.#enqueueWrite(number)
   }
 
-  /** A switch does not wait for the keys of users, which each time out without their dialplan. */
+  /**
+   * Queues an urgent write of a switch's mode. It must overtake the requests for user keys, because
+   * each of those blocks the queue until it times out if its dialplan is missing.
+   */
   #enqueueWrite(number: string): void {
     this.options.queue.add({
       key: switchKeyOf(number),
@@ -71,12 +78,16 @@ export class NightMode {
     return { cancel }
   }
 
-  /** A plain Asterisk has no dialplan for day/night switches, and needs none. */
+  /**
+   * Handles Asterisk's refusal to write a switch, which means that the dialplan is missing. On
+   * FreePBX this is a problem, and the write is retried. A plain Asterisk does not need that
+   * dialplan, so it only gets a single warning.
+   */
   #onRefused(number: string): void {
     const { settings, mismatches, log } = this.options
     const symptom = 'on this server do not follow the shared day/night switch'
     const setupCommand = '"lampfield asterisk setup"'
-    // Only the setup for FreePBX makes these lamps local.
+    // Recognise FreePBX by its settings: only the FreePBX setup marks these lamps as local.
     const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true
 
     if (isFreepbx) {

@@ -1,6 +1,6 @@
 /**
- * Finds keys that have changed without their lamp. It reads many users with one message, because
- * Asterisk logs each step of a dialplan.
+ * Polls AstDB to find keys that changed while their BLF lamp stayed the same. Users are read in
+ * batches, because Asterisk logs every dialplan step that a message runs.
  */
 import type { Cancel } from '../../cluster/environment.ts'
 import { featureKeyOf } from '../../model/user-features.ts'
@@ -8,14 +8,17 @@ import type { DialplanClient } from './dialplan-client.ts'
 import { maxUsersPerRead } from './dialplan.ts'
 import { dialplanFeaturesOf } from './keys.ts'
 
-/** Each poll reads this many of the keys that are read in rotation. */
+/** Number of keys that one poll reads from the round-robin rotation over all known keys. */
 const rotatedKeysPerPoll = 20
 
-/** The value is undefined if the dialplan has not replied, as that of release 0.5 does not. */
+/**
+ * Receives the polled value of a key. The value is undefined if the dialplan did not reply, for
+ * example because it was installed by release 0.5, which has no `read` extension.
+ */
 type ValueHandler = (key: string, value: string | undefined) => void
 
 interface Batch {
-  /** In the order of the reply. */
+  /** The AstDB keys being read, in the order in which the reply lists their values. */
   readonly keys: readonly string[]
   readonly onValue: ValueHandler
   readonly cancel: Cancel
@@ -27,14 +30,17 @@ export class Poller {
 
   constructor(readonly dialplan: DialplanClient) {}
 
-  /** Advances the rotation over these keys, and returns those whose turn it is. */
+  /** Returns the next few keys in round-robin order, and advances the rotation past them. */
   advanceRotation(keys: readonly string[]): Set<string> {
     const start = this.#rotationIndex < keys.length ? this.#rotationIndex : 0
     this.#rotationIndex = start + rotatedKeysPerPoll
     return new Set(keys.slice(start, this.#rotationIndex))
   }
 
-  /** Reads all keys of these users. Earlier reads without a reply are given up. */
+  /**
+   * Reads all feature keys of the given users. Earlier reads that are still waiting for a reply are
+   * abandoned, and report their values as undefined.
+   */
   read(users: readonly string[], onValue: ValueHandler): void {
     for (const batch of this.#pendingBatches) this.#finishBatch(batch, [])
 

@@ -1,8 +1,9 @@
 /**
- * Runs one AstDB request at a time, because the dialplan can run messages in another order than
- * they were sent. Each key is queued at most once, and nothing is sent unless the link is in step.
+ * Serialises AstDB requests, because Asterisk may run the dialplan for concurrent messages out of
+ * order. Each key is queued at most once, and requests are sent only while the link is `in step`
+ * (fully synchronised).
  *
- *     idle ── a request is queued ──► busy ── it is done, or times out and is queued again ──► idle
+ *     idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Link } from '../link/link.ts'
@@ -11,9 +12,12 @@ const requestTimeoutMs = 5000
 
 export interface AstDbRequest {
   readonly key: string
-  /** An urgent request overtakes the others. */
+  /** Whether the request is sent ahead of all non-urgent requests. */
   readonly isUrgent: boolean
-  /** Sends the request with the values of this moment. Returns undefined if it is obsolete. */
+  /**
+   * Builds the request from the current values and sends it. Returns undefined if the request is no
+   * longer needed, and otherwise calls `done` when it has completed.
+   */
   send(done: () => void): RequestAttempt | undefined
 }
 
@@ -45,7 +49,7 @@ export class RequestQueue {
     this.resume()
   }
 
-  /** Sends the next request, if it can. */
+  /** Sends the next queued request, provided that none is in flight and the link is in step. */
   resume(): void {
     while (this.#state.kind === 'idle' && this.link.isInStep) {
       const queued = [...this.#queued.values()]

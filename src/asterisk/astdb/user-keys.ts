@@ -1,10 +1,11 @@
 /**
- * Reconciles the AstDB keys of user features with the channel `shared_db`. Asterisk does not report
- * keys, so the node checks one when its lamp, a poll or the cluster suggests a difference. A check
- * is a compare-and-set that returns the value, and so never overwrites a change unseen.
+ * Reconciles the AstDB keys of user features (do not disturb, call forwarding) with the `shared_db`
+ * channel. Asterisk does not report changes to AstDB, so the node checks a key whenever its BLF
+ * lamp, a poll or the cluster suggests a difference. A check is a compare-and-set that returns the
+ * resulting value, so it never overwrites a change that the node has not seen.
  *
- * Lamp and key change in either order, and each can change alone. The key wins, since calls follow
- * it.
+ * A lamp and its key can change in either order, and either can change without the other. When they
+ * disagree the key wins, because the key decides how calls are routed.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import { isCallTargetKey, type UserFeature } from '../../model/user-features.ts'
@@ -21,24 +22,31 @@ import type { MismatchTracker } from './mismatches.ts'
 import type { Poller } from './poller.ts'
 import type { RequestAttempt, RequestQueue } from './request-queue.ts'
 
-/** A lamp that has differed from its key for this time is not half of a change, and is corrected. */
+/**
+ * How long a BLF lamp must disagree with its AstDB key before the node corrects the lamp. A shorter
+ * mismatch may just be a change in progress, since the two are written separately.
+ */
 const correctLampAfterMs = 5000
 
-/** Asterisk saves AstDB once a second. After this time, a crash cannot revert a key. */
+/**
+ * Time after which a value in AstDB is assumed to be on disk, where a crash of Asterisk cannot
+ * revert it. Asterisk flushes AstDB once a second.
+ */
 const astDbFlushDelayMs = 5000
 
 /**
- * Why a key is checked, which decides the time of a change that the check finds.
+ * The reason for checking an AstDB key. It determines the timestamp of any change that is found.
  *
- * - `lamp`: the lamp has announced a change, which happens now.
- * - `comparison`: a poll or the cluster differs. The change has happened since the previous read.
+ * - `lamp`: the key's BLF lamp announced a change, so the change happened just now.
+ * - `comparison`: a poll or the cluster disagrees with the known value, so the change happened at
+ *   some time since the previous read.
  */
 type CheckTrigger = 'lamp' | 'comparison'
 
 export interface UserKeyReconcilerOptions {
   readonly features: readonly UserFeature[]
   readonly settings: AsteriskSettings
-  /** Whether a device has the reducer `latest`. */
+  /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
   readonly isLatest: (device: string) => boolean
   readonly cluster: ClusterChannel<'shared_db'>
   readonly ledger: Ledger
@@ -53,16 +61,19 @@ export interface UserKeyReconcilerOptions {
 }
 
 export class UserKeyReconciler {
-  /** Whether the lamp of each key is on. A filter in pjsip.conf can hide a lamp. */
+  /**
+   * Whether the BLF lamp of each AstDB key is on. A key has no entry if Asterisk never reported its
+   * lamp, for example because a filter in pjsip.conf hides it.
+   */
   readonly #isLampOnByKey = new Map<string, boolean>()
-  /** The trigger of each queued check. Default: `comparison`. */
+  /** The reason for each queued check, by AstDB key. A missing entry means `comparison`. */
   readonly #checkTriggers = new Map<string, CheckTrigger>()
-  /** The wall time at which each key was last read. */
+  /** The wall-clock time at which each AstDB key was last read. */
   readonly #lastReadAtMs = new Map<string, number>()
 
   constructor(private readonly options: UserKeyReconcilerOptions) {}
 
-  // What triggers a check
+  // Events that trigger a check of an AstDB key
 
   reconcile(key: string): void {
     const { cluster, ledger, link } = this.options
@@ -85,14 +96,18 @@ export class UserKeyReconciler {
         return ledger.update(key, { syncedTime: clusterTime })
       case 'send':
       case 'await':
-        // Only the reply to a check acknowledges a write.
+        // Check the key even if the write was already sent, because only the reply to a check can
+        // acknowledge that write.
         return this.#ensureCheck(key, 'comparison')
       case 'leave':
         return
     }
   }
 
-  /** Takes the report of any device. Ignores all but the lamps of user features. */
+  /**
+   * Handles a device state report by queuing a check of the AstDB key behind that lamp. Devices
+   * that are not the BLF lamp of a user feature are ignored.
+   */
   onLampReport(device: string, { value, isLive }: Report): void {
     const { features, mismatches } = this.options
     const userKey = parseUserKey(features, 'lamp', device)
@@ -106,7 +121,10 @@ export class UserKeyReconciler {
     else if (isOn) this.#enqueueCheck(userKey, 'comparison')
   }
 
-  /** Reads each call target that is in use, and some of the other keys. */
+  /**
+   * Polls every key that currently holds a call target, plus a rotating share of all known keys. A
+   * forwarding target can change while its lamp stays on, so it is read every time.
+   */
   poll(): void {
     const { ledger, poller } = this.options
     const keys = [...new Set([...ledger.keys(), ...this.#isLampOnByKey.keys()])]
@@ -119,7 +137,10 @@ export class UserKeyReconciler {
     poller.read([...new Set(users)], (key, value) => this.#onPolled(key, value))
   }
 
-  /** A poll only triggers a check, since a write can overtake its reply. */
+  /**
+   * Handles the polled value of a key. A differing value only triggers a check and is never
+   * published directly, because a write may have overtaken the poll's reply.
+   */
   #onPolled(key: string, value: string | undefined): void {
     const { ledger, link, clock } = this.options
     const { observed } = ledger.get(key)
@@ -132,7 +153,10 @@ export class UserKeyReconciler {
     this.reconcile(key)
   }
 
-  /** AstDB can have lost its last changes. An earlier value that returns is an echo. */
+  /**
+   * Prepares for AstDB having lost its most recent writes in a crash. Each key's recent values
+   * become expected echoes, so that a reverted key is not mistaken for a new change.
+   */
   onAsteriskRestart(): void {
     const { ledger } = this.options
     this.#isLampOnByKey.clear()
@@ -142,14 +166,16 @@ export class UserKeyReconciler {
     }
   }
 
-  /** Any key can have changed, at any time since the link was last in step. */
+  /**
+   * Checks every known key, because any of them may have changed while the link was not in step.
+   */
   onCaughtUp(): void {
     const { ledger, cluster } = this.options
     this.#checkTriggers.clear()
     for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'comparison')
   }
 
-  /** A check that is already queued keeps its trigger. */
+  /** Queues a check of `key`, unless one is already queued. A queued check retains its trigger. */
   #ensureCheck(key: string, trigger: CheckTrigger): void {
     const userKey = this.#parseKey(key)
     if (userKey !== undefined && !this.options.queue.has(key)) this.#enqueueCheck(userKey, trigger)
@@ -161,7 +187,7 @@ export class UserKeyReconciler {
     this.options.queue.add({ key, isUrgent: false, send: (done) => this.#sendCheck(userKey, done) })
   }
 
-  // The check
+  // Checking a key with a compare-and-set
 
   #sendCheck(userKey: UserKey, done: () => void): RequestAttempt {
     const { ledger, dialplan, link } = this.options
@@ -169,7 +195,7 @@ export class UserKeyReconciler {
     const trigger = this.#checkTriggers.get(key) ?? 'comparison'
     this.#checkTriggers.delete(key)
 
-    // A key that was never read is read first.
+    // If the key has never been read, send equal old and new values, which makes this a pure read.
     const { observed } = ledger.get(key)
     const oldValue = observed ?? offValue
     const newValue = observed === undefined ? offValue : (this.#desiredValueOf(key) ?? observed)
@@ -183,7 +209,7 @@ export class UserKeyReconciler {
         if (!isAccepted) this.#raiseNoDialplan()
       },
       onReply: (value) => {
-        // The queue repeats a failed write after its timeout.
+        // The write failed. Do not call `done`, so that the queue retries it after its timeout.
         if (isWrite && value === oldValue) return this.#recordMismatch(key, writeFailedProblem(key))
         this.#onCheckResult(userKey, value, trigger)
         done()
@@ -208,7 +234,7 @@ export class UserKeyReconciler {
     if (value !== ledger.get(key).observed) mismatches.clear(key)
     this.#compareLamp(userKey, value)
 
-    // The lamp can have announced the change while the check was in flight.
+    // The change is also live if the lamp announced it while this check was in flight.
     const isLive = trigger === 'lamp' || this.#checkTriggers.get(key) === 'lamp'
     const notBeforeMs = this.#lastReadAtMs.get(key)
     this.#lastReadAtMs.set(key, clock.wallMs())
@@ -218,7 +244,7 @@ export class UserKeyReconciler {
   #applyReport(key: string, report: Report): void {
     const { cluster, ledger, log } = this.options
     const record = ledger.get(key)
-    // A feature that was never seen was off until its lamp announced a change.
+    // If a lamp announces a feature that was never seen before, assume that it was off until now.
     const observed = report.isLive ? (record.observed ?? offValue) : record.observed
     const verdict = classifyReport(report, { ...record, observed })
     logReport(log, key, report.value, verdict)
@@ -230,7 +256,10 @@ export class UserKeyReconciler {
     this.reconcile(key)
   }
 
-  /** Records a value, and remembers the previous ones until Asterisk has saved it. */
+  /**
+   * Records the value that was read from AstDB. The key's previous values are remembered until
+   * Asterisk has flushed the new value to disk, because a crash could bring them back.
+   */
   #recordObservedValue(key: string, value: string): void {
     const { cluster, ledger, link, clock } = this.options
     const { observed: previous = offValue, unsaved: previousUnsaved } = ledger.get(key)
@@ -257,7 +286,7 @@ export class UserKeyReconciler {
     return parseUserKey(this.options.features, 'key', key)
   }
 
-  // Mismatches
+  // Mismatches between a key and its lamp
 
   #compareLamp(userKey: UserKey, value: string): void {
     const { key } = userKey
@@ -272,7 +301,10 @@ export class UserKeyReconciler {
     )
   }
 
-  /** A lamp with the reducer `latest` belongs to the cluster, and is left to it. */
+  /**
+   * Returns whether the next check should also set the BLF lamp to match its AstDB key. A lamp that
+   * uses the `latest` reducer is never corrected here, because the cluster decides its state.
+   */
   #mustCorrectLamp({ key, lamp }: UserKey): boolean {
     const { settings, isLatest, mismatches } = this.options
     if (settings.mode !== 'bridge' || isLatest(lamp)) return false

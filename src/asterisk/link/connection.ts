@@ -1,6 +1,6 @@
 /**
- * The connection with the local Asterisk: one socket, and a link for each event package. It routes
- * the requests of Asterisk.
+ * The connection to the local Asterisk, made up of one SIP socket and one link per event package
+ * (device states and mailboxes). Routes each incoming SIP request to its handler.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import { setupRemedy, type Problem } from '../problems.ts'
@@ -54,14 +54,14 @@ export class AsteriskConnection {
     return this.#watchdog.isConnected
   }
 
-  /** The state of the link that is further behind. */
+  /** The state of whichever link, devices or mailboxes, is further from being in step. */
   get state(): LinkState {
     if (!this.isConnected) return 'absent'
     const states = Object.values(this.links).map(({ state }) => state)
     return linkStates.find((state) => states.includes(state))!
   }
 
-  /** Begins to listen. `onMessage` gets the body of each MESSAGE request. */
+  /** Opens the SIP socket. `onMessage` is called with the body of each MESSAGE request. */
   open(onMessage: (body: string) => void): Promise<void> {
     return this.socket.open({
       onActivity: () => this.#watchdog.onActivity(),
@@ -107,7 +107,11 @@ export class AsteriskConnection {
     })
   }
 
-  /** Asterisk discards a state that is refused. Each state is complete, so any tag is accepted. */
+  /**
+   * Handles a PUBLISH request from Asterisk. It avoids error responses, because Asterisk discards a
+   * state that is refused. Any SIP entity tag is accepted, since each request carries a complete
+   * state.
+   */
   #onPublish(request: SipRequest): SipReply {
     const expires = headerOf(request, 'expires') ?? String(defaultExpiresSeconds)
     this.#watchdog.onPublication(1000 * (Number(expires) || defaultExpiresSeconds))
@@ -136,7 +140,10 @@ export class AsteriskConnection {
     }
   }
 
-  /** Device states are withheld while the entity ID of Asterisk is uncertain. */
+  /**
+   * Records the entity ID found in a message from Asterisk. If device states were being withheld
+   * because that ID was still uncertain, sends them now.
+   */
   #identifySender(entity: string): void {
     const link = this.links['asterisk-devicestate']
     const wereWithheld = this.identity.isUncertain && !link.isInStep

@@ -1,4 +1,7 @@
-/** Gives a node and its Asterisk the same entity ID, or reports that they have different ones. */
+/**
+ * Makes a node adopt the entity ID of its Asterisk, or reports a conflict if the user has
+ * configured a different ID for the node.
+ */
 import type { Log } from '../../cluster/environment.ts'
 import { dockerMacAddresses } from '../../cluster/network/identity.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -8,7 +11,7 @@ import type { BridgeStore } from '../storage/store.ts'
 
 export interface EntityIdentityOptions {
   readonly node: Node
-  /** Whether the user chose the entity ID of the node. */
+  /** Whether the user configured the node's entity ID explicitly. */
   readonly isEntityFixed: boolean
   readonly store: BridgeStore
   readonly problems: ProblemTracker
@@ -16,30 +19,40 @@ export interface EntityIdentityOptions {
 }
 
 export class EntityIdentity {
-  /** The entity ID in the last report of Asterisk. */
+  /** The entity ID in Asterisk's most recent report. */
   reportedId: EntityId | undefined
-  /** Whether that differs from the ID that the user chose. Then no state is exchanged. */
+  /**
+   * Whether Asterisk's entity ID differs from the ID that the user configured for this node. No
+   * states are exchanged during a conflict.
+   */
   hasConflict = false
-  /** The entity ID that the node has without Asterisk. */
+  /** The entity ID that the node started with, before adopting Asterisk's. */
   #defaultId: EntityId = ''
-  /** Containers on other hosts can have these entity IDs too, so the node does not adopt them. */
+  /**
+   * Entity IDs that the node never adopts. They are MAC addresses assigned by Docker, which
+   * containers on other hosts can have too.
+   */
   readonly #ambiguousIds = dockerMacAddresses()
 
   constructor(private readonly options: EntityIdentityOptions) {}
 
-  /** The entity ID of Asterisk, as far as it is known. */
+  /** Asterisk's entity ID. Until Asterisk has reported it, it is assumed to equal the node's. */
   get asteriskId(): EntityId {
     return this.reportedId ?? this.options.node.entity
   }
 
-  /** In a container, Asterisk can have the entity ID of any node, and only a report shows it. */
+  /**
+   * Whether it is still unsafe to assume Asterisk's entity ID. In a container, Asterisk may have
+   * the same ID as any other node, and only its first report reveals which.
+   */
   get isUncertain(): boolean {
     return this.reportedId === undefined && this.#ambiguousIds.length > 0
   }
 
   /**
-   * The entity ID under which Asterisk gets the states of a server. If the IDs of this node and of
-   * Asterisk differ, they are swapped, because another node can have that of Asterisk.
+   * Returns the entity ID under which a server's states are sent to Asterisk. If this node and its
+   * Asterisk have different IDs, the two are swapped, because another node may be using Asterisk's
+   * ID and its states must not be mistaken for local ones.
    */
   translateForAsterisk(entity: EntityId): EntityId {
     const { node } = this.options
@@ -48,8 +61,9 @@ export class EntityIdentity {
   }
 
   /**
-   * Continues with the entity ID that the node last adopted, since Asterisk does not run on a
-   * standby. A copy of this disk on another machine has another default ID, and so finds none.
+   * Restores the entity ID that the node last adopted. A standby server depends on this, because it
+   * has no running Asterisk to learn the ID from. The adopted ID is stored under the node's default
+   * ID, so a copy of the disk on another machine does not inherit it.
    */
   async restore(): Promise<void> {
     const { node, isEntityFixed, store } = this.options
@@ -60,7 +74,10 @@ export class EntityIdentity {
     if (isValid && !isEntityFixed) await node.useEntity(adoptedId)
   }
 
-  /** A node without a fixed entity ID adopts that of the report. */
+  /**
+   * Handles the entity ID in a report from Asterisk. If it differs from the node's ID, the node
+   * adopts it, or raises a conflict if the node's ID was configured explicitly.
+   */
   onReport(entity: EntityId): void {
     const { node, isEntityFixed, store, problems, log } = this.options
     const isDifferent = entity !== node.entity && !this.#ambiguousIds.includes(entity)

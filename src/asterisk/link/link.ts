@@ -1,6 +1,7 @@
 /**
- * The link with Asterisk for one event package, as a state machine. It separates live reports from
- * old ones, and passes both to the reconcilers.
+ * State machine for the link to Asterisk, with one instance per event package (device states and
+ * mailboxes). It separates live reports from replayed old ones, and passes both to the reconcilers.
+ * A marker (see `marker.ts`) shows where the old reports end.
  *
  *     any state ── an initial PUBLISH ───────► starting ───┐
  *     absent, refused ── Asterisk responds ──► catching up ┴── the marker returns ──► in step
@@ -30,21 +31,32 @@ import {
 } from './state-message.ts'
 
 /**
+ * The state of a link to Asterisk.
+ *
  * - `absent`: Asterisk does not respond.
- * - `refused`: it responds, but does not accept this node.
- * - `starting`: it has just started, and reports what it found on its disk.
- * - `catching up`: it reports what this node has missed, and then all that it has.
- * - `in step`: it reports each value when it is set.
+ * - `refused`: Asterisk responds, but rejects this node's requests.
+ * - `starting`: Asterisk has just started, and is reporting the values it loaded from disk.
+ * - `catching up`: Asterisk is reporting what this node missed, followed by all current values.
+ * - `in step`: Asterisk reports each value at the moment it is set.
  */
 export type LinkState = (typeof linkStates)[number]
 export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
 
-/** A refused handshake is repeated after this time, since the user may load the configuration. */
+/**
+ * Delay before retrying a handshake that Asterisk refused. Retrying is worthwhile because the user
+ * may load the missing configuration at any time.
+ */
 export const handshakeRetryDelayMs = 5000
-/** When Asterisk refuses a state, it is stopping, or its configuration was removed. */
+/**
+ * Delay before reconnecting after Asterisk refused a state, which happens when Asterisk is shutting
+ * down or its Lampfield configuration was removed.
+ */
 const refusedStateRetryDelayMs = 1000
 
-/** Asterisk writes each authenticated request into its security log, so most probes are pings. */
+/**
+ * Minimum interval between authenticated probes. Asterisk writes every authenticated request to its
+ * security log, so the probes in between are unauthenticated pings.
+ */
 const authenticatedProbeIntervalMs = 60_000
 
 export interface LinkOptions extends PublicationOptions {
@@ -52,31 +64,40 @@ export interface LinkOptions extends PublicationOptions {
   readonly identity: EntityIdentity
   readonly clock: Clock
   readonly log: Log
-  /** Asterisk has accepted the handshake. */
+  /** Called when Asterisk accepts the handshake. */
   readonly onAccepted: () => void
-  /** Asterisk has refused the handshake or a marker. */
+  /** Called when Asterisk refuses the handshake or a marker. */
   readonly onRefused: (response: SipResponse) => void
 }
 
 export class Link {
   readonly publisher: StatePublisher
-  /** Whether the last marker returned, which proves that states flow both ways. */
+  /** Whether Asterisk echoed the last marker (a test state), proving that states flow both ways. */
   hasRoundTrip = false
   reportCount = 0
-  /** Empty before the start and after the stop. */
+  /** The reconcilers that receive this link's events. Empty before `start` and after `stop`. */
   #reconcilers: readonly Reconciler[] = []
   #state: LinkState = 'catching up'
-  /** Whether reports can be missing. An Asterisk that starts reports all states by itself. */
+  /**
+   * Whether the handshake must ask Asterisk for all of its states, because reports may have been
+   * missed. A freshly started Asterisk reports everything without being asked.
+   */
   #needsRefresh = true
-  /** One merged report for each key, until the link is in step. */
+  /** Reports held back until the link is in step, merged into one report per key. */
   readonly #backlog = new Map<string, Report>()
 
-  /** Carries handshakes, markers and probes, which Asterisk then handles in order. */
+  /**
+   * The SIP publication for handshakes, markers and probes. They share one publication so that
+   * Asterisk processes them in order.
+   */
   #controlPublication: Publication
   #cancelRetry: Cancel | undefined
   #lastRefreshProbeAt = Number.NEGATIVE_INFINITY
 
-  /** Tells the current markers from those that are left in Asterisk's queue. */
+  /**
+   * ID carried by the current markers, which distinguishes them from stale markers that are still
+   * in Asterisk's queue.
+   */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
   #nextMarkerCallbacks: (() => void)[] = []
@@ -94,9 +115,9 @@ export class Link {
     return this.#state === 'in step'
   }
 
-  // Transitions
+  // State transitions
 
-  /** Until this call, reports wait in the backlog. */
+  /** Attaches the reconcilers and sends the handshake. Earlier reports wait in the backlog. */
   start(reconcilers: readonly Reconciler[]): void {
     this.#reconcilers = reconcilers
     if (this.#state === 'starting') {
@@ -110,7 +131,10 @@ export class Link {
     this.#reconcilers = []
   }
 
-  /** No node has responded to this process of Asterisk before. */
+  /**
+   * Handles an initial PUBLISH as a restart of Asterisk. Such a request means that no node has
+   * responded to this Asterisk process before.
+   */
   onInitialPublish(): void {
     if (this.#state !== 'starting') {
       this.#needsRefresh = this.#state === 'catching up' || this.#state === 'refused'
@@ -122,20 +146,23 @@ export class Link {
     this.#sendHandshake()
   }
 
-  /** Requests all states, because reports may have been lost. */
+  /** Asks Asterisk to report all of its states again, because reports may have been lost. */
   catchUp(): void {
     this.#needsRefresh = true
     this.#resetToState('catching up')
     this.#sendHandshake()
   }
 
-  /** Asterisk is gone. Any response ends this state. */
+  /**
+   * Marks Asterisk as absent, and leaves one request retransmitting. Any response to that request
+   * shows that Asterisk is back, and starts a catch-up.
+   */
   disconnect(): void {
     this.#enterDownState('absent')
     this.#controlPublication.refresh(() => this.catchUp())
   }
 
-  /** Exchanges nothing more until Asterisk restarts. */
+  /** Stops exchanging states and retrying the handshake until Asterisk restarts. */
   suspend(): void {
     if (this.#state === 'refused') this.#cancelRetry?.()
     else this.#enterDownState('refused')
@@ -160,7 +187,7 @@ export class Link {
     for (const reconciler of this.#reconcilers) reconciler.onCaughtUp(keys)
   }
 
-  /** Enters a state, and cancels all that the previous one had begun. */
+  /** Enters a new state, and cancels every request, timer and marker of the previous state. */
   #resetToState(state: LinkState): void {
     this.#setState(state)
     this.publisher.close()
@@ -178,7 +205,7 @@ export class Link {
     this.#state = state
   }
 
-  // Reports
+  // Reports from Asterisk
 
   onMessage(message: StateMessage): void {
     if (this.#state === 'absent') this.catchUp()
@@ -196,7 +223,7 @@ export class Link {
     else if (markerId === this.#markerId) this.#completeMarker('returned')
   }
 
-  /** Lets the reconcilers send all that Asterisk should have. */
+  /** Asks the reconcilers to resend every state that Asterisk should have. */
   resendAll(): void {
     for (const reconciler of this.#reconcilers) reconciler.onAsteriskReady?.()
   }
@@ -236,7 +263,10 @@ export class Link {
 
   // Handshakes and probes
 
-  /** Provokes a response. An Asterisk that has restarted with another configuration refuses it. */
+  /**
+   * Sends a request to test whether Asterisk is still responding. If Asterisk refuses it, for
+   * example after restarting with a different configuration, the link starts over with a handshake.
+   */
   probe(): void {
     if (this.#state === 'refused' || this.#controlPublication.isBusy) return
 
@@ -255,7 +285,10 @@ export class Link {
     })
   }
 
-  /** Asterisk reads nothing while it boots, so its response shows that it is ready. */
+  /**
+   * Sends the handshake, and opens the publisher once Asterisk accepts it. Asterisk drops all
+   * requests while it boots, so a response proves that it is ready for states.
+   */
   #sendHandshake(): void {
     if (this.#reconcilers.length === 0) return
 
@@ -279,18 +312,18 @@ export class Link {
     })
   }
 
-  // Markers
+  // Markers, which act as barriers in Asterisk's report queue
 
   /**
-   * Calls back when Asterisk has reported all that it has accepted so far, unless the link changes
-   * its state before.
+   * Calls `callback` once Asterisk has reported every state that it has accepted so far. The
+   * callback is dropped if the link is reset before then.
    */
   afterQueuedReports(callback: () => void): void {
     this.#nextMarkerCallbacks.push(callback)
     this.#sendMarkerIfAwaited()
   }
 
-  /** Gives up a marker that Asterisk has dropped. */
+  /** Stops waiting for the pending marker if Asterisk appears to have dropped it. */
   onTick(asterisk: { readonly isResponsive: boolean }): void {
     if (this.#pendingMarker === undefined) return
     this.#pendingMarker.onTick(asterisk)
@@ -314,12 +347,13 @@ export class Link {
     const { callbacks } = this.#pendingMarker
     this.#pendingMarker = undefined
     this.hasRoundTrip = result === 'returned'
-    // A marker that was given up can still arrive.
+    // Switch to a new ID, because a marker that was presumed lost may still arrive.
     if (result === 'lost') this.#markerId = newMarkerId()
 
     for (const callback of callbacks) callback()
 
-    // Asterisk caches the marker of mailboxes, and would report it to a node of an earlier release.
+    // Asterisk caches the mailbox marker, and would report it to a node of an older release as a
+    // real mailbox. Overwrite it with a marker that Asterisk never reports.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendMarkerIfAwaited()

@@ -1,30 +1,34 @@
 /**
- * A marker is a barrier in Asterisk's queue of reports. Asterisk does not say where its old reports
- * end, so the node publishes a state without effect under Asterisk's own entity ID. Asterisk
- * reports it like any own state, behind all earlier ones.
+ * A marker is a barrier in Asterisk's queue of outgoing reports. Asterisk does not signal where its
+ * old reports end, so the node publishes a harmless dummy state under Asterisk's entity ID.
+ * Asterisk reports it back like any local state, after all the reports that were already queued.
  */
 import { randomInt } from 'node:crypto'
 import type { Clock } from '../../cluster/environment.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 
-/** No phone watches these names, and the usual filters let them pass. */
+/**
+ * Names of the dummy device and mailbox used for markers. No phone subscribes to them, and typical
+ * filters in pjsip.conf let them through.
+ */
 const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
 
 /**
- * A filter in pjsip.conf can drop the marker. The queue is taken to be empty when Asterisk has
- * responded for this time, with few reports and no new key. The time is longer than Asterisk's
- * longest retransmission interval (timer T2 of RFC 3261).
+ * When to give up on a marker, which a filter in pjsip.conf may have dropped. Asterisk's queue is
+ * assumed to be empty once Asterisk has been responsive for `durationMs`, with at most `maxReports`
+ * reports and none for a new key. The duration exceeds Asterisk's longest retransmission interval
+ * (timer T2 of RFC 3261).
  */
 const quietPeriod = { durationMs: 6000, maxReports: 300 }
 
-/** A marker on its way through Asterisk. */
+/** A marker (barrier message) that was sent to Asterisk and has not been reported back yet. */
 export class PendingMarker {
   #quietSince: number
   #reportCount = 0
 
   constructor(
-    /** The marker returns only if this is the entity ID of Asterisk. */
+    /** The entity ID in the marker. Asterisk reports the marker back only if this is its ID. */
     readonly entity: EntityId,
     readonly callbacks: readonly (() => void)[],
     readonly clock: Clock,
@@ -54,7 +58,10 @@ export class PendingMarker {
 
 export const newMarkerId = (): number => randomInt(1, 2 ** 31)
 
-/** Asterisk does not cache the device, and the mailbox has no new messages. */
+/**
+ * Builds a marker message that lights no lamp: the device state is flagged as not cachable, and the
+ * mailbox has no new messages and carries the marker ID as its count of old ones.
+ */
 export function createMarkerMessage(event: EventPackage, id: number, eid: EntityId): StateMessage {
   if (event === 'asterisk-mwi') {
     return { type: 'mailboxstate', uniqueid: markerNames.mailbox, old: id, new: 0, eid }
@@ -63,11 +70,11 @@ export function createMarkerMessage(event: EventPackage, id: number, eid: Entity
   return { type: 'devicestate', device, state: 'NOT_INUSE', cachable: 0, eid }
 }
 
-/** A marker that Asterisk accepts and never reports. */
+/** Builds a marker that Asterisk accepts but never reports back. */
 export const createSilentMarker = (event: EventPackage): StateMessage =>
   createMarkerMessage(event, 0, unreportedEntityId)
 
-/** The ID of a marker, or undefined for any other message. */
+/** Returns the ID of a marker message, or undefined if the message is not a marker. */
 export function markerIdOf(message: StateMessage): number | undefined {
   if (message.type === 'mailboxstate' && message.uniqueid === markerNames.mailbox) {
     return message.old

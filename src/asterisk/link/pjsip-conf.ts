@@ -1,19 +1,24 @@
-/** The sections of pjsip.conf with which Asterisk and its node publish to each other. */
+/** Generates the pjsip.conf sections that let Asterisk and its node publish to each other. */
 import { isIP } from 'node:net'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'
 
-/** Asterisk repeats its last publication after this time without a change. */
+/**
+ * Lifetime of Asterisk's publications. Asterisk refreshes a publication after this long without a
+ * change.
+ */
 const expirationSeconds = 60
 
-/** What the block must respect on one server. */
+/** Server-specific options for the generated pjsip.conf sections. */
 export interface PjsipOptions {
-  /** The transport by which Asterisk publishes. Default: Asterisk chooses. */
+  /** Name of the PJSIP transport that Asterisk publishes over. By default, Asterisk picks one. */
   readonly transport?: string | undefined
-  /** False if `wizardConf` makes the endpoint. Default: true. */
+  /**
+   * Whether to include the endpoint. Pass false if `formatWizardConf` defines it. Default: true.
+   */
   readonly hasEndpoint?: boolean
 }
 
-/** The block of pjsip.conf that makes Asterisk exchange its states with this node. */
+/** Returns the pjsip.conf sections that make Asterisk exchange its states with this node. */
 export function formatPjsipConf(
   settings: AsteriskSettings,
   { transport, hasEndpoint = true }: PjsipOptions = {},
@@ -59,7 +64,8 @@ username=${escapeConfValue(credentials.username)}
 password=${escapeConfValue(credentials.password)}
 `
   const authLine = credentials === undefined ? '' : `\nauth=${name}-auth`
-  // Asterisk would look up a name only once, and a container changes its address.
+  // If the node listens on a host name, identify it by username instead of by address. Asterisk
+  // would resolve the name only once, and a container's address changes.
   const hasIpAddress = isIP(settings.sipListen.host) > 0
   const identifySection = `
 ; Of all sections that match an address, Asterisk takes the one whose name comes first.
@@ -77,8 +83,8 @@ ${hasIpAddress ? identifySection : ''}${authConf}`
 }
 
 /**
- * The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its
- * endpoints from a database.
+ * Returns the node's endpoint in the format of pjsip_wizard.conf. Asterisk reads that file even
+ * when it loads its other endpoints from a database.
  */
 export function formatWizardConf(
   settings: AsteriskSettings,
@@ -103,8 +109,9 @@ ${authConf}`
 }
 
 /**
- * Other programs on this machine can have the same address as the node, but not one that was chosen
- * for the node alone.
+ * Returns the `match` value by which Asterisk recognises the node's requests. It includes the port,
+ * because other local programs may send from the same address, unless the node has a dedicated
+ * loopback address (any but 127.0.0.1).
  */
 const identifyMatchOf = ({ sipListen }: AsteriskSettings): string =>
   sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1'

@@ -1,12 +1,15 @@
-/** The queue of states for Asterisk. The states of one key arrive in order. */
+/** Queues states and publishes them to Asterisk. States for the same key are delivered in order. */
 import { isSuccess } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'
 
-/** With this many states in the queue, a new one replaces the queued states of its key. */
+/** Queue length at which coalescing starts: a new state then replaces those queued for its key. */
 const coalesceThreshold = 500
 
-/** A publication has one request in flight. Four carry as much as Asterisk can process. */
+/**
+ * Number of SIP publications used in parallel. Each allows only one request in flight, and four are
+ * enough to saturate Asterisk.
+ */
 const concurrentPublications = 4
 
 interface QueuedState {
@@ -18,19 +21,19 @@ interface QueuedState {
 export class StatePublisher {
   /** The number of states that Asterisk has accepted. */
   deliveredCount = 0
-  /** The states of each key, oldest first. No list is empty. */
+  /** The queued states of each key, oldest first. Invariant: no list in the map is empty. */
   readonly #queues = new Map<string, QueuedState[]>()
   readonly #keysInFlight = new Set<string>()
   #publications: Publication[] = []
   #queuedCount = 0
 
-  /** The publisher closes itself before it calls `onRefused`. */
+  /** `onRefused` is called when Asterisk rejects a state, after the publisher has closed itself. */
   constructor(
     private readonly options: PublicationOptions,
     private readonly onRefused: () => void,
   ) {}
 
-  /** A closed publisher drops all states. */
+  /** Whether the publisher accepts states. While it is closed, `send` silently drops them. */
   get isOpen(): boolean {
     return this.#publications.length > 0
   }
@@ -40,7 +43,7 @@ export class StatePublisher {
     return this.#queuedCount + this.#keysInFlight.size
   }
 
-  /** Begins with new publications and an empty queue. */
+  /** Opens the publisher with fresh SIP publications, discarding any queued states. */
   open(): void {
     this.close()
     this.#publications = Array.from(
@@ -57,7 +60,10 @@ export class StatePublisher {
     this.#queuedCount = 0
   }
 
-  /** Calls `onDelivered` when Asterisk accepts the state, unless a newer one of the key waits. */
+  /**
+   * Queues a state for Asterisk. `onDelivered` is called when Asterisk accepts the state, unless a
+   * newer state for the same key has been queued by then.
+   */
   send(key: string, message: StateMessage, onDelivered?: () => void): void {
     if (!this.isOpen) return
 
@@ -98,7 +104,10 @@ export class StatePublisher {
     })
   }
 
-  /** Serves the keys round-robin, so that a busy key does not delay the others. */
+  /**
+   * Removes and returns the next state whose key has no request in flight. Keys are served
+   * round-robin, so that a busy key does not delay the others.
+   */
   #dequeue(): QueuedState | undefined {
     for (const [key, queue] of this.#queues) {
       if (this.#keysInFlight.has(key)) continue

@@ -1,17 +1,17 @@
-/** The JSON bodies in which Asterisk publishes device states and mailboxes. */
+/** Types and a parser for the JSON bodies in which Asterisk publishes device and mailbox states. */
 import { isDeviceState, type DeviceState } from '../../model/device-state.ts'
 import { parseEntityId, type EntityId } from '../../model/entity-id.ts'
 import { invalidArgument } from '../../model/error.ts'
 import { maxMessageCount } from '../../model/mailbox.ts'
 
-/** The event packages of Asterisk's module res_pjsip_publish_asterisk. */
+/** The SIP event packages of Asterisk's res_pjsip_publish_asterisk module. */
 export type EventPackage = 'asterisk-devicestate' | 'asterisk-mwi'
 export const eventPackages: readonly EventPackage[] = ['asterisk-devicestate', 'asterisk-mwi']
 
-/** The JSON in the body of a publication, with Asterisk's names. */
+/** The JSON body of a PUBLISH request. The field names are defined by Asterisk. */
 export type StateMessage = RefreshMessage | ValueMessage
 
-/** Requests all states of the event package. */
+/** Asks the receiver to publish all of its states for the event package again. */
 interface RefreshMessage {
   readonly type: 'refresh'
   readonly eid: EntityId
@@ -22,7 +22,7 @@ export type ValueMessage =
       readonly type: 'devicestate'
       readonly device: string
       readonly state: DeviceState
-      /** 0: the state is an event that Asterisk itself does not cache. */
+      /** 1 if Asterisk caches the state, or 0 if it treats the state as a one-off event. */
       readonly cachable: 0 | 1
       readonly eid: EntityId
     }
@@ -35,8 +35,8 @@ export type ValueMessage =
     }
 
 /**
- * Reads a body that Asterisk sent. Throws an `invalid-argument` error that says what is wrong with
- * it.
+ * Parses the body of a PUBLISH request from Asterisk. Throws an `invalid-argument` error that
+ * describes the defect if the body is malformed.
  */
 export function parseStateMessage(text: string): StateMessage {
   const fields = parseObject(text)
@@ -61,7 +61,7 @@ export function parseStateMessage(text: string): StateMessage {
   return {
     type,
     device: requireString(fields, 'device'),
-    // As Asterisk reads a state that it does not know.
+    // Treat an unrecognised state as UNKNOWN, as Asterisk itself does.
     state: isDeviceState(state) ? state : 'UNKNOWN',
     cachable: fields['cachable'] === 1 ? 1 : 0,
     eid,
@@ -84,23 +84,26 @@ function requireString(fields: Readonly<Record<string, unknown>>, name: string):
   throw invalidArgument(`Asterisk published a message without "${name}"`)
 }
 
-/** Asterisk accepts negative counts, which can only mean none. */
+/** Clamps a voicemail count to the valid range. Asterisk allows negative counts, which become 0. */
 const parseMessageCount = (value: unknown): number =>
   Number.isInteger(value) ? Math.min(Math.max(value as number, 0), maxMessageCount) : 0
 
 /**
- * Asterisk does not report what it receives under this entity ID. No network interface has an
- * address with this first byte.
+ * An entity ID for states that Asterisk should accept without reporting them back. It can never be
+ * Asterisk's ID, because no network interface has a MAC address that starts with 03.
  */
 export const unreportedEntityId: EntityId = '03:00:00:00:00:00'
 
-/** A device and its state, or a mailbox and its counts as `new/old`. */
+/** Returns a message's device and state, or its mailbox and counts in the form `new/old`. */
 export function keyAndValueOf(message: ValueMessage): { key: string; value: string } {
   return message.type === 'mailboxstate'
     ? { key: message.uniqueid, value: `${message.new}/${message.old}` }
     : { key: message.device, value: message.state }
 }
 
-/** Whether a state is only an event. Asterisk wrongly says so of analogue phones too. */
+/**
+ * Returns whether a device state is a one-off event that should not be replicated. Analogue (DAHDI)
+ * phones are exempt, because Asterisk wrongly flags their states as not cachable.
+ */
 export const isTransient = (message: ValueMessage): boolean =>
   message.type === 'devicestate' && message.cachable === 0 && !/^DAHDI\/\d+$/i.test(message.device)

@@ -1,4 +1,4 @@
-/** Detects whether the local Asterisk runs, and puts the node on standby while it does not. */
+/** Failure detector for the local Asterisk. Puts the node on standby while Asterisk is down. */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { ProblemTracker } from '../problems.ts'
@@ -8,21 +8,24 @@ import type { EntityIdentity } from './entity-identity.ts'
 import { handshakeRetryDelayMs, type Link } from './link.ts'
 import { eventPackages, type EventPackage } from './state-message.ts'
 
-/** After this silence, Asterisk is probed. */
+/** How long Asterisk may be silent before the node sends it a probe. */
 const probeAfterSilenceMs = 1000
-/** After this silence Asterisk is gone, if its port is closed. */
+/** How long Asterisk may be silent before it is declared down, if its UDP port is closed. */
 const closedPortTimeoutMs = 3000
 /**
- * After this silence Asterisk is gone, even if its port is open. An overloaded Asterisk ignores
- * everything for seconds, and its calls go on.
+ * How long Asterisk may be silent before it is declared down even though its port is open. The
+ * timeout is long because an overloaded Asterisk ignores SIP for seconds while its calls continue.
  */
 const hungTimeoutMs = 30_000
 const tickIntervalMs = 500
-/** After a longer pause between two ticks this process was stalled, so silence is no evidence. */
+/**
+ * A gap between two ticks longer than this means that this process was stalled. Silence during such
+ * a gap says nothing about Asterisk.
+ */
 const stallThresholdMs = 2000
 /**
- * Asterisk repeats each publication within its lifetime. After this many lifetimes without one it has
- * lost them, and is asked again.
+ * Asterisk refreshes each publication once per lifetime. After this many lifetimes without a
+ * PUBLISH, the node assumes that Asterisk has lost its publications, and requests all states again.
  */
 const maxMissedLifetimes = 2.5
 
@@ -42,7 +45,7 @@ export class Watchdog {
   #lastSeenAt = 0
   #publicationDueAt = Number.POSITIVE_INFINITY
   #lastTickAt = 0
-  /** Undefined while the watchdog is stopped. */
+  /** Cancels the tick timer. Undefined while the watchdog is stopped. */
   #cancelTicks: Cancel | undefined
 
   constructor(private readonly options: WatchdogOptions) {
@@ -65,7 +68,7 @@ export class Watchdog {
     this.#cancelTicks = undefined
   }
 
-  /** Asterisk has sent a request or a response. */
+  /** Records that a SIP request or response arrived from Asterisk, which proves that it is up. */
   onActivity(): void {
     const { node, problems, clock, log } = this.options
     this.#lastSeenAt = clock.now()
@@ -77,7 +80,7 @@ export class Watchdog {
     log.info(`asterisk: connected to Asterisk at ${this.#address}`)
   }
 
-  /** Asterisk has published a state, which it will repeat within this time. */
+  /** Records a PUBLISH from Asterisk, which is due to send the next one within `lifetimeMs`. */
   onPublication(lifetimeMs: number): void {
     this.#publicationDueAt = this.options.clock.now() + maxMissedLifetimes * lifetimeMs
   }
@@ -93,7 +96,8 @@ export class Watchdog {
     this.#lastTickAt = now
     if (wasStalled) this.#lastSeenAt = now
 
-    // Asterisk gives up a report that gets no response for about `hungMs`.
+    // Reports may be missing if a PUBLISH is overdue, or if this process stalled for longer than
+    // `hungTimeoutMs`, which is about how long Asterisk retransmits a report before dropping it.
     const mayHaveLostReports = now > this.#publicationDueAt || sinceLastTickMs > hungTimeoutMs
     if (this.isConnected && mayHaveLostReports) {
       this.#publicationDueAt = Number.POSITIVE_INFINITY
@@ -120,7 +124,10 @@ export class Watchdog {
     })
   }
 
-  /** A refused link sends no probes, because an Asterisk without the configuration logs each. */
+  /**
+   * Probes Asterisk over the first link that it has not refused. Refused links are skipped, because
+   * an Asterisk that lacks the Lampfield configuration would log every probe.
+   */
   #probe(): void {
     if (this.options.socket.hasPendingRequests) return
     this.#links.find(({ state }) => state !== 'refused')?.probe()
@@ -133,7 +140,7 @@ export class Watchdog {
     if (silentMs < timeoutMs) return
 
     const lastSeenAt = this.#lastSeenAt
-    // A suspended link sends no probes, so its silence means nothing.
+    // During an entity ID conflict the links send no probes, so silence does not indicate a hang.
     const isHung = silentMs >= hungTimeoutMs && !identity.hasConflict
     const isGone = this.#asteriskState === 'unknown' || isHung || (await socket.isPeerPortClosed())
 
@@ -146,7 +153,8 @@ export class Watchdog {
 
   #disconnect(): void {
     const { node, socket, problems } = this.options
-    // After a reboot the node runs long before Asterisk does.
+    // If Asterisk has never responded, hold back the alarm: after a reboot, the node is up long
+    // before Asterisk.
     const severity = this.#asteriskState === 'unknown' ? 'pending' : 'alarm'
     this.#asteriskState = 'gone'
     this.#publicationDueAt = Number.POSITIVE_INFINITY
@@ -158,7 +166,8 @@ export class Watchdog {
       message: `Asterisk does not answer at ${this.#address}.`,
     })
 
-    // An Asterisk with another port publishes from it again when it starts.
+    // Fall back to the configured port. If Asterisk uses a different one, the node learns it again
+    // from the first PUBLISH after Asterisk starts.
     socket.resetPeer()
     for (const link of this.#links) link.disconnect()
   }

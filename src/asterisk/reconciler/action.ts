@@ -1,36 +1,41 @@
 /**
- * What the bridge does to reconcile one key, as a pure function. `src/asterisk/README.md` has the
- * rules as a table, whose rows are cited here.
+ * A pure function that decides what the bridge must do to reconcile one key. The row numbers refer
+ * to the table "What to send" in `src/asterisk/README.md`.
  */
 
 export interface ActionInputs<Value extends string> {
-  /** The value that Asterisk should have. Undefined if the cluster has none. */
+  /** The value that Asterisk should have, or undefined if the cluster has no value for the key. */
   readonly desired: Value | undefined
-  /** The value that Asterisk has. Undefined if that is not known. */
+  /** The value that Asterisk currently has, or undefined if it is not known. */
   readonly observed: Value | undefined
-  /** The values that are on their way to Asterisk, the newest last. */
+  /** Values that were sent to Asterisk and are not acknowledged yet, oldest first. */
   readonly unacknowledged: readonly Value[]
-  /** Whether the node has had time to find the other servers. */
+  /** Whether the node has joined the cluster, or has waited long enough for the other servers. */
   readonly hasJoined: boolean
-  /** Whether the observed value may become the first one of the cluster. */
+  /** Whether Asterisk's value may be published as the cluster's initial value for the key. */
   readonly canSeed?: boolean
-  /** Whether the desired value would turn off a lamp that a server not yet found may need. */
+  /**
+   * Whether sending the desired value would turn off a lamp, which a server that has not been
+   * discovered yet may still need to be on.
+   */
   readonly clearsLamp?: boolean
 }
 
 export type Action<Value extends string> =
-  /** Publish the observed value with `seedTime`. */
+  /** Publish Asterisk's value as the cluster's initial value, with the timestamp `seedTime`. */
   | { readonly kind: 'seed'; readonly value: Value }
-  /** Leave Asterisk as it is. */
+  /** Do nothing, and leave Asterisk's value unchanged. */
   | { readonly kind: 'leave' }
-  /** Asterisk has the desired value, so its next change is newer than the cluster's entry. */
+  /**
+   * Record that Asterisk has the desired value, so any later change is newer than the cluster's.
+   */
   | { readonly kind: 'confirm' }
-  /** The desired value is on its way, and must be acknowledged. */
+  /** Wait for Asterisk to acknowledge the desired value, which has already been sent. */
   | { readonly kind: 'await' }
-  /** Send the desired value. */
+  /** Send the desired value to Asterisk. */
   | { readonly kind: 'send'; readonly value: Value }
 
-/** A value of unknown age is published with this time, so that any change replaces it. */
+/** Timestamp for publishing a value of unknown age. It is 0, so that any real change wins. */
 export const seedTime = 0
 
 export function decideAction<Value extends string>(inputs: ActionInputs<Value>): Action<Value> {
@@ -38,17 +43,17 @@ export function decideAction<Value extends string>(inputs: ActionInputs<Value>):
   const { canSeed = false, clearsLamp = false } = inputs
 
   if (desired === undefined) {
-    // Row 1
+    // Row 1: the cluster has no value even after joining, so Asterisk's value becomes the first.
     if (observed !== undefined && canSeed && hasJoined) return { kind: 'seed', value: observed }
-    // Row 2
+    // Row 2: the cluster has no value, so there is nothing to send.
     return { kind: 'leave' }
   }
-  // Row 3
+  // Row 3: Asterisk has the desired value, and nothing in flight can overwrite it.
   if (desired === observed && unacknowledged.length === 0) return { kind: 'confirm' }
-  // Row 4
+  // Row 4: the desired value is the last one sent, so sending it again would be redundant.
   if (desired === unacknowledged.at(-1)) return { kind: 'await' }
-  // Row 5
+  // Row 5: do not turn off a lamp before the node has received the other servers' values.
   if (clearsLamp && !hasJoined) return { kind: 'leave' }
-  // Row 6
+  // Row 6: Asterisk has a different value, or is about to get one.
   return { kind: 'send', value: desired }
 }

@@ -1,6 +1,7 @@
 /**
- * One channel of the node: the source of desired values, and the target of changes. A channel that
- * the node does not publish or subscribe to reads as empty.
+ * A reconciler's view of one channel of the node, from which it reads desired values and to which
+ * it publishes Asterisk's changes. Reads return nothing, instead of throwing, if the node does not
+ * publish or subscribe to the channel.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node, SetOptions } from '../../cluster/node.ts'
@@ -10,14 +11,17 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 export interface ChannelWatcher<Value> {
-  /** The entry of one server has changed. Without a value, it was withdrawn. */
+  /** Called when one server's entry for a key changes. `value` is undefined if it was withdrawn. */
   onEntry(key: string, entity: EntityId, value: Value | undefined): void
-  /** The cluster state of a key has changed. */
+  /** Called when the combined, cluster-wide value of a key changes. */
   onChange(key: string, before: Value | undefined): void
 }
 
 export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInValues[Name]> {
-  /** Whether the node has had time to find the other servers, so that no entry is missing. */
+  /**
+   * Whether the node has joined the cluster, or has waited long enough for the other servers. Until
+   * then, their entries may be missing.
+   */
   hasJoined = false
   readonly #abortController = new AbortController()
   #roles: readonly ChannelRole[] | undefined
@@ -32,7 +36,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return this.#abortController.signal.aborted
   }
 
-  /** Calls the watcher until the channel is closed. */
+  /** Forwards this channel's events to `watcher` until `close` is called. */
   watch(watcher: ChannelWatcher<Value>): void {
     const { signal } = this.#abortController
     this.node.addEventListener(
@@ -55,13 +59,13 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     this.#abortController.abort()
   }
 
-  /** The cluster state of a key. */
+  /** Returns the combined, cluster-wide value of a key. */
   get(key: string): Value | undefined {
     if (!this.#hasRole('subscribe')) return undefined
     return this.node.get(this.name, key) as Value | undefined
   }
 
-  /** What this node publishes for a key. */
+  /** Returns the value that this node publishes for a key. */
   ownValue(key: string): Value | undefined {
     if (!this.#hasRole('publish')) return undefined
     return this.node.own(this.name, key) as Value | undefined
@@ -77,27 +81,31 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return this.node.entries(this.name) as Iterable<EntryView<Value>>
   }
 
-  /** The time of the newest entry of a key. */
+  /** Returns the timestamp of the newest entry that any server has for a key. */
   newestTimeOf(key: string): number | undefined {
     if (!this.#hasRole('subscribe')) return undefined
     const times = this.node.explain(this.name, key).entries.map(({ time }) => time)
     return times.length === 0 ? undefined : Math.max(...times)
   }
 
-  /** The time of the value or the tombstone that decides a lasting key. */
+  /**
+   * Returns the timestamp of the winning value or tombstone of a lasting key (a key whose value
+   * outlives the server that wrote it).
+   */
   timeOfWinner(key: string): number | undefined {
     return this.#hasRole('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
   }
 
-  /** Whether a lasting key was unset, and not merely never set. */
+  /** Returns whether a key has a tombstone: it was explicitly unset, as opposed to never set. */
   hasTombstone(key: string): boolean {
     if (!this.#hasRole('subscribe') || this.get(key) !== undefined) return false
     return this.node.explain(this.name, key).setBy !== undefined
   }
 
   /**
-   * Publishes a value, or withdraws it with undefined. A backdated value does not replace the entry
-   * of this node if the key has a later one.
+   * Publishes a value, or withdraws this node's entry if `value` is undefined. A write backdated
+   * with `options.time` is skipped if this node already has an entry and any entry for the key is
+   * newer.
    */
   publish(key: string, value: Value | undefined, options: SetOptions = {}): void {
     if (options.time !== undefined && this.#isOutdated(key, options.time)) return
@@ -108,7 +116,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
         : this.node.set(this.name, key, value as ValueOf<Name>, options)
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
-      // The node itself has alarms for a full cluster and a full disk.
+      // A debug line is enough, because the node raises alarms for a full cluster or a full disk.
       this.log.debug(`asterisk: cannot publish ${key}: ${error.message}`)
     })
   }

@@ -1,22 +1,30 @@
-/** What a node knows of each key in its Asterisk. It survives a restart of the node. */
+/**
+ * The ledger records what the node knows about each key in its Asterisk: the last reported value,
+ * and the values that were sent but not acknowledged. A journal persists it across node restarts.
+ */
 import type { Log } from '../../cluster/environment.ts'
 import type { Journal } from '../storage/journal.ts'
 
 export interface KeyRecord<Value extends string = string> {
-  /** The value of the last report. */
+  /** The value that Asterisk last reported for the key. */
   readonly observed?: Value | undefined
   /**
-   * Values that Asterisk can still report although no phone or program sets them, mostly because
-   * the node has sent them. The newest is last.
+   * Values that Asterisk may still report even though no phone or program has just set them,
+   * usually as echoes of what the node sent. Oldest first.
    */
   readonly unacknowledged: readonly Value[]
-  /** The recent values of an AstDB key, to which a crash of Asterisk can revert it. */
+  /** Recent values of an AstDB key, any of which may return if Asterisk crashes before flushing. */
   readonly unsaved?: readonly Value[] | undefined
-  /** The time of the cluster's newest entry when Asterisk last agreed with it. */
+  /**
+   * Timestamp of the cluster's newest entry at the last moment when Asterisk agreed with the
+   * cluster. A change that is discovered late is dated after this time.
+   */
   readonly syncedTime?: number | undefined
 }
 
-/** A record in the journal. All releases read and write these field names. */
+/**
+ * The on-disk form of a `KeyRecord`. All releases read these field names, so do not rename them.
+ */
 interface StoredRecord<Value> {
   readonly held: Value | undefined
   readonly told: readonly Value[]
@@ -34,7 +42,10 @@ export class Ledger<Value extends string = string> {
     private readonly isPersistent: (key: string) => boolean = () => true,
   ) {}
 
-  /** Reads the loaded journal. The first report of a key with a damaged record has unknown age. */
+  /**
+   * Loads the records from the journal, which must already be loaded. A damaged record is skipped,
+   * so the next report of its key is treated as a value of unknown age.
+   */
   restore(log: Log): void {
     for (const [key, json] of this.journal.entries()) {
       try {
@@ -67,7 +78,10 @@ export class Ledger<Value extends string = string> {
     else this.journal.delete(key)
   }
 
-  /** Records a value as unacknowledged. Returns the list to pass to `acknowledge`. */
+  /**
+   * Records that Asterisk may echo `value`. Returns the key's new list of unacknowledged values, to
+   * be passed to `acknowledge` later.
+   */
   expectEcho(key: string, value: Value): readonly Value[] {
     const otherValues = this.get(key).unacknowledged.filter(
       (pendingValue) => pendingValue !== value,
@@ -77,7 +91,10 @@ export class Ledger<Value extends string = string> {
     return unacknowledged
   }
 
-  /** Clears the unacknowledged values, unless they have changed since. Returns whether it did. */
+  /**
+   * Clears a key's unacknowledged values, unless the list has changed since `expectEcho` returned
+   * it as `expected`. Returns whether the values were cleared.
+   */
   acknowledge(key: string, expected: readonly Value[]): boolean {
     if (this.get(key).unacknowledged !== expected) return false
     this.update(key, { unacknowledged: [] })

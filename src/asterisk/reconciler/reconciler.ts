@@ -1,20 +1,23 @@
-/** The life cycle and the inputs that the reconcilers of devices, mailboxes and AstDB share. */
+/** The lifecycle and event interface shared by the device, mailbox and AstDB reconcilers. */
 import type { Report } from './report.ts'
 
 export interface Reconciler {
-  /** The node runs. */
+  /** Starts watching the cluster. Called once the node is running. */
   start(): void
-  /** The node has had time to find the other servers. */
+  /** Called once the node has joined the cluster, or has waited long enough for other servers. */
   onJoined(): void
   stop(): void
 
-  /** Asterisk has restarted, and has forgotten what it was sent. */
+  /** Called when Asterisk has restarted, and has therefore lost the states that it was sent. */
   onAsteriskRestart(): void
-  /** Asterisk accepts states, and may lack any of them. */
+  /** Called when Asterisk is ready to accept states and may be missing any of them. */
   onAsteriskReady?(): void
   onReport(key: string, report: Report): void
-  /** The link is in step now. Asterisk has these keys, and has echoed all that it was sent. */
+  /**
+   * Called when the link has caught up with Asterisk. `keys` lists the keys that Asterisk reported
+   * during the catch-up, and no echoes of earlier sends are outstanding.
+   */
   onCaughtUp(keys: ReadonlySet<string>): void
-  /** Asterisk is absent, or refuses this node. */
+  /** Called when Asterisk stops responding, or starts refusing this node's requests. */
   onAsteriskLost?(): void
 }

@@ -1,26 +1,30 @@
 /**
- * What a report of Asterisk means, as a pure function. Asterisk says what a value is, but never who
- * set it or when. `src/asterisk/README.md` has the rules as a table, whose rows are cited here.
+ * A pure function that classifies a report from Asterisk as a change, a repetition or an echo. This
+ * has to be inferred, because Asterisk reports a value but never who set it or when. The row
+ * numbers refer to the table "What a report means" in `src/asterisk/README.md`.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { KeyRecord } from './ledger.ts'
 
-/** The value that Asterisk has for one key. */
+/** Asterisk's report of the value that it has for one key. */
 export interface Report {
   readonly value: string
-  /** Whether Asterisk has set the value just now. Otherwise the node learns of it late. */
+  /** True if the value was set just now, and false if the node is learning of it late. */
   readonly isLive: boolean
-  /** The late reports of a key are merged into one. This is the value of the first. */
+  /** The first value reported for the key, if its late reports were merged into this one. */
   readonly first?: string
-  /** The wall time at which the key still had its old value, if a poll has found this one. */
+  /**
+   * The last wall-clock time at which a read still found the old value. Only set for AstDB keys.
+   */
   readonly notBeforeMs?: number | undefined
-  /** Asterisk has read the value from a storage that other servers change too. */
+  /** Whether Asterisk read the value from voicemail storage that other servers also modify. */
   readonly isFromSharedStorage?: boolean
 }
 
 /**
- * A change was made by a person or a program. A repetition is an old value, and an echo is one that
- * came from this node. Only a change may replace a value that another server has set.
+ * The meaning of a report, and the rule that decided it. A `change` was made by a person or a
+ * program, a `repetition` is an old value reported again, and an `echo` is a value that this node
+ * sent. Only a change may replace a value that another server has set.
  */
 export type ReportVerdict =
   | { readonly kind: 'change'; readonly rule: 'differs' | 'shared-storage' | 'missed' }
@@ -33,40 +37,43 @@ export function classifyReport(
 ): ReportVerdict {
   const { value, first, isLive, isFromSharedStorage = false } = report
 
-  // Row 1
+  // Row 1: Asterisk is reporting back a value that this node expects it to echo.
   if (unacknowledged.includes(value)) return { kind: 'echo', rule: 'unacknowledged' }
-  // Row 2
+  // Row 2: a live report of a different value is an ordinary change.
   if (isLive && value !== observed) return { kind: 'change', rule: 'differs' }
-  // Row 3
+  // Row 3: with shared storage, another server may have changed the count in between, so even a
+  // live report of the same count is a change.
   if (isLive && isFromSharedStorage) return { kind: 'change', rule: 'shared-storage' }
-  // Row 4
+  // Row 4: Asterisk repeats old values when it starts, reloads or polls.
   if (value === observed) return { kind: 'repetition', rule: 'unchanged' }
-  // Row 5
+  // Row 5: a late report of a key that was never seen could be arbitrarily old.
   if (observed === undefined && value === first) return { kind: 'repetition', rule: 'unknown-age' }
-  // Row 6
+  // Row 6: the value changed while the node was not receiving live reports.
   return { kind: 'change', rule: 'missed' }
 }
 
 /**
- * The time of a change for the cluster, or undefined for the present. A change that is discovered
- * late gets the earliest time at which it can have happened, so that it does not beat a later one:
+ * Returns the timestamp with which to publish a change, or undefined to use the current time. A
+ * change that is discovered late is backdated to the earliest time at which it could have happened,
+ * so that it cannot override a later change. For example:
  *
- * 1. 104 forwards to 102 on both servers.
- * 2. She forwards to 202 on B. The lamp stays on, so Asterisk reports nothing.
- * 3. She cancels the forwarding on A.
- * 4. B wants to write that, and finds 202. It dates 202 to its last read of 102, and step 3 wins.
+ * 1. User 104 forwards calls to 102, and servers A and B both have that value.
+ * 2. On B, the user changes the target to 202. The lamp stays on, so Asterisk reports nothing.
+ * 3. On A, the user cancels the forwarding.
+ * 4. B tries to apply the cancellation and finds 202. It backdates 202 to its last read of 102, so
+ *    the cancellation wins.
  */
 export function timeOfChange(report: Report, { syncedTime = 0 }: KeyRecord): number | undefined {
   return report.isLive ? undefined : Math.max(syncedTime + 1, report.notBeforeMs ?? 0)
 }
 
-/** A report that gets no verdict. */
+/** A report that was discarded without being classified, and the reason why. */
 interface IgnoredReport {
   readonly kind: 'ignored'
   readonly rule: 'filtered' | 'not-cachable' | 'invalid' | 'superseded'
 }
 
-/** Logs which rule has decided on a report. */
+/** Writes a debug line that shows how a report was classified, and by which rule. */
 export function logReport(
   log: Log,
   key: string,

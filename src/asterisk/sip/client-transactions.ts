@@ -1,15 +1,19 @@
 /**
- * Non-INVITE client transactions (RFC 3261, 17.1.2). A request is retransmitted until its final
- * response arrives. There is no timer F: the caller decides when Asterisk is gone, and cancels.
+ * SIP non-INVITE client transactions (RFC 3261, 17.1.2). A request is retransmitted until its final
+ * response arrives. There is no transaction timeout (timer F): the caller decides when Asterisk is
+ * down, and cancels the request.
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import { formatAddress, type Address } from '../settings.ts'
 import { formatSip, headerOf, type SipRequest, type SipResponse } from './message.ts'
 
-/** The interval before the first retransmission. */
+/** Delay before the first retransmission of a SIP request. */
 const timerT1Ms = 500
-/** All later intervals. The RFC has 4 s, but Asterisk runs on the same machine. */
+/**
+ * Delay between all later retransmissions. RFC 3261 specifies 4 s, but a shorter delay is fine
+ * because Asterisk runs on the same machine.
+ */
 const timerT2Ms = 1000
 
 interface Transaction {
@@ -19,7 +23,7 @@ interface Transaction {
 }
 
 export class ClientTransactions {
-  /** By the branch parameter of Via. */
+  /** Pending transactions, by the branch parameter of their Via header. */
   readonly #transactions = new Map<string, Transaction>()
   readonly #branchPrefix = `z9hG4bK${randomUUID()}`
   #startedCount = 0

@@ -1,4 +1,4 @@
-/** Digest authentication (RFC 7616), as far as Asterisk asks for it. */
+/** The subset of digest authentication (RFC 7616) that Asterisk requires from a SIP client. */
 import { createHash, randomUUID } from 'node:crypto'
 import type { Credentials } from '../settings.ts'
 
@@ -16,7 +16,10 @@ export interface DigestRequest {
   readonly cnonce?: string
 }
 
-/** The Authorization header for a challenge, or undefined if its scheme is not supported. */
+/**
+ * Returns the Authorization header that answers a challenge, or undefined if the challenge is
+ * incomplete or uses an unsupported scheme or algorithm.
+ */
 export function createAuthorizationHeader(
   challenge: string,
   request: DigestRequest,
@@ -51,7 +54,7 @@ export function createAuthorizationHeader(
   return `Digest ${parameters.join(', ')}`
 }
 
-/** Whether the server rejects only the nonce, and not the credentials. */
+/** Returns whether a challenge means that the nonce has expired, not that the password is wrong. */
 export const isNonceStale = (challenge: string): boolean => /stale\s*=\s*"?true/i.test(challenge)
 
 const challengeParameterOf = (challenge: string, name: string): string | undefined =>

@@ -1,6 +1,6 @@
 /**
- * UDP between hosts that are known by name, such as containers. Their addresses change, and the
- * rest of the bridge sees only the names.
+ * Adds host name resolution to UDP, for hosts such as containers whose IP addresses change. The
+ * rest of the bridge deals only with the names.
  */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
@@ -8,15 +8,19 @@ import type { Cancel, Clock } from '../../cluster/environment.ts'
 import { readInterfaceTable } from '../../cluster/network/interfaces.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
-/** A container that is replaced has another address within seconds. */
+/**
+ * Interval between DNS lookups of Asterisk's host name. It is short because a replaced container
+ * comes back with a new address within seconds.
+ */
 const lookupIntervalMs = 2000
 
 const resolveHost = async (host: string): Promise<string> =>
   isIP(host) > 0 ? host : (await lookup(host, 4)).address
 
 /**
- * The address of this host on the network of the peer. Docker resolves the own name to that on the
- * first network, which can be another one.
+ * Returns this host's address on the same subnet as `peer`, falling back to `resolvedAddress`.
+ * Docker resolves a container's name to its address on its first network, which may not be the
+ * network that it shares with the peer.
  */
 function findLocalAddressFor(peer: string, resolvedAddress: string): string {
   const interfaces = Object.values(readInterfaceTable()).flatMap((infos = []) =>
@@ -34,7 +38,10 @@ function findLocalAddressFor(peer: string, resolvedAddress: string): string {
     : (addressesOnPeerSubnet[0] ?? resolvedAddress)
 }
 
-/** `peer` is the host of Asterisk. It need not exist yet. */
+/**
+ * Wraps `udp` so that it accepts host names and follows changes of their addresses. `peer` is
+ * Asterisk's host, whose name does not have to resolve yet.
+ */
 export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
   let peerAddress = isIP(peer) > 0 ? peer : undefined
   let localAddress = ''
@@ -42,7 +49,7 @@ export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
     try {
       peerAddress = await resolveHost(peer)
     } catch (error) {
-      // While the name server fails, the last address stays.
+      // Forget the address only if the name no longer exists, not when the DNS server is failing.
       if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') peerAddress = undefined
       onError(error as Error)
     }

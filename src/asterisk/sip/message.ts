@@ -1,8 +1,8 @@
-/** Reads and writes SIP messages (RFC 3261), as far as publications need them. */
+/** Parses and formats the subset of SIP messages (RFC 3261) that the bridge needs. */
 import { randomUUID } from 'node:crypto'
 import { invalidArgument } from '../../model/error.ts'
 
-/** Names are complete and in lower case. */
+/** SIP headers in message order. Names are in lower case, with compact forms expanded. */
 export type SipHeaders = readonly (readonly [name: string, value: string])[]
 
 export interface SipRequest {
@@ -19,10 +19,13 @@ export interface SipResponse {
   readonly body: string
 }
 
-/** Asterisk's longest message about a state, with a name of 512 bytes, has some 1,500 bytes. */
+/**
+ * Size limit for an incoming SIP message. Asterisk's longest state message, with a 512-byte name,
+ * is about 1,500 bytes.
+ */
 const maxMessageBytes = 8192
 
-/** Asterisk uses the short names with `compact_headers = yes`. */
+/** Full names of the one-letter headers that Asterisk sends with `compact_headers = yes`. */
 const compactHeaderNames = new Map([
   ['c', 'content-type'],
   ['f', 'from'],
@@ -33,7 +36,7 @@ const compactHeaderNames = new Map([
   ['v', 'via'],
 ])
 
-/** Each message has these headers, and a response copies them from its request. */
+/** Headers that every SIP message must have, and that a response copies from its request. */
 const mandatoryHeaders = ['via', 'from', 'to', 'call-id', 'cseq']
 
 const reasonPhrases: Readonly<Record<number, string>> = {
@@ -53,11 +56,17 @@ export const isSuccess = ({ status }: SipResponse): boolean => status >= 200 && 
 export const challengeOf = (response: SipResponse): string | undefined =>
   response.status === 401 ? headerOf(response, 'www-authenticate') : undefined
 
-/** Whether a request begins a publication (RFC 3903, 4.2). Asterisk does so when it starts. */
+/**
+ * Returns whether a request starts a new publication (RFC 3903, 4.2), as Asterisk's first PUBLISH
+ * after startup does.
+ */
 export const isInitialPublish = (request: SipRequest): boolean =>
   request.method === 'PUBLISH' && headerOf(request, 'sip-if-match') === undefined
 
-/** Reads one datagram. Throws an `invalid-argument` error that says what is wrong with it. */
+/**
+ * Parses a datagram as a SIP request or response. Throws an `invalid-argument` error that describes
+ * the defect if the message is malformed.
+ */
 export function parseSip(data: Buffer): SipRequest | SipResponse {
   if (data.length > maxMessageBytes) {
     throw invalidArgument(
@@ -106,13 +115,16 @@ function parseHeader(line: string): readonly [string, string] {
   return [compactHeaderNames.get(name) ?? name, line.slice(colon + 1).trim()]
 }
 
-/** `start` is the request line or the status line. Content-Length is added. */
+/** Serialises a SIP message and adds Content-Length. `startLine` is the request or status line. */
 export function formatSip(startLine: string, headers: SipHeaders, body = ''): string {
   const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`).join('')
   return `${startLine}\r\n${lines}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`
 }
 
-/** The response to a request from this address, which it adds to Via (RFC 3581). */
+/**
+ * Serialises the response to a request. `host` and `port` are the request's source address, which
+ * is recorded in the Via header (RFC 3581).
+ */
 export function formatResponse(
   request: SipRequest,
   status: number,

@@ -1,6 +1,6 @@
 /**
- * One publication of event state (RFC 3903). It has one request in flight at a time, because each
- * response brings the entity tag that the next request must have.
+ * The client side of one SIP event publication (RFC 3903). Only one request can be in flight at a
+ * time, because each response carries the entity tag that the next request must present.
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
@@ -16,16 +16,16 @@ import {
 } from './message.ts'
 import type { SipSocket } from './socket.ts'
 
-/** Asterisk forgets the publication after a day. The next request then begins a new one. */
+/** Requested lifetime of a publication. If Asterisk expires it, the next state starts a new one. */
 const expiresSeconds = 86_400
 
 type ResponseHandler = (response: SipResponse) => void
 
 export interface PublicationOptions {
   readonly socket: SipSocket
-  /** The event package. */
+  /** The SIP event package, such as `asterisk-mwi`. */
   readonly event: string
-  /** Such as `sip:lampfield@127.0.0.1:5060`. */
+  /** The request URI, such as `sip:lampfield@127.0.0.1:5060`. */
   readonly uri: string
   readonly credentials?: Credentials | undefined
 }
@@ -46,19 +46,22 @@ export class Publication {
     return this.#cancelRequest !== undefined
   }
 
-  /** Publishes a state as JSON. */
+  /** Sends a PUBLISH request with `state` as its JSON body. */
   publish(state: object, onResponse: ResponseHandler): void {
     this.#sendPublish(JSON.stringify(state), onResponse)
   }
 
-  /** Succeeds if Asterisk still knows and accepts the publication. */
+  /**
+   * Sends a PUBLISH without a body, which succeeds if Asterisk still knows and accepts this
+   * publication.
+   */
   refresh(onResponse: ResponseHandler): void {
     this.#sendPublish('', onResponse)
   }
 
   /**
-   * Tests only whether Asterisk runs. A CANCEL that matches no request gets 481, and is never
-   * authenticated (RFC 3261, 9.2 and 22.1).
+   * Tests whether Asterisk is running, without authenticating. It sends a CANCEL that matches no
+   * request, which gets a 481 response and is never challenged (RFC 3261, 9.2 and 22.1).
    */
   ping(onResponse: ResponseHandler): void {
     const { uri } = this.options
@@ -88,7 +91,8 @@ export class Publication {
     this.#sendRequest(
       { method: 'PUBLISH', uri, headers: this.#createNextHeaders(), body },
       (response) => {
-        // Asterisk has restarted, or the publication has expired.
+        // Asterisk no longer knows the entity tag, because it restarted or the publication expired.
+        // Send the state again as a new publication.
         if (response.status === 412 && this.#entityTag !== undefined && body !== '') {
           this.#entityTag = undefined
           this.#callId = randomUUID()
@@ -130,7 +134,10 @@ export class Publication {
     return headers
   }
 
-  /** Returns whether the request should be repeated with the challenge of this response. */
+  /**
+   * Stores the authentication challenge in a response, if there is one, and returns whether to
+   * retry the request. Returns false if freshly computed credentials have just been rejected.
+   */
   #acceptChallenge(response: SipResponse): boolean {
     const header = challengeOf(response)
     if (header === undefined || this.options.credentials === undefined) return false

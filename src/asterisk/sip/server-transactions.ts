@@ -1,11 +1,14 @@
 /**
- * Non-INVITE server transactions (RFC 3261, 17.2.2). A retransmitted request gets the same
- * response, and has no other effect.
+ * SIP non-INVITE server transactions (RFC 3261, 17.2.2). A retransmitted request is answered with
+ * the cached response, and is not processed again.
  */
 import type { Address } from '../settings.ts'
 import { headerOf, type SipRequest } from './message.ts'
 
-/** Asterisk has two publications, with one request in flight for each, and sends some messages. */
+/**
+ * Number of completed transactions to remember. A few are enough, because Asterisk has only two
+ * publications with one request in flight each, plus occasional MESSAGE requests.
+ */
 const maxTransactions = 16
 
 export interface Datagram {
@@ -17,7 +20,7 @@ export class ServerTransactions {
   /** The last completed transaction of each Call-ID, oldest first. */
   readonly #completed = new Map<string, { readonly via: string; readonly response: Datagram }>()
 
-  /** The response that this request has already got, if it is a retransmission. */
+  /** Returns the response that was already sent for this request, if it is a retransmission. */
   cachedResponseTo(request: SipRequest): Datagram | undefined {
     const { callId, via } = transactionIdOf(request)
     const transaction = this.#completed.get(callId)

@@ -14,24 +14,25 @@ import { ServerTransactions, type Datagram } from './server-transactions.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
 /**
- * Asterisk publishes while it boots, but drops all that it receives, and retransmits only after
- * 0.5, 1, 2 and 4 s. So the response to an initial PUBLISH is repeated at this interval, until
- * Asterisk reads or its timer F fires.
+ * How often, and for how long, to resend the response to Asterisk's initial PUBLISH. Asterisk
+ * publishes while it boots but drops everything it receives, and retransmits only after 0.5, 1, 2
+ * and 4 s. Resending avoids that wait, and stops once Asterisk reads its socket or its transaction
+ * times out (timer F).
  */
 const bootRetransmission = { intervalMs: 50, timeoutMs: 32_000 }
 
 export type SipReply = Pick<SipResponse, 'status' | 'headers'>
 
 export interface SipHandler {
-  /** Asterisk has sent a request or a response. */
+  /** Called for every well-formed request or response from Asterisk. */
   onActivity(): void
-  /** Throws an `invalid-argument` error for a malformed request. */
+  /** Returns the reply to a request. Throws an `invalid-argument` error if it is malformed. */
   onRequest(request: SipRequest): SipReply
 }
 
 export interface SipSocketOptions {
   readonly listen: Address
-  /** The configured address of Asterisk. Datagrams from other hosts are dropped unread. */
+  /** The configured address of Asterisk. Datagrams from other hosts are dropped without parsing. */
   readonly peer: Address
   readonly udp: Udp
   readonly clock: Clock
@@ -39,13 +40,15 @@ export interface SipSocketOptions {
 }
 
 export class SipSocket {
-  /** The numbers of dropped datagrams: from other hosts, and unreadable ones. */
+  /**
+   * Counts of dropped datagrams: `foreign` ones came from other hosts, `malformed` were invalid.
+   */
   readonly dropped = { foreign: 0, malformed: 0 }
   readonly #clientTransactions: ClientTransactions
   readonly #serverTransactions = new ServerTransactions()
   #socket: UdpSocket | undefined
   #peer: Address
-  /** Defined while Asterisk boots. */
+  /** The responses that are being resent while Asterisk boots. Undefined at all other times. */
   #boot: { readonly responses: readonly Datagram[]; readonly cancelRepeat: Cancel } | undefined
 
   constructor(private readonly options: SipSocketOptions) {
@@ -55,7 +58,7 @@ export class SipSocket {
     )
   }
 
-  /** The address of Asterisk, with the port from which it has last published. */
+  /** Asterisk's address. The port is the source port of its last PUBLISH, if there has been one. */
   get peer(): Address {
     return this.#peer
   }
@@ -95,13 +98,13 @@ export class SipSocket {
     return this.#clientTransactions.start(request, onResponse)
   }
 
-  /** Whether nothing listens at the address of Asterisk. */
+  /** Resolves to true if nothing is listening on Asterisk's UDP port. */
   isPeerPortClosed(): Promise<boolean> {
     const { listen, udp } = this.options
     return udp.isPortClosed(listen.host, this.#peer)
   }
 
-  /** Returns to the configured port of Asterisk. */
+  /** Forgets the port learned from Asterisk's requests, and reverts to the configured port. */
   resetPeer(): void {
     this.#peer = this.options.peer
   }
@@ -112,7 +115,8 @@ export class SipSocket {
 
   #onDatagram(data: Buffer, from: Address, handler: SipHandler): void {
     const { listen, peer } = this.options
-    // An Asterisk that is bound to all addresses sends from the address that it sends to.
+    // Also accept this node's listen address as the source. When Asterisk is bound to all
+    // addresses, its local datagrams have the destination address as their source.
     if (from.host !== peer.host && from.host !== listen.host) {
       this.dropped.foreign += 1
       return
@@ -164,7 +168,10 @@ export class SipSocket {
     this.#boot = { responses, cancelRepeat }
   }
 
-  /** Asterisk has begun to read, and gets at once all that it has dropped. */
+  /**
+   * Leaves the boot phase, normally because Asterisk has started reading its socket. Immediately
+   * resends the responses and pending requests that Asterisk dropped while booting.
+   */
   #endBoot(): void {
     if (this.#boot === undefined) return
     const { responses, cancelRepeat } = this.#boot

@@ -1,16 +1,18 @@
-/** The port for UDP. Tests replace it, so that whole servers run in virtual time. */
+/** An injectable interface to UDP. Tests replace it, so that whole servers run in virtual time. */
 import { createSocket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
 import type { Address } from '../settings.ts'
 
 export interface Udp {
-  /** Rejects if the address cannot be used. */
+  /** Opens a socket bound to `address`. Rejects if the address cannot be used. */
   bind(
     address: Address,
     onDatagram: (data: Buffer, from: Address) => void,
     onError: (error: Error) => void,
   ): Promise<UdpSocket>
-  /** Whether no program receives what this host sends to the address. */
+  /**
+   * Resolves to true if no program receives datagrams sent from the local address `host` to `to`.
+   */
   isPortClosed(host: string, to: Address): Promise<boolean>
 }
 
@@ -19,13 +21,17 @@ export interface UdpSocket {
   close(): void
 }
 
-/** The kernel reports at once that a local port is closed. */
+/**
+ * How long to wait for an ICMP "port unreachable" error. The kernel reports a closed local port
+ * immediately, so a short wait is enough.
+ */
 const icmpTimeoutMs = 100
 
 export const systemUdp: Udp = {
   async bind({ host, port }, onDatagram, onError) {
     const family = isIPv6(host) ? 6 : 4
-    // Without this option Node.js looks up even an IP address, and sends later than it is told to.
+    // Bypass the default lookup. Node.js would otherwise resolve even an IP address asynchronously,
+    // which delays every send.
     const socket = createSocket({
       type: `udp${family}`,
       lookup: (name, _options, callback) => callback(null, name, family),
@@ -44,19 +50,19 @@ export const systemUdp: Udp = {
       let timer: NodeJS.Timeout | undefined
       const finish = (isClosed: boolean): void => {
         clearTimeout(timer)
-        // An ICMP error can still arrive, and does not change the result.
+        // Ignore any ICMP error that arrives after the result has been decided.
         socket.removeAllListeners('error').on('error', () => {})
         socket.close()
         resolve(isClosed)
       }
-      // Only a connected socket hears of a closed port. From loopback it cannot connect with a
-      // floating address that another server has now.
+      // Only a connected UDP socket receives ECONNREFUSED for a closed port. The other codes occur
+      // when connecting from loopback to a floating IP address that has moved to another server.
       socket.once('error', ({ code = '' }: NodeJS.ErrnoException) =>
         finish(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)),
       )
       socket.once('connect', () => {
         timer = setTimeout(() => finish(false), icmpTimeoutMs)
-        // Asterisk ignores an empty line.
+        // Probe with an empty line, which Asterisk ignores.
         socket.send('\r\n\r\n')
       })
       socket.bind(0, host, () => socket.connect(to.port, to.host))

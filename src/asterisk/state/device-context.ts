@@ -1,4 +1,4 @@
-/** What the parts of the device reconciler share: which devices they exchange, and with whom. */
+/** The dependencies, device filter and send function shared by the device reconciler's classes. */
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import type { EntityIdentity } from '../link/entity-identity.ts'
@@ -7,7 +7,10 @@ import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { AsteriskSettings } from '../settings.ts'
 import { slotKey, type DeviceSlot, type SentStates } from '../storage/sent-states.ts'
 
-/** The state that withdraws another: Asterisk asks the device itself. It would cache INVALID. */
+/**
+ * The state that is sent to withdraw an earlier one. UNKNOWN makes Asterisk query the device's
+ * driver again, whereas INVALID would be cached and used as the answer.
+ */
 export const noState = 'UNKNOWN'
 
 export interface DeviceContext {
@@ -22,16 +25,19 @@ export interface DeviceContext {
 export class DeviceFilter {
   constructor(
     readonly settings: AsteriskSettings,
-    /** Whether a device has the reducer `latest`, and so one state for all servers. */
+    /**
+     * Returns whether a device is a shared switch, such as night mode: it uses the `latest`
+     * reducer, and so has a single state for all servers.
+     */
     readonly isSharedSwitch: (device: string) => boolean,
   ) {}
 
-  /** Whether its states go from Asterisk to the cluster. */
+  /** Returns whether a device's states are published from Asterisk to the cluster. */
   allowsInbound(device: string): boolean {
     return !this.#isLocal(device) && this.settings.devicesIn?.test(device) !== false
   }
 
-  /** Whether its states go from the cluster to Asterisk. */
+  /** Returns whether a device's states are sent from the cluster to Asterisk. */
   allowsOutbound(device: string): boolean {
     const { mode, devicesOut } = this.settings
     return mode === 'bridge' && !this.#isLocal(device) && devicesOut?.test(device) !== false
@@ -39,7 +45,8 @@ export class DeviceFilter {
 
   #isLocal(device: string): boolean {
     const { name, devicesLocal } = this.settings
-    // Every Asterisk creates these devices itself: for mailboxes, and for the endpoint of the node.
+    // Never replicate the devices that every Asterisk creates for itself: the `MWI:` device of each
+    // mailbox, and the device for this node's SIP endpoint.
     if (/^mwi:/i.test(device) || device === `PJSIP/${name}`) return true
     return !this.isSharedSwitch(device) && devicesLocal?.test(device) === true
   }

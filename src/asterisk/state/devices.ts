@@ -1,7 +1,7 @@
 /**
- * The reconciler of device states. Asterisk has a state of each device for each server, and
- * combines them as the cluster does. This file routes each event to the states of this server or to
- * those of the others.
+ * The reconciler for device states. Asterisk stores one state per device and server, and combines
+ * them in the same way as the cluster. This file routes each event to `LocalDevices` for this
+ * server's states, or to `RemoteDevices` for those of other servers.
  */
 import { sleep, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -17,13 +17,13 @@ import { DeviceFilter, noState, type DeviceContext } from './device-context.ts'
 import { LocalDevices } from './local-devices.ts'
 import { RemoteDevices } from './remote-devices.ts'
 
-/** A stop looks at this interval whether Asterisk has accepted the withdrawals. */
+/** How often a stopping bridge checks whether Asterisk has accepted all withdrawals. */
 const withdrawalPollIntervalMs = 10
 
 export interface DeviceReconcilerOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /** Whether a device has the reducer `latest`. */
+  /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
   readonly isLatest: (device: string) => boolean
   readonly link: Link
   readonly identity: EntityIdentity
@@ -83,7 +83,10 @@ export class DeviceReconciler implements Reconciler {
     this.#localDevices.onJoined()
   }
 
-  /** Stops, and withdraws from Asterisk all states but those of shared switches. */
+  /**
+   * Stops reconciling and withdraws the device states that were sent to Asterisk, waiting up to
+   * `timeoutMs` for it to accept. Shared switches, such as night mode, stay as they are.
+   */
   async withdrawAll(timeoutMs: number): Promise<void> {
     const { node, sentStates, link, clock, log } = this.#context
     this.stop()
@@ -119,7 +122,8 @@ export class DeviceReconciler implements Reconciler {
   }
 
   onCaughtUp(reportedDevices: ReadonlySet<string>): void {
-    // Without any report, the entity ID of Asterisk was uncertain until now.
+    // If Asterisk reported nothing, its entity ID is still unknown, and the states of other servers
+    // may have been withheld until now. Send them.
     if (reportedDevices.size === 0) this.#remoteDevices.resync()
     this.#localDevices.onCaughtUp(reportedDevices)
   }

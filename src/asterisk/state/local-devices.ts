@@ -1,6 +1,7 @@
 /**
- * Reconciles the device states that Asterisk has under its own entity ID. Asterisk reports these,
- * also when the node has set them. The owner of a device decides in which direction its state goes.
+ * Reconciles the device states that Asterisk stores under its local entity ID. Asterisk reports
+ * these states even when this node has set them. The owner of each device (see `ownership.ts`)
+ * determines whether its state flows from Asterisk to the cluster or the other way.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -13,7 +14,10 @@ import type { DeviceStates } from '../storage/saved-states.ts'
 import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
 import { DeviceOwnership } from './ownership.ts'
 
-/** Asterisk creates such a device for each call, and leaves it idle for ever afterwards. */
+/**
+ * Matches the devices that Asterisk creates for a single call and then leaves idle forever. They
+ * are withdrawn when the call is over, so that they do not pile up.
+ */
 const perCallDevicePattern = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
 
 export interface LocalDevicesOptions extends DeviceContext {
@@ -25,7 +29,7 @@ export interface LocalDevicesOptions extends DeviceContext {
 export class LocalDevices {
   readonly #ownership: DeviceOwnership
   readonly #ledger: Ledger<DeviceState>
-  /** The devices that Asterisk has reported since the node last sent them. */
+  /** The devices that Asterisk has reported since the node last sent it a state for them. */
   readonly #reportedSinceSent = new Set<string>()
 
   constructor(private readonly options: LocalDevicesOptions) {
@@ -40,12 +44,15 @@ export class LocalDevices {
     return records.filter(({ observed }) => observed !== undefined).length
   }
 
-  /** The states that came from Asterisk. */
+  /** Returns the states that were copied from Asterisk, to be saved across a planned restart. */
   snapshot(): DeviceStates {
     return [...this.#ownership.copiedStates]
   }
 
-  /** Publishes the snapshot of a planned restart. Asterisk corrects it soon. */
+  /**
+   * Restores the ledger and republishes the states saved before a planned restart. Any stale state
+   * is corrected as soon as the link has caught up with Asterisk.
+   */
   restore(snapshot: DeviceStates): void {
     const { filter, log } = this.options
     this.#ledger.restore(log)
@@ -86,7 +93,8 @@ export class LocalDevices {
     ) {
       this.#ownership.releaseClaim(device)
       this.#ownership.copyToCluster(device, state)
-      // A state that the node has sent a moment ago can still overwrite this one.
+      // A state that this node sent a moment ago may still overwrite the newer state in Asterisk,
+      // so send the newer state after it.
       if (report.isLive && previousRecord.unacknowledged.length > 0) {
         this.#ensureState(device, state)
       }
@@ -94,7 +102,10 @@ export class LocalDevices {
     this.reconcile(device)
   }
 
-  /** Asterisk saves a `Custom:` state only if it has set it, so it can start with any old one. */
+  /**
+   * Forgets the observed states after Asterisk restarts. Asterisk persists a `Custom:` state only
+   * when it sets that state itself, so it may come back with an arbitrarily old one.
+   */
   onAsteriskRestart(): void {
     for (const device of this.#ledger.keys()) {
       this.#ownership.releaseClaim(device)
@@ -102,7 +113,10 @@ export class LocalDevices {
     }
   }
 
-  /** The devices that Asterisk has not reported do not exist any more. */
+  /**
+   * Withdraws the devices that Asterisk did not report while catching up, because they no longer
+   * exist, and then reconciles all devices.
+   */
   onCaughtUp(reportedDevices: ReadonlySet<string>): void {
     this.#reportedSinceSent.clear()
     for (const device of this.#ledger.keys()) {
@@ -116,7 +130,10 @@ export class LocalDevices {
     this.#reconcileAll()
   }
 
-  /** The states of phones end with their Asterisk. Those that programs have set stay. */
+  /**
+   * Withdraws the states that were copied from Asterisk, which are no longer valid without it.
+   * States that programs set through the node remain published.
+   */
   onAsteriskLost(): void {
     for (const device of this.#ownership.copiedStates.keys()) {
       this.#ownership.copyToCluster(device, noState)
@@ -139,17 +156,26 @@ export class LocalDevices {
     this.reconcile(device)
   }
 
-  /** A switch that no server has set can be seeded now. */
+  /**
+   * Reconciles the shared switches after joining the cluster. If no server has set a switch,
+   * Asterisk's state can now be published as its initial value.
+   */
   onJoined(): void {
     for (const device of this.#knownSwitches()) this.reconcile(device)
   }
 
-  /** The node stops and withdraws this state. Its next run must not take the echo for a change. */
+  /**
+   * Records that this node is withdrawing a device's state as it stops, so that the next
+   * incarnation does not mistake Asterisk's echo for a change.
+   */
   expectWithdrawal(device: string): void {
     this.#ledger.expectEcho(device, noState)
   }
 
-  /** Does nothing until the link is in step, because Asterisk may have a newer state. */
+  /**
+   * Brings Asterisk in line with the cluster for a shared switch or a device set by a program. Does
+   * nothing until the link is in step, because Asterisk may have a newer state to report.
+   */
   reconcile(device: string): void {
     const { link, cluster } = this.options
     if (!link.isInStep || cluster.isClosed) return
@@ -213,7 +239,10 @@ export class LocalDevices {
     })
   }
 
-  /** Asterisk need not echo a state, so a marker behind it is the acknowledgement. */
+  /**
+   * Sends a device state to Asterisk, followed by a marker (barrier message). The marker's return
+   * serves as the acknowledgement, because Asterisk does not always echo the state itself.
+   */
   #send(device: string, state: DeviceState): void {
     const { node, link } = this.options
     const expectedEchoes = this.#ledger.expectEcho(device, state)
@@ -221,7 +250,8 @@ export class LocalDevices {
 
     const onMarker = (): void => {
       if (!this.#ledger.acknowledge(device, expectedEchoes)) return
-      // An Asterisk that ignores the device would be sent its state for ever.
+      // Reconcile again only if Asterisk reported the device. If Asterisk ignores the device, this
+      // would otherwise resend its state forever.
       const wasReported = this.#reportedSinceSent.delete(device)
       if (wasReported) this.reconcile(device)
     }

@@ -1,7 +1,8 @@
 /**
- * The reconciler of mailboxes. Asterisk caches one count for each mailbox, whichever server it came
- * from, and its MWI lamp shows that. So a mailbox has two observed values: what Asterisk last
- * counted in its storage (the ledger), and what it has in its cache.
+ * The reconciler for voicemail counts. Asterisk caches one count per mailbox, whichever server it
+ * came from, and the MWI lamp shows that cached count. Each mailbox therefore has two observed
+ * values: what Asterisk last counted in its voicemail storage (recorded in the ledger), and what it
+ * has in its cache.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -22,12 +23,18 @@ import {
 import type { AsteriskSettings } from '../settings.ts'
 import { SharedStorageDetector } from './shared-storage-detector.ts'
 
-/** A report that arrives this soon after Asterisk has accepted a count can be the older one. */
+/**
+ * For this long after Asterisk accepts a count from the node, a report from Asterisk may have
+ * crossed it in transit and be the older of the two.
+ */
 const crossingWindowMs = 5000
 
 const emptyCounts = '0/0'
 
-/** The count in Asterisk's cache, and how it got there. */
+/**
+ * The counts in Asterisk's cache, and how they got there: Asterisk `reported` them, or this node
+ * `sent` them and is waiting for the response, or they were `delivered` at the given time.
+ */
 type CachedCounts =
   | { readonly kind: 'reported'; readonly value: string }
   | { readonly kind: 'sent'; readonly value: string }
@@ -46,7 +53,9 @@ export class MailboxReconciler implements Reconciler {
   readonly #cluster: ClusterChannel<'mwi'>
   readonly #ledger: Ledger
   readonly #storageDetector: SharedStorageDetector
-  /** A mailbox is missing while its cached count is uncertain. */
+  /**
+   * What Asterisk is believed to have cached for each mailbox. No entry means that it is unknown.
+   */
   readonly #asteriskCache = new Map<string, CachedCounts>()
 
   constructor(private readonly options: MailboxReconcilerOptions) {
@@ -89,13 +98,19 @@ export class MailboxReconciler implements Reconciler {
     this.#reconcileAll()
   }
 
-  /** Asterisk leaves out the mailboxes that another server reported last, so none is withdrawn. */
+  /**
+   * Reconciles all mailboxes after a catch-up. Unreported mailboxes are not withdrawn, because
+   * Asterisk omits any mailbox whose last update came from another server.
+   */
   onCaughtUp(): void {
     for (const mailbox of this.#ledger.keys()) this.#ledger.update(mailbox, { unacknowledged: [] })
     this.#reconcileAll()
   }
 
-  /** Messages outlive their server, so no mailbox is withdrawn. */
+  /**
+   * Discards delayed reports, but withdraws no mailbox: voicemail still exists while its server is
+   * down.
+   */
   onAsteriskLost(): void {
     this.#storageDetector.discardAll()
   }
@@ -124,7 +139,8 @@ export class MailboxReconciler implements Reconciler {
     const verdict = classifyReport(report, previousRecord)
     logReport(this.options.log, mailbox, value, verdict)
 
-    // If the report has crossed a count from the node, the cache can have either.
+    // If this report crossed a count sent by the node, Asterisk's cache could hold either value.
+    // Mark the cache as unknown, so that the cluster's count is sent again.
     const mayHaveCrossed = isLive
       ? this.#wasJustSent(mailbox)
       : verdict.kind === 'change' && previousRecord.syncedTime !== undefined
@@ -146,7 +162,8 @@ export class MailboxReconciler implements Reconciler {
     const counts = parseCounts(value)
 
     if (verdict.kind === 'change') {
-      // A message that waits only on this server must light the lamp, whenever it was left.
+      // New messages that exist only on this server must light the MWI lamp however old they are,
+      // so publish them with the current time even if the report is late.
       const hasLocalNewMessages =
         counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
       if (isLive || hasLocalNewMessages) {
@@ -160,13 +177,18 @@ export class MailboxReconciler implements Reconciler {
       }
     }
 
-    // The empty spool of a new server must not turn off the lamps of the others.
+    // Publish a first report with the oldest possible timestamp, so that the empty voicemail spool
+    // of a new server does not turn off MWI lamps that other servers have lit.
     if (this.#cluster.ownValue(mailbox) === undefined) {
       this.#cluster.publish(mailbox, counts, { time: seedTime })
     }
   }
 
-  /** A new or withdrawn mailbox is empty. Releases without a ledger have left only the entry. */
+  /**
+   * Returns the ledger record to compare a report against. A new or withdrawn mailbox is treated as
+   * empty. If the ledger has no count, as after upgrading from a release without a ledger, this
+   * node's published entry is used instead.
+   */
   #effectiveRecordOf(mailbox: string): KeyRecord {
     const record = this.#ledger.get(mailbox)
     if (record.observed !== undefined) {
@@ -197,7 +219,11 @@ export class MailboxReconciler implements Reconciler {
     for (const mailbox of this.#cluster.keys()) this.#reconcile(mailbox)
   }
 
-  /** `isReplaced`: the cluster has just replaced or withdrawn an earlier count. */
+  /**
+   * Sends the cluster's count for a mailbox to Asterisk if its cache differs. `isReplaced` means
+   * that the cluster has just replaced or withdrawn an earlier count, which allows turning the lamp
+   * off.
+   */
   #reconcile(mailbox: string, { isReplaced = false } = {}): void {
     const { settings, link } = this.options
     if (!link.isInStep) return
@@ -235,19 +261,23 @@ export class MailboxReconciler implements Reconciler {
     })
   }
 
-  /** Records that whatever Asterisk counts from now on is newer than the cluster's entry. */
+  /**
+   * Records the timestamp of the cluster's newest entry for a mailbox, so that any count that
+   * Asterisk reports from now on is dated after that entry.
+   */
   #markSynced(mailbox: string): void {
     const { link, settings } = this.options
     if (!link.isInStep) return
 
-    // On shared storage, the cluster's entry is also what this Asterisk would count.
+    // With shared storage, this Asterisk would count the same messages as the cluster's entry.
     const previous = this.#ledger.get(mailbox).observed
     const isShared = settings.mailboxStorage === 'shared'
     const observed = isShared ? (this.#clusterValue(mailbox) ?? previous) : previous
     if (observed === undefined) return
     this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.newestTimeOf(mailbox) })
 
-    // Asterisk's queue can still have a report of the previous count.
+    // A report of the previous count may still be in Asterisk's queue. Treat it as an echo until
+    // that queue has drained.
     if (previous === undefined || previous === observed) return
     const expectedEchoes = this.#ledger.expectEcho(mailbox, previous)
     link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expectedEchoes))

@@ -1,14 +1,17 @@
-/** Who decides the state that this server has for a device. */
+/** Tracks who controls this server's state of each device: Asterisk, a program or the cluster. */
 import type { DeviceState } from '../../model/device-state.ts'
 import type { DeviceSlot } from '../storage/sent-states.ts'
 import { noState, type DeviceContext } from './device-context.ts'
 
 /**
- * - `asterisk`: the entry of this node copies the state of Asterisk, and ends with it.
- * - `program`: a program has set or unset the entry of this node, and Asterisk must follow.
- * - `cluster`: a shared switch. Asterisk must follow the newest entry of all servers.
+ * Who controls this server's state of a device.
  *
- * Of Asterisk and a program, the last one to change the state owns it.
+ * - `asterisk`: this node's entry mirrors Asterisk's state, and is withdrawn along with it.
+ * - `program`: a program has set or unset this node's entry, and Asterisk must follow.
+ * - `cluster`: the device is a shared switch, so Asterisk must follow the newest entry of any
+ *   server.
+ *
+ * Between Asterisk and a program, whichever changed the state last owns the device.
  */
 export type DeviceOwner = 'asterisk' | 'program' | 'cluster'
 
@@ -17,7 +20,7 @@ export class DeviceOwnership {
 
   constructor(private readonly context: DeviceContext) {}
 
-  /** The entries of this node that copy a state of Asterisk. */
+  /** The device states that this node publishes as copies of Asterisk's, by device. */
   get copiedStates(): ReadonlyMap<string, DeviceState> {
     return this.#copiedStates
   }
@@ -30,7 +33,10 @@ export class DeviceOwnership {
     return isSetByProgram || sentStates.has(this.#slotOf(device)) ? 'program' : 'asterisk'
   }
 
-  /** Asterisk reports its states again after a restart, so the node does not persist them. */
+  /**
+   * Publishes a state from Asterisk as this node's entry, or withdraws the entry for `noState`. The
+   * entry is not persisted, because Asterisk reports its states again after a restart.
+   */
   copyToCluster(device: string, state: DeviceState): void {
     const { cluster } = this.context
     const value = state === noState ? undefined : state
@@ -41,7 +47,10 @@ export class DeviceOwnership {
     cluster.publish(device, value, { kept: false })
   }
 
-  /** If the entry of this node differs from the copied state, a program has taken it over. */
+  /**
+   * Handles a change to this node's entry for a device. If the entry no longer matches the state
+   * copied from Asterisk, a program has overwritten it and now owns the device.
+   */
   onOwnEntry(device: string): void {
     const { cluster, filter } = this.context
     const copiedState = this.#copiedStates.get(device)
@@ -51,7 +60,10 @@ export class DeviceOwnership {
     if (filter.allowsOutbound(device)) this.addClaim(device)
   }
 
-  /** A claim lets a program own a device without an entry, until Asterisk has dropped its state. */
+  /**
+   * Marks a device as owned by a program. The claim outlasts the program's entry, so that the node
+   * goes on to withdraw the state from Asterisk after the entry has been unset.
+   */
   addClaim(device: string): void {
     this.context.sentStates.add(this.#slotOf(device))
   }

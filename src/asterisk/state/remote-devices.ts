@@ -1,15 +1,16 @@
 /**
- * Sends the device states of other servers to Asterisk, each under the entity ID of its server.
- * Asterisk never reports these, so there is no observed value, and every state is sent.
+ * Sends the device states of other servers to Asterisk, each under its server's entity ID. Asterisk
+ * never reports these states back, so there is nothing to compare with and every state is sent.
  */
 import type { DeviceState } from '../../model/device-state.ts'
 import { slotKey, type DeviceSlot } from '../storage/sent-states.ts'
 import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
 
 /**
- * From 20.21, 22.11 and 23.5 on, a hint takes UNKNOWN for idle and does not ask the device. So the
- * phone of another server is withdrawn as INVALID, which its driver would answer too. Any state
- * that this Asterisk has for the same name outranks it.
+ * Matches phones, whose remote states are withdrawn as INVALID instead of UNKNOWN. Since Asterisk
+ * 20.21, 22.11 and 23.5, a hint shows UNKNOWN as idle without querying the device. INVALID is what
+ * the local channel driver would answer for another server's phone, and any local state of the same
+ * device outranks it.
  */
 const phonePattern = /^(PJSIP|SIP|IAX2)\//i
 
@@ -33,13 +34,16 @@ export class RemoteDevices {
     sendDeviceState(this.context, slot, state, () => sentStates.delete(slot))
   }
 
-  /** Sends all desired states, and withdraws the others. */
+  /** Sends all current device states of other servers to Asterisk, and withdraws stale ones. */
   resync(): void {
     for (const { slot, state } of this.#desiredStates()) this.send(slot, state)
     this.withdrawStale()
   }
 
-  /** Withdraws what this run or an earlier one has sent, and no live server reports now. */
+  /**
+   * Withdraws the states that this or an earlier incarnation sent to Asterisk, and that no live
+   * server publishes any more. Does nothing until the node has joined the cluster.
+   */
   withdrawStale(): void {
     const { node, cluster, sentStates } = this.context
     if (!cluster.hasJoined) return
@@ -59,8 +63,9 @@ export class RemoteDevices {
   }
 
   /**
-   * Asterisk would take a state with its own entity ID for its own. One that has caught up without
-   * any report will never show that ID.
+   * Whether remote states can be sent. They are withheld while Asterisk's entity ID is uncertain,
+   * because Asterisk would treat a state with its ID as local. Once the link is in step they are
+   * sent anyway, since an Asterisk that has reported nothing by then will never reveal its ID.
    */
   get #canSend(): boolean {
     const { link, identity } = this.context

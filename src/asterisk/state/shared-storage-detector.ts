@@ -1,12 +1,15 @@
 /**
- * Guesses what an unchanged message count means while `mailbox_storage` is `auto`. A single one
- * suggests shared storage: another server has reported a message, and it was deleted here. Several
- * at once come from `voicemail reload`.
+ * Guesses why Asterisk reported an unchanged voicemail count when `mailbox_storage` is `auto`. A
+ * report for a single mailbox suggests shared storage: another server reported a new message, which
+ * was then deleted here. Reports for several mailboxes at once come from `voicemail reload`.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import type { Report } from '../reconciler/report.ts'
 
-/** `voicemail reload` reports all mailboxes within this time. */
+/**
+ * How long to collect reports before guessing. Asterisk's `voicemail reload` command reports all
+ * mailboxes within this time.
+ */
 const reloadWindowMs = 250
 
 export class SharedStorageDetector {
@@ -14,7 +17,10 @@ export class SharedStorageDetector {
 
   constructor(readonly clock: Clock) {}
 
-  /** Delays a report, and then passes it on with `isFromSharedStorage`. */
+  /**
+   * Holds a report until the current window closes, and then passes it to `accept` with
+   * `isFromSharedStorage` set to the guess.
+   */
   delay(mailbox: string, report: Report, accept: (mailbox: string, report: Report) => void): void {
     this.#delayedReports.set(mailbox, report)
     if (this.#delayedReports.size > 1) return
@@ -23,7 +29,8 @@ export class SharedStorageDetector {
       const reports = [...this.#delayedReports]
       this.#delayedReports.clear()
 
-      // One mailbox can have several names, such as `100@default` and `100@device`.
+      // Ignore the context when counting mailboxes, because one mailbox can have several names,
+      // such as `100@default` and `100@device`.
       const distinctReports = new Set(
         reports.map(([name, { value }]) => `${name.split('@')[0]} ${value}`),
       )

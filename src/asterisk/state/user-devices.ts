@@ -1,14 +1,18 @@
 /**
- * Devices that sum up a user of FreePBX. The hint of another server knows only the number, and
- * neither the phones of the user nor her queues. So her own node publishes `User:200` for phones
- * with other names, and `Pause:200` while she pauses in a queue.
+ * Publishes synthetic devices that summarise a FreePBX user. A hint on another server knows only
+ * the user's number, not the user's phones or queues. The user's home node therefore publishes
+ * `User:200` for phones that are not named after the number, and `Pause:200` while the user is
+ * paused in a queue.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { combineDeviceStates, type DeviceState } from '../../model/device-state.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 
-/** The phones that are named after a number. `99` and the number is the web phone. */
+/**
+ * Returns the device names that FreePBX derives from a user's number. The prefix `99` denotes the
+ * user's web phone.
+ */
 export const standardDevicesOf = (number: string): string[] => [
   `PJSIP/${number}`,
   `PJSIP/99${number}`,
@@ -20,13 +24,19 @@ export const userDeviceOf = (number: string): string => `User:${number}`
 
 export const pauseDeviceOf = (number: string): string => `Pause:${number}`
 
-/** Asterisk sets this device to INUSE while a member of a queue is paused. */
+/**
+ * Matches the device that Asterisk sets to INUSE while a queue member is paused, and captures the
+ * member's number.
+ */
 const queuePausePattern = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
 
-/** The phones with other names, by the number of their user. */
+/** The phones that are not named after their user's number, by that number. */
 type UserPhones = ReadonlyMap<string, readonly string[]>
 
-/** Keeps these devices up to date while the node runs. Call it before the node starts. */
+/**
+ * Maintains the synthetic `User:` and `Pause:` devices while the node runs. Call this before
+ * starting the node.
+ */
 export function publishUserDevices(node: Node, phones: UserPhones, log: Log): void {
   const userDevices = new UserDevices(new ClusterChannel(node, 'device_state', log), phones)
   node.addEventListener('entry', ({ detail: { channel, key, entity } }) => {
@@ -36,9 +46,8 @@ export function publishUserDevices(node: Node, phones: UserPhones, log: Log): vo
 }
 
 class UserDevices {
-  /** The users of each phone. */
   readonly #usersByPhone = new Map<string, string[]>()
-  /** The pause devices of each agent, one for each queue. */
+  /** The devices that show whether a queue agent is paused, one per queue, by agent number. */
   readonly #pauseDevicesByAgent = new Map<string, Set<string>>()
 
   constructor(
@@ -62,7 +71,8 @@ class UserDevices {
         new Set(this.#pauseDevicesByAgent.get(agent)).add(device),
       )
     }
-    // Asterisk can report the phone of an agent after her pause.
+    // Also update the pause when a phone changes, because Asterisk may report an agent's phone
+    // after the agent's pause.
     this.#updatePause(agent ?? device.slice(device.indexOf('/') + 1))
   }
 
@@ -78,7 +88,8 @@ class UserDevices {
     const pauseDevices = this.#pauseDevicesByAgent.get(agent)
     if (pauseDevices === undefined) return
 
-    // A pause on a server that only has her in a queue concerns this queue alone.
+    // Only the agent's home server publishes the pause. On a server that merely lists the agent in
+    // a queue, a pause applies to that queue alone.
     const hasStandardPhone = this.#ownStatesOf(standardDevicesOf(agent)).some(
       (state) => state !== 'INVALID',
     )

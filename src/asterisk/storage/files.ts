@@ -1,16 +1,19 @@
-/** The port for the files of the bridge. Tests replace it with a disk in memory. */
+/** An injectable interface to the bridge's files. Tests replace it with an in-memory disk. */
 import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises'
 
 export interface Files {
-  /** Undefined if there is no such file. */
+  /** Resolves with the contents of a file, or with undefined if the file does not exist. */
   read(path: string): Promise<string | undefined>
   append(path: string, text: string): Promise<void>
-  /** A crash leaves the old text or the new one. */
+  /** Replaces a file atomically, so that a crash leaves either the old or the new contents. */
   replace(path: string, text: string): Promise<void>
   remove(path: string): Promise<void>
 }
 
-/** Whether the operating system has reported an error, such as ENOSPC. Any other one is a bug. */
+/**
+ * Returns whether an error came from the operating system, such as ENOSPC. Any other error from a
+ * file operation indicates a bug.
+ */
 export const isSystemError = (error: unknown): error is NodeJS.ErrnoException =>
   error instanceof Error && 'syscall' in error
 

@@ -1,27 +1,33 @@
 /**
- * A map of strings that survives a crash, as an append-only log with compaction. The file has a
- * line `+key`, `+key<tab>value` or `-key` for each change. Keys and values have no control
+ * A crash-safe map of strings, stored as an append-only log with compaction. Each change adds one
+ * line to the file: `+key`, `+key<tab>value` or `-key`. Keys and values must not contain control
  * characters.
  */
 import type { Files } from './files.ts'
 
-/** The file is compacted when it has this many lines more than twice the number of keys. */
+/**
+ * The journal file is compacted when its line count reaches twice the number of keys plus this
+ * slack, which prevents a small journal from being rewritten constantly.
+ */
 const compactionSlackLines = 10_000
 
 export interface JournalOptions {
-  /** Without a path, the map is only in memory. */
+  /** Path of the journal file. If undefined, the map exists only in memory. */
   readonly path: string | undefined
   readonly files: Files
-  /** The file is up to date. */
+  /** Called when all pending changes have been written to the file. */
   readonly onWritten: () => void
-  /** The file cannot be read or written. The map in memory stays usable. */
+  /** Called when the file cannot be read or written. The in-memory map remains usable. */
   readonly onError: (error: Error) => void
 }
 
 export class Journal {
   readonly #values = new Map<string, string>()
   readonly #pendingLines: string[] = []
-  /** After a crash or a failed write the file is `torn`, and the next write replaces it. */
+  /**
+   * Number of lines in the file, or `torn` if a crash or a failed write may have left a partial
+   * line. The next write replaces a torn file instead of appending to it.
+   */
   #lineCount: number | 'torn' = 0
   #flushing: Promise<void> | undefined
 
@@ -67,12 +73,12 @@ export class Journal {
     if (this.#values.delete(key)) this.#enqueue(`-${key}\n`)
   }
 
-  /** Writes the file if the last attempt failed. */
+  /** Rewrites the file if the last write failed or was cut short. */
   retryFailedWrite(): void {
     if (this.#lineCount === 'torn') this.#enqueue('')
   }
 
-  /** Resolves when everything is written. */
+  /** Waits for pending writes to finish. */
   async close(): Promise<void> {
     await this.#flushing
   }

@@ -1,14 +1,14 @@
 /**
- * A file that carries JSON from one run to the next, over a planned restart. Both runs work without
- * it, so no failure prevents a stop or a start.
+ * A JSON file that passes data from one process to the next across a planned restart. The data is
+ * optional, so failures are only logged and never prevent a stop or a start.
  */
 import type { Log } from '../../cluster/environment.ts'
 import { isSystemError, systemFiles, type Files } from './files.ts'
 
 export interface RestartFileOptions {
-  /** Without a path, nothing is saved. */
+  /** Path of the file. If undefined, nothing is saved. */
   readonly path: string | undefined
-  /** Begins the line that is logged for a failure. */
+  /** Returns the text that precedes the error message in the log when saving or restoring fails. */
   readonly describeFailure: (action: 'save' | 'restore') => string
   readonly log: Log
   readonly files?: Files
@@ -23,7 +23,7 @@ export class RestartFile<Content> {
     )
   }
 
-  /** Resolves with undefined if there is no file, or `parse` cannot use its content. */
+  /** Reads and parses the file. Resolves with undefined if it is missing, unreadable or invalid. */
   read<Result>(parse: (content: Content) => Result): Promise<Result | undefined> {
     return this.#runLoggingErrors('restore', async (files, path) => {
       const text = await files.read(path)
@@ -31,7 +31,7 @@ export class RestartFile<Content> {
     })
   }
 
-  /** Reads the file once. A later run must not take it for its own. */
+  /** Reads the file and deletes it, so that a later restart cannot pick up stale data. */
   consume<Result>(parse: (content: Content) => Result): Promise<Result | undefined> {
     return this.#runLoggingErrors('restore', async (files, path) => {
       const text = await files.read(path)

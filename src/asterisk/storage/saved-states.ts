@@ -1,13 +1,16 @@
 /**
- * Saves the device states of the local Asterisk across a planned restart of the node, because
- * Asterisk can take some seconds to report them again.
+ * Saves the local Asterisk's device states across a planned restart of the node, because Asterisk
+ * can take several seconds to report them again.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import type { Files } from './files.ts'
 import { RestartFile } from './restart-file.ts'
 
-/** After this time the other servers have dropped the states of a node that announced a restart. */
+/**
+ * Maximum age of saved states that are still restored. By this time, the other servers have dropped
+ * the states of a node that announced a restart.
+ */
 const maxAgeMs = 60_000
 
 export type DeviceStates = readonly (readonly [device: string, state: DeviceState])[]
@@ -30,7 +33,7 @@ export class SavedStates {
     return this.#file.save({ time: this.clock.wallMs(), devices })
   }
 
-  /** Returns the states unless they are stale, and removes the file. */
+  /** Returns the saved states, or an empty list if they are too old, and deletes the file. */
   async consume(): Promise<DeviceStates> {
     const freshStates = await this.#file.consume(({ time, devices }) =>
       this.clock.wallMs() - time > maxAgeMs ? [] : [...new Map(devices)],

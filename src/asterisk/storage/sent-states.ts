@@ -1,11 +1,13 @@
 /**
- * The device states that were sent to Asterisk and not withdrawn yet. Asterisk never expires them,
- * and cannot list them, so the node must remember them across a crash.
+ * Records which device states were sent to Asterisk and have not been withdrawn yet. Asterisk never
+ * expires these states and cannot list them, so the node must remember them across a crash.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Journal } from './journal.ts'
 
-/** Asterisk has one state of a device for each server. */
+/**
+ * Identifies one state in Asterisk's cache, which stores a separate state per device and server.
+ */
 export interface DeviceSlot {
   readonly entity: EntityId
   readonly device: string

@@ -1,4 +1,4 @@
-/** The files in which a bridge persists what it knows of its Asterisk. */
+/** The set of files in which the bridge persists what it knows about its Asterisk. */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { ProblemTracker } from '../problems.ts'
 import { isSystemError, type Files } from './files.ts'
@@ -7,7 +7,7 @@ import { SavedStates } from './saved-states.ts'
 import { SentStates } from './sent-states.ts'
 
 export interface BridgeStoreOptions {
-  /** All file names begin with this path. Without it, nothing is saved. */
+  /** Path prefix for all of the store's files. If undefined, nothing is persisted. */
   readonly path: string | undefined
   readonly files: Files
   readonly problems: ProblemTracker
@@ -18,16 +18,16 @@ export interface BridgeStoreOptions {
 export class BridgeStore {
   readonly sentStates: SentStates
   readonly savedStates: SavedStates
-  /** The ledger of the devices that a program or the cluster owns. */
+  /** Persists the last known Asterisk states of devices that a program or the cluster controls. */
   readonly deviceJournal: Journal
-  /** The ledger of the mailboxes. */
+  /** Persists the voicemail counts that Asterisk last reported. */
   readonly mailboxJournal: Journal
-  /** The ledger of the AstDB keys. */
+  /** Persists the last known values of AstDB keys. */
   readonly astDbJournal: Journal
   /** Maps the node's default entity ID to the one that it adopted from Asterisk. */
   readonly adoptedEntityIds: Journal
   readonly #journals: Journal[] = []
-  /** The suffixes of the journals whose last read or write failed. */
+  /** File name suffixes of the journals whose last read or write failed. */
   readonly #failingSuffixes = new Set<string>()
 
   constructor(private readonly options: BridgeStoreOptions) {
@@ -49,7 +49,7 @@ export class BridgeStore {
     for (const journal of this.#journals) journal.retryFailedWrite()
   }
 
-  /** Resolves when everything is written. */
+  /** Waits for the pending writes of all journals to finish. */
   async close(): Promise<void> {
     await Promise.all(this.#journals.map((journal) => journal.close()))
   }
@@ -70,7 +70,10 @@ export class BridgeStore {
     return journal
   }
 
-  /** The journals share a disk, and so one problem, which lasts until all are written again. */
+  /**
+   * Raises the `journal` problem after a failed read or write. All journals are on the same disk,
+   * so they share one problem, which is cleared once every failing journal has been written again.
+   */
   #onError(suffix: string, error: Error): void {
     const { problems, log } = this.options
     const { message, stack } = error
