@@ -1,14 +1,17 @@
-/** `on_alarm`: runs a program when an alarm begins or ends. */
+/** Implements the `on_alarm` hook, which runs a program when an alarm is raised or cleared. */
 import type { Node } from '../cluster/node.ts'
 import type { AlarmPhase } from '../cluster/runtime/monitor.ts'
 import { formatCondition, type Condition, type ConditionKind } from '../model/condition.ts'
 import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
-/** This many runs can wait: enough for every server of the largest cluster to die and return. */
+/**
+ * Maximum number of queued alarm notices, beyond which new ones are dropped. It is enough for every
+ * server of the largest cluster to die and come back.
+ */
 const maxQueuedNotices = 1000
 
-/** The arguments of the program. */
+/** The command-line arguments for one invocation of the `on_alarm` program. */
 interface AlarmNotice {
   readonly kind: ConditionKind
   readonly phase: AlarmPhase
@@ -16,9 +19,14 @@ interface AlarmNotice {
   readonly message: string
 }
 
-/** Runs one program at a time, so that the end of an alarm never overtakes its beginning. */
+/**
+ * Runs the `on_alarm` program for one notice at a time, so that an alarm is never reported as
+ * cleared before it is reported as raised.
+ */
 export class AlarmHook {
-  /** The first notice is the one whose program runs. */
+  /**
+   * Notices in order of arrival. The first is the notice that the program is currently handling.
+   */
   readonly #queue: AlarmNotice[] = []
   #settings: Settings['hooks'] | undefined
 
@@ -31,7 +39,7 @@ export class AlarmHook {
     )
   }
 
-  /** Replaces the settings. Without any, no further program is started. */
+  /** Replaces the hook settings. Pass undefined to stop starting new processes. */
   configure(settings: Settings['hooks'] | undefined): void {
     this.#settings = settings
     if (settings?.onAlarm !== undefined) this.runner.warnIfNotRunnable(settings.onAlarm)

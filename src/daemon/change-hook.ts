@@ -1,4 +1,7 @@
-/** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
+/**
+ * Implements the `on_change` hook: decides which changes of the cluster state run the user's
+ * program, and in what order.
+ */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
 import { settledOrAborted, type Log } from '../cluster/environment.ts'
@@ -9,19 +12,27 @@ import { createGlobMatcher } from '../model/name.ts'
 import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
-/** Devices whose changes can wait for a free place. Changes of further devices are dropped. */
+/**
+ * Maximum number of keys with a change waiting for the hook. Changes to further keys are dropped.
+ */
 const maxPendingChanges = 10_000
 
-/** After this time the states of the start count as complete, even if the node has not joined. */
+/**
+ * Longest wait for the node to join the cluster. After this, the initial states are considered
+ * complete even if the node has not joined.
+ */
 const joinTimeoutMs = 30_000
 
-/** States as the hook gets them, by channel and key with a space between. */
+/** States formatted as hook arguments, by an ID of the form `CHANNEL KEY`. */
 type StatesById = Map<string, string>
 
-/** The state that the hook saw last of each key. If its run was cut off, that is one of two. */
+/**
+ * The state last passed to the hook for each key. If the hook was interrupted, both its old and new
+ * state are listed, because it is unknown which one took effect.
+ */
 type ReportedStates = Map<string, readonly string[]>
 
-/** The file has a list of these. Earlier releases read only the first state. */
+/** One entry of `ReportedStates` as saved on disk. Older releases read only the first state. */
 type ReportedStatesTuple = readonly [id: string, ...states: string[]]
 
 interface PendingChange {
@@ -31,17 +42,22 @@ interface PendingChange {
 }
 
 type HookPhase =
-  /** The node collects the states of the cluster. Each one runs the hook, marked as initial. */
+  /** The node is receiving the cluster's initial states. Each runs the hook, flagged as initial. */
   | { readonly kind: 'starting' }
-  /** The same after a planned restart. No hook runs until all can be compared with the saved ones. */
+  /**
+   * The node is receiving the initial states after a planned restart. The hook does not run until
+   * they have all arrived and can be compared with the saved states.
+   */
   | { readonly kind: 'resuming'; readonly saved: ReportedStates | undefined }
   | { readonly kind: 'running' }
 
 export class ChangeHook {
   readonly #restartFile: RestartFile<readonly ReportedStatesTuple[]>
-  /** The next run of each device. Changes that come meanwhile are combined into it. */
+  /** The next change to report for each key. Further changes to the key are merged into it. */
   readonly #pending = new Map<string, PendingChange>()
-  /** A device has one run at a time, so that its changes are reported in order. */
+  /**
+   * The hook processes in progress. A key has at most one, so its changes are reported in order.
+   */
   readonly #running = new Map<string, PendingChange & { readonly finished: Promise<void> }>()
   #phase: HookPhase = { kind: 'starting' }
   #settings: Settings['hooks'] | undefined
@@ -70,7 +86,7 @@ export class ChangeHook {
     })
   }
 
-  /** Replaces the settings. Without any, no further program is started. */
+  /** Replaces the hook settings. Pass undefined to stop starting new processes. */
   configure(settings: Settings['hooks'] | undefined): void {
     this.#settings = settings
     this.#matchesPattern = createGlobMatcher(...(settings?.pattern ?? []))
@@ -79,16 +95,21 @@ export class ChangeHook {
     else this.runner.warnIfNotRunnable(settings.onChange)
   }
 
-  /** Continues after a planned restart. Call it before the node starts. */
+  /**
+   * Loads the states saved by `suspend` before a planned restart. Call before starting the node.
+   */
   async resume(): Promise<void> {
-    // There is no file if the last run had no hook or was of an earlier release.
+    // The file is missing if the previous process had no hook configured, or was an older release.
     const saved = await this.#restartFile.consume(
       (tuples): ReportedStates => new Map(tuples.map(([id, ...states]) => [id, states])),
     )
     this.#phase = { kind: 'resuming', saved }
   }
 
-  /** Waits until the started node has joined, and then reports what changed during a restart. */
+  /**
+   * Waits for the node to join the cluster, and then runs the hook for every key that changed
+   * during a planned restart.
+   */
   async catchUp(): Promise<void> {
     try {
       await this.node.until((node) => node.hasJoined(), {
@@ -111,8 +132,9 @@ export class ChangeHook {
   }
 
   /**
-   * Starts no further run, and saves the states that the hook has seen, for `resume`. A run that has
-   * not ended by the deadline may or may not have had its effect, so its key gets a run then.
+   * Prepares for a planned restart: stops starting hook processes, and saves the states that the
+   * hook has seen for `resume`. A process that is still running at the deadline may or may not have
+   * taken effect, so the hook runs again for its key after the restart.
    */
   async suspend(deadline: AbortSignal): Promise<void> {
     const reportedStates = this.#reportedStates()
@@ -139,7 +161,10 @@ export class ChangeHook {
     return new Map(Array.from(states, ([id, state]) => [id, [state]]))
   }
 
-  /** The result includes keys outside `pattern`, because a restart can change that setting. */
+  /**
+   * Returns the current state of every key. Keys that do not match the `pattern` setting are
+   * included, because the setting may be different after a restart.
+   */
   #currentStates(): StatesById {
     const states = new Map<string, string>()
     for (const { channel, subscribe } of this.node.channels()) {
@@ -184,13 +209,16 @@ export class ChangeHook {
   }
 }
 
-/** The name of a channel has no space. */
+/** Splits a `CHANNEL KEY` ID at its first space. Keys may contain spaces, but channels cannot. */
 function splitId(id: string): [channel: string, key: string] {
   const spaceIndex = id.indexOf(' ')
   return [id.slice(0, spaceIndex), id.slice(spaceIndex + 1)]
 }
 
-/** Device states as they are, other values as JSON, and nothing as an empty argument. */
+/**
+ * Formats a value as a hook argument: strings such as device states unchanged, other values as
+ * JSON, and undefined as an empty string.
+ */
 function formatArgument(value: unknown): string {
   if (value === undefined) return ''
   return typeof value === 'string' ? value : JSON.stringify(value)

@@ -1,4 +1,4 @@
-/** Whole commands for a person who tries `lampfield start` for the first time. */
+/** Suggests ready-to-run commands to someone who is trying `lampfield start` for the first time. */
 import { accessSync, constants, existsSync } from 'node:fs'
 import { LampfieldError } from '../model/error.ts'
 import {
@@ -13,7 +13,7 @@ import { shellQuote } from '../model/name.ts'
 
 const suggestedHttpAddress = '127.0.0.1:8090'
 
-/** Returns messages on how to add a second node, and how to open the page. */
+/** Returns messages that explain how to add a second node and how to open the web UI. */
 export function suggestNextSteps(
   { settings: { general, asterisk }, settingViews }: Configuration,
   flags: Flags,
@@ -21,7 +21,8 @@ export function suggestNextSteps(
 ): string[] {
   const messages: string[] = []
 
-  // A second node cannot share a port, an entity ID or an Asterisk. With a name, this is one.
+  // Suggest a second node only if it would not clash with this node's port, entity ID or Asterisk.
+  // A node with a custom name is assumed to be the second node already.
   const isFirstNode =
     ['listen', 'entity_id', 'name'].every((name) => isDefault(settingViews, name)) &&
     asterisk.mode === 'off'
@@ -42,7 +43,10 @@ export function suggestNextSteps(
   return messages
 }
 
-/** Adds a command that works to the error of a user who cannot write the service's directory. */
+/**
+ * If the start failed because this user cannot write to the system service's data directory,
+ * returns the error with a command for running a personal node. Returns any other error unchanged.
+ */
 export function addUserNodeRemedy(
   error: unknown,
   { settings, settingViews }: Configuration,
@@ -55,7 +59,8 @@ export function addUserNodeRemedy(
     return error
   }
 
-  // The service's file can name a key that this user cannot read, and ports that are taken.
+  // Skip the service's configuration file, which may name a key file that this user cannot read,
+  // and ports that are already in use.
   const usesSystemConf =
     resolveConfigFile(flags, env) === systemConfFile && existsSync(systemConfFile)
   const userNodeFlags = {
@@ -79,7 +84,10 @@ function isReadOnly(directory: string): boolean {
   }
 }
 
-/** The command with these flags, begun as the user began this one. */
+/**
+ * Formats a start command with the given flags, using the same launcher as the current process:
+ * `npm start`, `npx lampfield` or plain `lampfield`.
+ */
 function formatStartCommand(flags: Flags, env: NodeJS.ProcessEnv): string {
   const knownFlags = [
     { name: 'config', flag: '--config' },

@@ -1,13 +1,15 @@
-/** The daemon shares its machine with Asterisk, and many such machines have 1 GB of memory. */
+/**
+ * Limits the daemon's memory use, since it often shares a machine with 1 GB of RAM with Asterisk.
+ */
 import { setFlagsFromString } from 'node:v8'
 
 /**
- * Makes V8 collect garbage when the heap has grown by 60 %. By default it lets the heap grow to
- * several times its content, which saves little time. A lower figure saves little memory and
- * slows down bursts, and `--optimize-for-size` doubles their CPU time.
+ * Makes V8 collect garbage whenever the heap has grown by 60%. By default, V8 lets the heap grow to
+ * several times the live data, which saves little time. A lower percentage saves little memory and
+ * slows down bursts of updates, and `--optimize-for-size` doubles their CPU time.
  *
- * Call it after the start: with a changed flag, Node.js no longer uses the compiled code that it
- * brings for its own modules.
+ * Call this after startup, because once a V8 flag has changed, Node.js stops using the precompiled
+ * code for its built-in modules.
  */
 export function keepHeapSmall(): void {
   if (process.versions['bun'] === undefined) setFlagsFromString('--heap-growing-percent=60')

@@ -1,14 +1,14 @@
 /**
- * Finds out why a hook cannot be started. If the interpreter of a script is missing, the system
- * only reports that the script is.
+ * Diagnoses why a hook program cannot be started. The operating system's error is misleading: if a
+ * script's interpreter is missing, it reports that the script itself does not exist.
  */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
 import { isBug } from '../cluster/telemetry.ts'
 
-/** Linux reads no more of the line that names the interpreter. */
+/** Linux reads at most this many bytes of a script's `#!` line. */
 const maxShebangBytes = 256
 
-/** States what is wrong with the file and what to do, or returns undefined. */
+/** Returns why a hook program cannot run and how to fix it, or undefined if no problem is found. */
 export function hookErrorMessage(file: string): string | undefined {
   let line: string
   try {
@@ -16,7 +16,7 @@ export function hookErrorMessage(file: string): string | undefined {
     line = readFirstLine(file)
   } catch (error) {
     if (isBug(error)) throw error
-    // A program can be executable without being readable.
+    // An unreadable file is not necessarily a problem, because it may still be executable.
     return undefined
   }
   if (/^(\xef\xbb\xbf|\xff\xfe)#/.test(line)) {
@@ -24,7 +24,7 @@ export function hookErrorMessage(file: string): string | undefined {
   }
   const [, interpreter] = /^#![ \t]*(\S+)/.exec(line) ?? []
   if (interpreter === undefined) return undefined
-  // Perl accepts a carriage return after its options.
+  // A CRLF line ending breaks the `#!` line, except that Perl tolerates one after its options.
   if (line.endsWith('\r') && !/perl\s+-/.test(line)) {
     return 'it has Windows line endings (CRLF): save it with LF, or run dos2unix on it'
   }

@@ -1,4 +1,4 @@
-/** Runs the processes of hooks: their environment, their time limit, and their failures. */
+/** Runs hook programs with a minimal environment and a time limit, and logs their failures. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
@@ -6,28 +6,31 @@ import { setTimeout } from 'node:timers/promises'
 import { settledOrAborted, systemClock, type Log } from '../cluster/environment.ts'
 import { hookErrorMessage } from './hook-file.ts'
 
-/** What a hook sees of the environment of this process. */
+/** Matches the environment variables that a hook process inherits from the daemon. */
 const inheritedEnvPattern = /^(PATH|HOME|USER|LANG|LC_.*|TZ)$/
 
 const maxStderrLength = 500
 
-/** The error output can arrive after the exit, and a background job can keep it open for ever. */
+/**
+ * How long to wait for the rest of a failed hook's stderr. Output can arrive after the process
+ * exits, but a background job that it started may hold the pipe open forever.
+ */
 const stderrTimeoutMs = 200
 
 interface HookInvocation {
   readonly program: string
   readonly args: readonly string[]
-  /** What the log calls the reason for this run. */
+  /** What triggered the hook, as shown in the log if it fails. */
   readonly cause: string
   readonly timeLimitS: number
-  /** Whether it reports what the node found at its start. */
+  /** Whether the hook is reporting a state that the node found at startup, rather than a change. */
   readonly isInitial?: boolean
 }
 
 export class HookRunner {
-  /** Counters for the metrics. */
+  /** Counters that are exported as metrics. */
   readonly counts = { hook_runs: 0, hook_failures: 0, hook_changes_dropped: 0 }
-  /** The end of each run in progress, by the controller that kills its process. */
+  /** The hooks that are running. Maps the controller that kills each process to its completion. */
   readonly #running = new Map<AbortController, Promise<void>>()
 
   constructor(
@@ -41,7 +44,7 @@ export class HookRunner {
     if (errorMessage !== undefined) this.log.warn(`the hook ${program} cannot run: ${errorMessage}`)
   }
 
-  /** Resolves when the process has exited. A failure is logged. */
+  /** Runs a hook and resolves when its process has exited. Failures are logged, not thrown. */
   async run(invocation: HookInvocation): Promise<void> {
     const killController = new AbortController()
     const timeoutError = new Error(`it took longer than ${invocation.timeLimitS} s`)
@@ -56,7 +59,7 @@ export class HookRunner {
     cancelTimeout()
   }
 
-  /** Lets the running hooks finish until the deadline, and kills the others. */
+  /** Waits for the running hooks until `deadline`, and then kills any that are left. */
   async stop(deadline: AbortSignal): Promise<void> {
     await settledOrAborted(this.#running.values(), deadline)
     for (const killController of this.#running.keys()) {
@@ -79,7 +82,8 @@ export class HookRunner {
 
     this.counts.hook_runs += 1
     try {
-      // `detached` gives the hook a process group of its own.
+      // `detached` puts the hook in a new process group, so that it can be killed with its
+      // children.
       const child = spawn(program, args, {
         env,
         detached: true,
@@ -94,11 +98,15 @@ export class HookRunner {
   }
 }
 
-/** Waits for the exit, and throws the reason of a failure. Only the signal kills children. */
+/**
+ * Waits for a hook process to exit, and throws if it failed. The process group is killed only when
+ * `killSignal` aborts, so the background jobs of a hook that exits by itself continue to run.
+ */
 async function waitForExit(child: ChildProcess, killSignal: AbortSignal): Promise<void> {
   await once(child, 'spawn')
 
-  // A background job would die of a closed pipe, so it stays open. It must not delay a stop.
+  // Leave the stderr pipe open, because closing it would kill the hook's background jobs with
+  // SIGPIPE. Unref the pipe so that it cannot delay the daemon's exit.
   const stderr = (child.stderr as Socket).setEncoding('utf8').unref()
   let stderrText = ''
   stderr.on('data', (chunk: string) => {
@@ -108,7 +116,7 @@ async function waitForExit(child: ChildProcess, killSignal: AbortSignal): Promis
   try {
     await once(child, 'exit', { signal: killSignal })
   } catch (error) {
-    // A process that cannot be killed must not keep this one alive.
+    // Unref the child, so that a process that cannot be killed does not stop the daemon exiting.
     child.unref()
     process.kill(-child.pid!, 'SIGKILL')
     throw killSignal.reason ?? error

@@ -1,12 +1,12 @@
-/** The log of the program. */
+/** Creates the daemon's logger, which writes JSON or human-readable lines to standard output. */
 import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
 import type { Settings } from './configuration/settings.ts'
 import { colourize, formatTime, type Terminal } from '../user-io/terminal.ts'
 import { isJournalStream, withJournalPriority } from './systemd.ts'
 
 /**
- * Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with
- * Ctrl-S must not stop the node.
+ * Maximum log output to buffer for a slow reader. Further lines are dropped, because a terminal
+ * that was paused with Ctrl-S must not block the node.
  */
 const maxBufferedBytes = 4 * 1024 * 1024
 
@@ -19,11 +19,15 @@ interface LogRecord {
   readonly stack?: string
 }
 
-/** The standard output. Lines are lost while the disk is full, and the node goes on. */
+/**
+ * Returns a log destination for standard output that survives write errors. While the disk is full,
+ * for example, lines are dropped and the node continues to run.
+ */
 function openOutput(): DestinationStream {
   const openStream = () => {
     const stream = destination({ dest: 1, sync: false, maxLength: maxBufferedBytes })
-    // With lines that it cannot write, a stream of pino would not let the process end.
+    // Destroy the stream, because a pino stream that holds unwritable lines prevents the process
+    // from exiting. The next line opens a new stream.
     stream.on('error', () => {
       stream.destroy()
       output = undefined
@@ -34,7 +38,7 @@ function openOutput(): DestinationStream {
   return { write: (line) => void (output ??= openStream()).write(line) }
 }
 
-/** Logs to the standard output: JSON for programs, or lines for people. */
+/** Creates a logger that writes to standard output, either as JSON or as human-readable lines. */
 export function createLogger(
   { logLevel, logFormat }: Settings['general'],
   { env, stdout }: Terminal,

@@ -1,10 +1,16 @@
-/** Explains a start that fails because a run as another user left files in the data directory. */
+/**
+ * Explains a failed start that is caused by files which another user, usually root, left in the
+ * data directory.
+ */
 import { lstatSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { isBug } from '../cluster/telemetry.ts'
 import { LampfieldError } from '../model/error.ts'
 
-/** Returns the error of a start, with `chown` as its remedy if that is the right one. */
+/**
+ * If the start failed because of another user's file in the data directory, returns an error that
+ * recommends `chown`. Returns any other error unchanged.
+ */
 export function addOwnershipRemedy(error: unknown, directory: string): unknown {
   const isUnusable = error instanceof LampfieldError && error.code === 'data-directory-unusable'
   const uid = process.getuid?.() ?? 0
@@ -20,7 +26,10 @@ export function addOwnershipRemedy(error: unknown, directory: string): unknown {
   )
 }
 
-/** A directory that is another user's as a whole may be that of another node, so it has none. */
+/**
+ * Returns the first path in `directory` that belongs to another user. Returns undefined if the
+ * directory itself belongs to another user, because it may then be a different node's directory.
+ */
 function findForeignFile(directory: string, uid: number): string | undefined {
   const isOwnedByUser = (path: string): boolean => lstatSync(path).uid === uid
   const search = (folder: string): string | undefined => {
@@ -38,7 +47,7 @@ function findForeignFile(directory: string, uid: number): string | undefined {
     return statSync(directory).uid === uid ? search(directory) : undefined
   } catch (error) {
     if (isBug(error)) throw error
-    // The original error of the start is reported instead.
+    // The search failed, so let the caller report the original startup error.
     return undefined
   }
 }

@@ -1,17 +1,23 @@
-/** How long a planned restart of this node takes. The other servers keep its lamps until then. */
+/**
+ * Estimates how long a planned restart of this node will take. The other servers retain the node's
+ * states for that long, so that its BLF lamps do not go off in between.
+ */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
 import type { Log } from '../cluster/environment.ts'
 
-/** A loaded server can need 10 s to start Node.js and open its store. */
+/**
+ * Shortest restart time to announce. A busy server can need 10 s to start Node.js and open the
+ * store.
+ */
 const minRestartMs = 15_000
-/** A node does not promise more than this. */
+/** Longest restart time that a node announces to the other servers. */
 const maxRestartMs = 60_000
-/** The machine can be busier than at the last restart. */
+/** Multiplier for the last measured restart time, because the machine may be busier next time. */
 const safetyFactor = 2
 
 export class RestartTimer {
-  /** It has the time at which the restart began. */
+  /** The file that holds the wall-clock time at which the restart began. */
   readonly #file: RestartFile<number>
   #lastRestartMs = 0
 
@@ -19,23 +25,32 @@ export class RestartTimer {
     this.#file = new RestartFile({
       path: join(dataDirectory, 'restart'),
       describeFailure: () => 'the restart cannot be timed',
-      // The start itself reports a data directory that cannot be used.
+      // Demote warnings, because the node's start already reports an unusable data directory.
       log: { ...log, warn: log.debug },
     })
   }
 
-  /** The node stops to start again. Resolves with how long the others must expect it. */
+  /**
+   * Records that a planned restart is beginning. Resolves with the number of milliseconds for which
+   * the other servers should wait for this node to return.
+   */
   async beginRestart(): Promise<number> {
     await this.#file.save(Date.now())
     return Math.min(maxRestartMs, Math.max(minRestartMs, safetyFactor * this.#lastRestartMs))
   }
 
-  /** Whether this process is the second half of a planned restart. It is false after `end`. */
+  /**
+   * Resolves to true if this process was started by a planned restart, until `finishRestart` is
+   * called.
+   */
   async isPlanned(): Promise<boolean> {
     return (await this.#file.read(elapsedMsIfRecent)) !== undefined
   }
 
-  /** The node runs. Resolves with whether this was a planned restart, which others wait for. */
+  /**
+   * Records how long the restart or start took. Call it once the node is running. Resolves to true
+   * if this was a planned restart, for which the other servers are waiting.
+   */
   async finishRestart(): Promise<boolean> {
     const elapsedMs = await this.#file.consume(elapsedMsIfRecent)
     this.#lastRestartMs = elapsedMs ?? performance.now()
@@ -43,7 +58,9 @@ export class RestartTimer {
   }
 }
 
-/** Undefined if no server can still be waiting for a restart that began then. */
+/**
+ * Returns the time since a restart began, or undefined if no server can still be waiting for it.
+ */
 function elapsedMsIfRecent(startedAt: number): number | undefined {
   const elapsedMs = Date.now() - startedAt
   return elapsedMs >= 0 && elapsedMs < maxRestartMs ? elapsedMs : undefined

@@ -1,6 +1,7 @@
 /**
- * A node with everything that the daemon runs beside it. Its parts start in the order of one list.
- * A stop first lets all of them finish their work side by side, and then closes them in reverse.
+ * The daemon's node together with its hooks, Asterisk bridge and HTTP server. These components
+ * start in a fixed order. A stop first lets all of them finish their work concurrently, and then
+ * closes them in reverse order.
  */
 import type { Logger } from 'pino'
 import type { Bridge } from '../asterisk/bridge.ts'
@@ -27,28 +28,40 @@ import { HookRunner } from './hook-runner.ts'
 import { RestartTimer } from './restart-timer.ts'
 import { createBridge, createDaemonNode, externalWebUiUrl, describePorts } from './wiring.ts'
 
-/** After a planned restart, the node reconnects within this time. */
+/** After a planned restart, how long to wait for a peer to reconnect before starting HTTP. */
 const reconnectTimeoutMs = 1000
 
-/** Running hooks and HTTP requests get this long. Docker kills a container after 10 s. */
+/**
+ * How long a stop waits for running hooks and HTTP requests. The whole stop must fit into the 10 s
+ * after which Docker kills a container.
+ */
 const stopGracePeriodMs = 5000
 
-/** During the same time, a node that stops for good withdraws its states from Asterisk. */
+/**
+ * How long a final stop (not a restart) may spend withdrawing states from Asterisk. This runs
+ * concurrently with the grace period for hooks.
+ */
 const withdrawTimeoutMs = 6000
 
-/** After that, it waits at most this long until others have its lasting values. */
+/**
+ * How long a final stop then waits for peers to acknowledge this node's lasting values, which must
+ * outlive the server that wrote them.
+ */
 const handoffTimeoutMs = 3000
 
 interface StopContext {
-  /** In a planned restart, the lamps stay as they are, here and on the other servers. */
+  /** Whether this is a planned restart, which leaves BLF lamps unchanged on all servers. */
   readonly isRestart: boolean
   readonly deadline: AbortSignal
 }
 
-/** A stop can come before or during the start. */
+/**
+ * One part of the daemon with a lifecycle. `finish` and `close` must tolerate being called before
+ * or during `start`.
+ */
 interface ServiceComponent {
   start(signal: AbortSignal): Promise<void>
-  /** Applies new settings, or rejects and changes nothing. */
+  /** Applies new settings, or rejects without changing anything. */
   reload?(settings: Settings): Promise<void>
   finish?(stopContext: StopContext): Promise<void>
   close(stopContext: StopContext): Promise<void>
@@ -63,7 +76,7 @@ export class Service {
   readonly #restartTimer: RestartTimer
   readonly #components: readonly ServiceComponent[]
   #apiServer: ApiServer | undefined
-  /** The settings in effect. A reload replaces only those that need no restart. */
+  /** The settings in effect. A reload replaces only the settings that do not require a restart. */
   #settings: Settings
   #settingViews: readonly SettingView[]
   #reloadSymptoms: readonly Symptom[] = []
@@ -113,11 +126,15 @@ export class Service {
     for (const component of this.#components.toReversed()) await component.close(stopContext)
   }
 
-  /** Applies what can change while the node runs. Nothing changes if there are faults. */
+  /**
+   * Applies the settings that can change while the node is running. If the new configuration has
+   * errors, nothing is changed.
+   */
   async reload({ settings, settingViews, errors }: Configuration): Promise<void> {
     try {
       if (errors.length > 0) throw configurationError({ errors })
-      // Only HTTP can refuse its settings, so it comes first.
+      // Go in reverse order, so that the HTTP server is first. It is the only component that can
+      // reject its settings, and nothing else has changed by then.
       for (const component of this.#components.toReversed()) await component.reload?.(settings)
     } catch (error) {
       const message = `The configuration was not reloaded: ${messageOf(error).replaceAll('\n', '; ')}.`
@@ -158,7 +175,8 @@ export class Service {
         if (await this.#restartTimer.isPlanned()) await this.#changeHook.resume()
       },
       reload: async ({ hooks }) => configureHooks(hooks),
-      // A node that stops for good leaves meanwhile, because a slow hook must not keep lamps on.
+      // On a final stop, wait for running hooks only in `close`, after the node has left the
+      // cluster. A slow hook must not leave BLF lamps on.
       finish: async ({ isRestart, deadline }) => {
         if (!isRestart) return configureHooks(undefined)
         alarmHook.configure(undefined)
@@ -173,7 +191,8 @@ export class Service {
     const node = this.#node
     return {
       start: async (signal) => {
-        // The bridge uses the node while it prepares, so the signal must not end the node before.
+        // Check the abort signal only after the bridge has prepared. The bridge uses the node until
+        // then, so the node must not be stopped any earlier.
         const prepare = async (): Promise<void> => {
           await this.#bridge?.prepare()
           signal.throwIfAborted()
@@ -198,7 +217,7 @@ export class Service {
       finish: async ({ isRestart }) => {
         if (!isRestart) await this.#bridge?.stop({ withdrawMs: withdrawTimeoutMs })
       },
-      // Before a restart it replicates until the last moment.
+      // In a planned restart, stop the bridge late so that it replicates for as long as possible.
       close: async ({ isRestart }) => {
         if (isRestart) await this.#bridge?.stop({ returns: isRestart })
       },
@@ -208,7 +227,8 @@ export class Service {
   #createHttpComponent(): ServiceComponent {
     return {
       start: async () => {
-        // Its libraries take the CPU for a while. So the others get this node's states first.
+        // Loading the HTTP libraries occupies the CPU for a while. After a planned restart,
+        // reconnect first, so that the waiting peers get this node's states without delay.
         if (await this.#restartTimer.finishRestart()) await this.#waitUntilReconnected()
         this.#apiServer = await this.#createApiServer()
         await this.#apiServer.start(httpOptionsOf(this.#settings))
@@ -266,7 +286,7 @@ export class Service {
     }
   }
 
-  /** What the other servers show of this one. */
+  /** Returns the metadata that other servers display about this one, such as its version. */
   #createMemberMetadata(): Readonly<Record<string, string>> {
     const page =
       this.#settings.general.pageUrl ??

@@ -1,6 +1,7 @@
 /**
- * What a start would refuse or switch off, although each setting is well-formed. The checks call
- * the functions of the start, but use no port and no store, because the node may be running.
+ * Finds settings that are well-formed, but that would make a start fail or disable a feature. The
+ * checks reuse the validation functions of a real start, but never open the configured ports or the
+ * store, because the node may be running.
  */
 import { once } from 'node:events'
 import { statSync } from 'node:fs'
@@ -43,7 +44,7 @@ export async function findStartErrors({
 
   await check('hooks.on_change', hooks.onChange, assertRunnable)
   await check('hooks.on_alarm', hooks.onAlarm, assertRunnable)
-  // The other checks need complete settings.
+  // The remaining checks need a configuration that parsed without errors.
   if (errors.length > 0) return startErrors
 
   if (areTokensReadable) await check('http_read_token_file', httpOptionsOf(settings), readTokens)
@@ -71,14 +72,14 @@ function assertRunnable(program: string): void {
   if (errorMessage !== undefined) throw invalidArgument(`${program} cannot run: ${errorMessage}`)
 }
 
-/** A start creates a missing directory. */
+/** Throws if `path` exists but is not a directory. A missing directory is created at startup. */
 function assertDirectory(path: string): void {
   try {
     statSync(`${path}/.`)
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException
     if (code === 'ENOTDIR') throw invalidArgument(`${path} is not a directory`)
-    // The user of the service can have other permissions than this one.
+    // Tolerate EACCES, because the service's user may have permissions that the current user lacks.
     if (code !== 'ENOENT' && code !== 'EACCES') throw error
   }
 }

@@ -1,4 +1,4 @@
-/** `lampfield start`: the process around the service, with its signals and its messages to systemd. */
+/** Implements `lampfield start`: runs the service, handles signals and notifies systemd. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { join } from 'node:path'
@@ -20,7 +20,7 @@ import { addOwnershipRemedy } from './ownership.ts'
 import { Service } from './service.ts'
 import { notifySystemd, watchdogIntervalMs } from './systemd.ts'
 
-/** Runs a node until the process is told to stop. */
+/** Runs a node until the process receives a signal to stop. */
 export async function runDaemon(flags: Flags, terminal: Terminal, version: string): Promise<void> {
   const loadConfiguration = (): Configuration => readConfiguration(flags, terminal.env)
   const configuration = loadConfiguration()
@@ -28,7 +28,8 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
     addUserNodeRemedy(error, configuration, flags, terminal.env)
   if (configuration.errors.length > 0) throw withRemedy(configurationError(configuration))
 
-  // On a full disk a node runs without its store, and so without the lock of the store.
+  // Look for a running daemon through its control socket. The store's lock is not enough, because a
+  // node on a full disk runs without its store.
   const { general } = configuration.settings
   if (await isDaemonRunning(general.dataDir)) {
     throw withRemedy(storeInUseError(join(general.dataDir, 'store')))
@@ -51,12 +52,15 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
     if (!stopSignal.aborted) throw withRemedy(addOwnershipRemedy(error, general.dataDir))
     logger.debug(`the start was interrupted: ${messageOf(error)}`)
   } finally {
-    // systemd sends SIGUSR2 for a restart.
+    // The systemd unit sends SIGUSR2 instead of SIGTERM when the service is being restarted.
     await service.stop({ isRestart: stopSignal.reason === 'SIGUSR2' })
   }
 }
 
-/** Whether a daemon accepts connections on the control socket. A killed one leaves only its file. */
+/**
+ * Resolves to true if a daemon accepts connections on the control socket. Checking that the socket
+ * file exists is not enough, because a killed daemon leaves it behind.
+ */
 function isDaemonRunning(dataDirectory: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(controlSocketPath(dataDirectory), () => {
@@ -67,16 +71,19 @@ function isDaemonRunning(dataDirectory: string): Promise<boolean> {
   })
 }
 
-/** The result is aborted with the name of the signal that stops the node. */
+/**
+ * Installs the process signal handlers. Returns an `AbortSignal` that is aborted when the node
+ * should stop, with the name of the process signal as its reason.
+ */
 function handleSignals(terminal: Terminal, reload: () => void): AbortSignal {
   const stopController = new AbortController()
   const stop = (signal: NodeJS.Signals): void => {
-    // The second Ctrl-C does not wait.
+    // A second signal, such as a second Ctrl-C, exits immediately without a graceful stop.
     if (stopController.signal.aborted) process.exit(1)
     stopController.abort(signal)
   }
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGUSR2', stop)
-  // In a terminal it means that the window was closed.
+  // SIGHUP normally requests a reload, but in a terminal it means that the window was closed.
   process.on('SIGHUP', () => (terminal.stdin.isTTY === true ? stop('SIGHUP') : reload()))
   return stopController.signal
 }

@@ -1,12 +1,12 @@
-/** The unit of the service, and what a node tells systemd. */
+/** Integration with systemd: the unit file, readiness and watchdog notifications, and journald. */
 import { spawn, spawnSync } from 'node:child_process'
 import { fstatSync, realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import { maxTimerDelayMs, type Log, type LogLevel } from '../cluster/environment.ts'
 
 /**
- * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no
- * datagram sockets in the file system, so a program of systemd sends the message.
+ * Sends systemd a notification, such as `READY=1` or `WATCHDOG=1`. It runs `systemd-notify`,
+ * because Node.js does not support Unix datagram sockets.
  */
 export function notifySystemd(message: string, log: Log): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
@@ -22,39 +22,47 @@ const syslogPriorities: Readonly<Record<LogLevel, number>> = {
   debug: 7,
 }
 
-/** Child processes inherit the variable, so only the device and inode in it identify the journal. */
+/**
+ * Returns whether a file descriptor is connected to the systemd journal. Child processes inherit
+ * `JOURNAL_STREAM`, so the device and inode in that variable must match the descriptor.
+ */
 export function isJournalStream(descriptor: number, env: NodeJS.ProcessEnv): boolean {
   if (env['JOURNAL_STREAM'] === undefined) return false
   const { dev, ino } = fstatSync(descriptor, { bigint: true })
   return env['JOURNAL_STREAM'] === `${dev}:${ino}`
 }
 
-/** journald takes a prefix such as `<4>` off each line, and uses it as the priority. */
+/** Prefixes each line with a syslog priority such as `<4>`, which journald strips and applies. */
 export const withJournalPriority = (level: LogLevel, lines: string): string =>
   lines.replaceAll(/[^\n]+/g, `<${syslogPriorities[level]}>$&`)
 
 const restartDelayMs = 10_000
 
 /**
- * Waits before a service ends that could not start. systemd restarts it at once, which is right
- * only after a crash: a damaged store or a missing address will still be there.
+ * Under systemd, delays the exit after a failed start to avoid a tight restart loop. systemd
+ * restarts the service immediately, which suits a crash, but a damaged store or a missing address
+ * would only fail again.
  */
 export async function delayRestart(): Promise<void> {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
-  // The node has stopped, so a signal can end the process.
+  // The node has already stopped, so let these signals terminate the process during the wait.
   for (const signal of ['SIGTERM', 'SIGUSR2']) process.removeAllListeners(signal)
   await setTimeout(restartDelayMs)
 }
 
-/** Milliseconds between two signs of life that systemd asks for. Undefined: none are needed. */
+/**
+ * Returns how often to send systemd a watchdog notification (half of its timeout), or undefined if
+ * the watchdog is disabled.
+ */
 export function watchdogIntervalMs(): number | undefined {
   const timeoutMicroseconds = Number(process.env['WATCHDOG_USEC'] ?? 0)
   return timeoutMicroseconds > 0 ? Math.min(timeoutMicroseconds / 2000, maxTimerDelayMs) : undefined
 }
 
 /**
- * Before version 246, `systemd-notify` can end before systemd has seen whose message it was. The
- * message is lost then, and systemd would end a healthy node.
+ * Returns whether systemd is older than version 246. In those versions, `systemd-notify` can exit
+ * before systemd has identified the sender. The notification is then lost, and systemd would kill a
+ * healthy node.
  */
 export function systemdLosesNotifications(): boolean {
   const [, version] =
@@ -62,9 +70,9 @@ export function systemdLosesNotifications(): boolean {
   return Number(version) < 246
 }
 
-/** A systemd unit that runs this program on this machine. */
+/** Returns a systemd unit file that runs this installation of the daemon. */
 export function formatSystemdUnit(user: string, config: string | undefined): string {
-  // npx starts the program through a link in its cache.
+  // Resolve the script's real path, because npx starts it through a symlink in its cache.
   const formatCommand = (...words: readonly string[]): string =>
     [process.execPath, realpathSync(process.argv[1] ?? ''), ...words]
       .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)

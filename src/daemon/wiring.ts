@@ -1,4 +1,7 @@
-/** Turns the settings of the daemon into a node and its bridge, and into what they tell of themselves. */
+/**
+ * Builds the node and its Asterisk bridge from the daemon's settings, and describes the ports and
+ * the URL at which they can be reached.
+ */
 import { join } from 'node:path'
 import { Bridge } from '../asterisk/bridge.ts'
 import { formatAddress } from '../asterisk/settings.ts'
@@ -26,8 +29,9 @@ export function createDaemonNode(
   return createNode({
     cluster: general.cluster,
     name: general.name,
-    // Asterisk takes the same one. Further nodes on this machine have other directories, and need
-    // others. Version 0.1 kept its own.
+    // With the default data directory, derive the entity ID from the network interfaces, as
+    // Asterisk does. Additional nodes on this machine use other directories and need distinct IDs,
+    // and a store from version 0.1 already contains an ID.
     entityId:
       general.entityId ??
       (usesDefaultDirectory && !hasPersistedEntityId ? entityIdFromInterfaces() : undefined),
@@ -45,7 +49,7 @@ export function createDaemonNode(
   })
 }
 
-/** Undefined unless Asterisk is set up. */
+/** Creates the Asterisk bridge, or returns undefined if the Asterisk `mode` setting is `off`. */
 export function createBridge(settings: Settings, node: Node, log: Log): Bridge | undefined {
   const { general, asterisk, reducers } = settings
   if (asterisk.mode === 'off') return undefined
@@ -63,7 +67,7 @@ export function createBridge(settings: Settings, node: Node, log: Log): Bridge |
   })
 }
 
-/** All that a firewall must know, but for the page, which has a line of its own. */
+/** Describes the ports that a firewall must allow. The web UI's port is logged separately. */
 export function describePorts({ general, asterisk }: Settings, node: Node): string[] {
   const tcpPorts = [...new Set(node.addresses().map(portOf))].sort((a, b) => a - b)
   const ports = [`TCP port ${tcpPorts.join(' and ')} for other nodes`]
@@ -72,7 +76,10 @@ export function describePorts({ general, asterisk }: Settings, node: Node): stri
   return ports
 }
 
-/** The settings choose the events of a node. It always takes part in the other channels. */
+/**
+ * Returns the built-in channels that the node publishes and subscribes to. The settings select
+ * among the event channels (device states and MWI), and all other channels are always enabled.
+ */
 function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): ChannelRole[] {
   const roles = builtInChannelNames.map((channel) => {
     const { isEvent } = builtInChannels[channel]
@@ -85,7 +92,7 @@ function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): 
   return roles.filter(({ publish, subscribe }) => publish || subscribe)
 }
 
-/** Where other machines reach the page. Undefined if they do not. */
+/** Returns the URL at which other machines can reach the web UI, or undefined if they cannot. */
 export function externalWebUiUrl(
   url: string | undefined,
   addresses: readonly string[],

@@ -1,5 +1,6 @@
 /**
- * A command cannot do its work for a reason outside the node, such as a file that it must not
- * change or an Asterisk that does not answer. The message has the remedy, and the exit code is 1.
+ * Thrown when a CLI command fails for a reason outside the node, such as a file that it must not
+ * change or an Asterisk that does not respond. The message includes the remedy, and the process
+ * exits with code 1.
  */
 export class CommandError extends Error {}

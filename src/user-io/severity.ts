@@ -1,10 +1,10 @@
-/** Prints the conditions of a node with their severity. */
+/** Formats a node's problems for the terminal, each labelled with its severity. */
 import { formatCondition, type Condition, type Severity } from '../model/condition.ts'
 import { colourize, type Output } from './terminal.ts'
 
 /**
- * Returns the severity of a message that reports a problem. A problem that is not among the
- * conditions, such as one of a node up to release 0.7, is an alarm.
+ * Returns the severity of a problem message by finding it among the node's conditions. A message
+ * with no matching condition, such as one from release 0.7 or earlier, is treated as an alarm.
  */
 export function severityOf(message: string, conditions: readonly Condition[] = []): Severity {
   return conditions.find((condition) => formatCondition(condition) === message)?.severity ?? 'alarm'

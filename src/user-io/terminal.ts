@@ -1,9 +1,9 @@
-/** Input and output of commands: colours, tables, and text that is safe to print. */
+/** Terminal helpers for CLI commands: colours, tables, formatting of values, and prompts. */
 import { createInterface } from 'node:readline'
 import { styleText } from 'node:util'
 import { findBuiltInChannel } from '../model/built-in-channels.ts'
 
-/** What a command reads and writes: `process`, or streams of a test. */
+/** The environment and standard streams of a command: `process`, or substitutes in a test. */
 export interface Terminal {
   readonly env: NodeJS.ProcessEnv
   readonly stdin: NodeJS.ReadableStream & { readonly isTTY?: boolean }
@@ -15,7 +15,10 @@ export type Output = NodeJS.WritableStream & { readonly isTTY?: boolean }
 
 type Colour = 'red' | 'green' | 'yellow' | 'cyan' | 'gray'
 
-/** Colours repeat what the words say, so nothing is lost without them. */
+/**
+ * The colour of each device state and member status. Colour only reinforces the word, so no
+ * information is lost without it.
+ */
 const colourByState: Readonly<Record<string, Colour>> = {
   NOT_INUSE: 'green',
   INUSE: 'red',
@@ -32,12 +35,12 @@ const colourByState: Readonly<Record<string, Colour>> = {
   unreachable: 'yellow',
 }
 
-/** The colour of a state or status. */
+/** Returns the colour for a device state or member status, or undefined for any other word. */
 export const colourOf = (word: string): Colour | undefined => colourByState[word]
 
 /**
- * Text in a colour if the output is a terminal. The default is the colour of the state or status
- * that the text names.
+ * Colours `text` if the output is a terminal. By default, a device state or member status gets its
+ * usual colour, and other text stays plain.
  */
 export function colourize(
   output: Output,
@@ -47,7 +50,7 @@ export function colourize(
   return output.isTTY === true && colour !== undefined ? styleText(colour, text) : text
 }
 
-/** Rows in aligned columns, numbers on the right. */
+/** Formats rows as a table with a header line. Numeric columns are right-aligned. */
 export function formatTable<Row>(
   output: Output,
   rows: readonly Row[],
@@ -69,10 +72,10 @@ export function formatTable<Row>(
   return cells.map((line) => line.map(alignCell).join('  ').trimEnd()).join('\n')
 }
 
-/** The local date and time, to the second. */
+/** Formats a timestamp in local time as `YYYY-MM-DD HH:MM:SS`, which is the Swedish format. */
 export const formatDateTime = (time: number): string => new Date(time).toLocaleString('sv')
 
-/** The column EXPIRES of a table, or no column if none of its rows expires. */
+/** Returns an EXPIRES column for `formatTable`, or no column if none of the rows expires. */
 export function expiryColumn<Row extends { readonly expiresAt?: number }>(
   rows: readonly Row[],
 ): Record<string, (row: Row) => string> {
@@ -80,13 +83,15 @@ export function expiryColumn<Row extends { readonly expiresAt?: number }>(
   return { EXPIRES: ({ expiresAt }) => (expiresAt === undefined ? '-' : formatDateTime(expiresAt)) }
 }
 
-/** A value of any channel. */
+/**
+ * Formats a value for display, using its built-in channel's formatter, or JSON for other channels.
+ */
 export function formatValue(channel: string, value: unknown): string {
   if (value === null || value === undefined) return 'nothing'
   return findBuiltInChannel(channel)?.format(value) ?? JSON.stringify(value)
 }
 
-/** A duration in its largest fitting unit, such as `4.2 s` or `17 min`. */
+/** Formats a duration in a unit that suits its size, such as `4.2 s` or `17 min`. */
 export function formatDuration(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)} ms`
   if (ms < 10_000) return `${(ms / 1000).toFixed(1)} s`
@@ -100,7 +105,7 @@ export function formatDuration(ms: number): string {
   return `${Math.floor(ms / unitMs)} ${unit}`
 }
 
-/** The local time of day, to the millisecond, after the date if it is not today. */
+/** Formats a local time of day with milliseconds, preceded by the date unless it is today. */
 export function formatTime(time: string | number): string {
   const date = new Date(time)
   const datePrefix =
@@ -108,16 +113,19 @@ export function formatTime(time: string | number): string {
   return `${datePrefix}${date.toTimeString().slice(0, 8)}.${String(date.getMilliseconds()).padStart(3, '0')}`
 }
 
-/** A number with its noun, such as `1 value` or `3,000 values`. */
+/** Formats a count with a singular or plural noun, such as `1 value` or `3,000 values`. */
 export const formatCount = (count: number, noun: string): string =>
   `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 
-/** Prints a warning. The command goes on, and its standard output and exit code stay the same. */
+/** Prints a warning to stderr, leaving the command's standard output and exit code unaffected. */
 export function printWarning({ stderr }: Terminal, message: string): void {
   stderr.write(`lampfield: warning: ${message}\n`)
 }
 
-/** Asks yes-or-no questions. They share one reader, because piped answers arrive all at once. */
+/**
+ * Runs `dialog` with a function that asks yes-or-no questions. All questions share one line reader,
+ * because piped answers arrive all at once and separate readers would lose some.
+ */
 export async function withPrompt<Result>(
   input: Terminal['stdin'],
   output: Output,
@@ -125,7 +133,7 @@ export async function withPrompt<Result>(
 ): Promise<Result> {
   const reader = createInterface({ input })
   const lines = reader[Symbol.asyncIterator]()
-  // A reader would wait for an end that has already passed.
+  // If the input has already ended, close the reader, or it would wait forever for that event.
   if (!input.readable) reader.close()
 
   try {

@@ -1,28 +1,31 @@
-/** Reads files that people edit, in the encodings in which editors save them. */
+/**
+ * Reads hand-edited text files in whichever encoding and line endings an editor saved them with.
+ */
 import { isAscii, isUtf8 } from 'node:buffer'
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { TextDecoder } from 'node:util'
 import { LampfieldError } from '../model/error.ts'
 
-/** A file that people edit. */
+/** The decoded contents of a hand-edited text file. */
 export interface TextFile {
-  /** Without byte-order mark, and with a line feed after each line. */
+  /** The contents, without a byte-order mark and with all line endings normalised to LF. */
   readonly text: string
   /**
-   * The numbers of lines that are not UTF-8, from 1. They were read as Windows-1252, which also
-   * reads Latin-1.
+   * Line numbers, starting at 1, of the lines that are not valid UTF-8. They were decoded as
+   * Windows-1252, which also covers Latin-1.
    */
   readonly legacyLines: ReadonlySet<number>
-  /** Whether it was read in an encoding that the user named, although it is valid UTF-8. */
+  /** Whether the file is valid UTF-8 but was decoded in another encoding at the user's request. */
   readonly overridesUtf8?: boolean
 }
 
 /**
- * Far above what people write: 100,000 hints take some 5 MB. A wrong path must not fill the memory.
+ * Size limits that stop a mistyped path from exhausting memory. They are far above any real file:
+ * 100,000 hints occupy about 5 MB.
  */
 const defaultLimits = { megabytes: 16, lines: 200_000 }
 
-/** A pipe delivers at most this much in one read. */
+/** Size of each read, which matches the most that a pipe delivers at once. */
 const readChunkBytes = 65_536
 
 const reasonByErrorCode: Readonly<Record<string, string>> = {
@@ -32,8 +35,8 @@ const reasonByErrorCode: Readonly<Record<string, string>> = {
 }
 
 /**
- * Reads a file as editors on any system save it: in UTF-8, UTF-16 or an old code page. Its error
- * says `what` cannot be read.
+ * Reads a text file saved as UTF-8, UTF-16 or a legacy code page. `description` names the file in
+ * the error that is thrown if it cannot be read.
  */
 export function readTextFile(path: string, description: string): TextFile {
   try {
@@ -43,7 +46,10 @@ export function readTextFile(path: string, description: string): TextFile {
   }
 }
 
-/** Reads standard input or a large file within `max`. Without `encoding`, it detects one. */
+/**
+ * Reads text from a stream, such as standard input or a large file, and throws if it exceeds
+ * `limits`. The encoding is detected unless `encoding` is given.
+ */
 export async function readTextStream(
   stream: NodeJS.ReadableStream,
   description: string,
@@ -77,8 +83,8 @@ function unreadableFileError(description: string, cause: unknown): LampfieldErro
 }
 
 /**
- * Reads a file with a secret. Its group may read it, as in a secret that is mounted into a
- * container.
+ * Reads a file that contains a secret, and throws if it is accessible to all users. Group access is
+ * allowed, because secrets that are mounted into containers rely on it.
  */
 export function readSecretFile(path: string, description: string): TextFile {
   const file = readTextFile(path, `${description} ${path}`)
@@ -89,7 +95,10 @@ export function readSecretFile(path: string, description: string): TextFile {
   )
 }
 
-/** The size of a device or a pipe is known only by reading it. */
+/**
+ * Reads a file in chunks, and throws if it exceeds the default limits. The size cannot be checked
+ * in advance, because the path may be a device or a pipe.
+ */
 function readWithinLimits(path: string): Uint8Array {
   const chunks: Buffer[] = []
   const buffer = Buffer.alloc(readChunkBytes)
@@ -132,8 +141,8 @@ function enforceLimits({ megabytes, lines }: typeof defaultLimits, bytes: Buffer
 }
 
 /**
- * Every text that was saved with a byte-order mark names its encoding. Without one, an ASCII
- * character in UTF-16 has a zero byte.
+ * Detects UTF-16 from a byte-order mark, or else from the zero byte that an ASCII character has in
+ * UTF-16. Anything else is assumed to be UTF-8.
  */
 function detectEncoding([first, second]: Uint8Array): string {
   if (first === 0xff && second === 0xfe) return 'utf-16le'
@@ -149,7 +158,8 @@ export function decodeText(bytes: Uint8Array): TextFile {
   const legacyLines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)
   if (text.includes('\0')) throw new Error('it is not a text file: check the path')
-  // Text that was pasted into an old file can differ from it, so each line is read for itself.
+  // The file is not valid UTF-8. Decode each line separately, because text pasted into an old file
+  // may have a different encoding from the rest.
   if (encoding === 'utf-8' && text.includes('\ufffd')) {
     const lines = Buffer.from(bytes).toString('latin1').replaceAll(/\r\n?/g, '\n').split('\n')
     text = lines
@@ -161,14 +171,14 @@ export function decodeText(bytes: Uint8Array): TextFile {
   return { text: text.replaceAll(/\r\n?/g, '\n'), legacyLines }
 }
 
-/** Reads all lines in one encoding, unless the file begins with the signature of another one. */
+/** Decodes a file in the given encoding, unless its first bytes identify it as UTF-8 or UTF-16. */
 function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   const hasUtf8Mark = Buffer.from(bytes.subarray(0, 3)).toString() === '\ufeff'
   const isUtf16 = detectEncoding(bytes) !== 'utf-8'
   const decoder = createDecoder(encoding)
   if (hasUtf8Mark || isUtf16) return decodeText(bytes)
 
-  // `decodeLine` gives the reason for `stream`.
+  // Workaround: without `stream`, Node.js 20 decodes Windows-1252 as Latin-1 (see `decodeLine`).
   const decoded = decoder.decode(bytes, { stream: true }) + decoder.decode()
   const text = decoded.replaceAll(/\r\n?/g, '\n')
   const invalidLineIndex = text.split('\n').findIndex((line) => line.includes('\ufffd'))
@@ -182,7 +192,7 @@ function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   return { text, legacyLines: new Set(), overridesUtf8 }
 }
 
-/** How iconv, Python and Windows spell encodings, and the labels that `TextDecoder` knows. */
+/** Maps the encoding names used by iconv, Python and Windows to labels that `TextDecoder` knows. */
 const encodingAliases: readonly (readonly [spelling: RegExp, label: string])[] = [
   [/^(?:iso)?latin([1-69])$/, 'l$1'],
   [/^(?:iso)?8859(\d+)$/, 'iso-8859-$1'],
@@ -208,12 +218,12 @@ function decodeLine(bytes: Uint8Array, onLegacyEncoding: () => void): string {
   if (isUtf8(bytes)) return new TextDecoder().decode(bytes)
 
   onLegacyEncoding()
-  // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and
-  // typographic quotation marks.
+  // Workaround: without `stream`, Node.js 20 decodes this encoding as Latin-1, which lacks the euro
+  // sign and typographic quotation marks.
   return new TextDecoder('windows-1252').decode(bytes, { stream: true })
 }
 
-/** The text between quotation marks, if nothing stands outside them. */
+/** Trims `text`, and removes a pair of straight or typographic quotation marks that encloses it. */
 export function stripQuotes(text: string): string {
   const [, ...groups] =
     /^(?:"([^"]*)"|'([^']*)'|[“”„]([^“”„]*)[“”]|[‘’‚]([^‘’‚]*)[‘’])$/.exec(text.trim()) ?? []

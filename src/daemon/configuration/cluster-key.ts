@@ -1,22 +1,22 @@
-/** Makes and reads the file of the cluster key. */
+/** Generates and reads the cluster key file. */
 import { randomBytes } from 'node:crypto'
 import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
 import { invalidArgument } from '../../model/error.ts'
 
-/** The format of libp2p's private networks, which other programs read too. */
+/** Header of libp2p's key file format for private networks, which other programs also read. */
 const keyFileHeader = '/key/swarm/psk/1.0.0/\n/base16/\n'
 const maxKeys = 8
 
-/** The text of a file with these cluster keys. */
+/** Returns the contents of a key file that holds the given cluster keys. */
 export const formatClusterKeyFile = (keys: readonly Uint8Array[]): string =>
   keyFileHeader + keys.map((key) => `${Buffer.from(key).toString('hex')}\n`).join('')
 
-/** The text of a file with a new cluster key. */
+/** Returns the contents of a key file with a new random cluster key. */
 export const generateClusterKeyFile = (): string => formatClusterKeyFile([randomBytes(32)])
 
 /**
- * The cluster keys of a file, of 32 bytes each. A node connects with the first one, and accepts
- * all.
+ * Reads the 32-byte cluster keys from a key file. A node uses the first key for outgoing
+ * connections, and accepts incoming connections with any of them.
  */
 export function readClusterKeys(file: string): readonly Uint8Array[] {
   const { text } = readSecretFile(file, 'the cluster key')

@@ -1,42 +1,46 @@
-/** Splits a configuration file in the style of Asterisk into sections and entries. */
+/** Parses an Asterisk-style configuration file into sections and entries. */
 import { stripQuotes } from '../../user-io/text-file.ts'
 
-/** Something in the configuration that the user should correct. */
+/** An error or warning about the configuration, which the user should correct. */
 export interface ConfigProblem {
-  /** Where it is: `/etc/lampfield/lampfield.conf:12`, `--peer` or `LAMPFIELD_PEER`. */
+  /**
+   * Where the problem is, such as `/etc/lampfield/lampfield.conf:12`, `--peer` or `LAMPFIELD_PEER`.
+   */
   readonly source: string
-  /** What is wrong, and what would be right. */
+  /** A message that says what is wrong and how to fix it. */
   readonly sentence: string
 }
 
-/** One `key = value` of a configuration file. Section and key are in lower case. */
+/** One `key = value` line of a configuration file. The section and key are lower-cased. */
 export interface ConfEntry {
   readonly section: string
   readonly key: string
-  /** Without comment and quotation marks. */
+  /** The value, with any trailing comment and surrounding quotation marks removed. */
   readonly value: string
-  /** The value as it is written, without a comment after a semicolon. */
+  /** The value as written, including quotation marks and any `#` comment, but no `;` comment. */
   readonly rawValue: string
-  /** Its number, from 1. */
+  /** Line number of the entry, starting at 1. */
   readonly line: number
-  /** `FILE:LINE`, for messages. */
+  /** Location of the entry as `FILE:LINE`, for use in messages. */
   readonly source: string
 }
 
-/** A block comment, an escaped semicolon, or a comment to the end of the line. */
+/** Matches a block comment, an escaped semicolon, or a comment that runs to the end of the line. */
 const commentPattern = /;--(?!-)[^]*?(?:--;|$)|\\;|;.*/g
 const directivePattern = /^#\s*(include|tryinclude|exec)\b/
 
 /**
- * Reads a file in the format of Asterisk's configuration files, and adds lines that it does not
- * understand to `faults`. Unlike Asterisk it takes quotation marks and comments after `#` as people
- * mean them. No maintained package reads this format (`=>`, repeated keys, block comments) and
- * reports line numbers.
+ * Parses text in Asterisk's configuration format, and appends a problem to `errors` for each line
+ * that it cannot parse. Unlike Asterisk, it strips quotation marks and treats `#` as a comment,
+ * because that is what people expect.
+ *
+ * The parser is hand-written because no maintained package both reads this format (`=>`, repeated
+ * keys, block comments) and reports line numbers.
  */
 export function parseConf(file: string, text: string, errors: ConfigProblem[]): ConfEntry[] {
   const entries: ConfEntry[] = []
   let section: string | undefined
-  // The line feeds of a block comment stay, so that later lines keep their numbers.
+  // Preserve the newlines inside block comments, so that later line numbers stay correct.
   const withoutComments = text.replaceAll(commentPattern, (comment) =>
     comment === '\\;' ? ';' : comment.replaceAll(/[^\n]/g, ''),
   )
@@ -62,7 +66,10 @@ export function parseConf(file: string, text: string, errors: ConfigProblem[]): 
   return entries
 }
 
-/** The value without quotation marks and comment. An extension such as `#72` can begin a value. */
+/**
+ * Strips quotation marks and a trailing `#` comment from a value. A `#` at the very start is not a
+ * comment if text follows it directly, because an extension such as `#72` can begin a value.
+ */
 function parseValue(rawValue: string): string {
   const [, quoted] = /^(("|')[^"']*\2)\s*(?:#.*)?$/.exec(rawValue) ?? []
   return stripQuotes(quoted ?? rawValue.replace(/^#(?=\s|$).*|\s#.*/, ''))

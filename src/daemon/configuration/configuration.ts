@@ -1,4 +1,4 @@
-/** Combines flags, environment variables and the file into the settings of the program. */
+/** Merges flags, environment variables and the configuration file into the daemon's settings. */
 import { existsSync } from 'node:fs'
 import { isIP, isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
@@ -14,32 +14,32 @@ import {
   type Settings,
 } from './settings.ts'
 
-/** Read when it exists and no other file is named. */
+/** The default configuration file. It is optional, and is read only if no other file is given. */
 export const systemConfFile = '/etc/lampfield/lampfield.conf'
 
-/** A setting as listings show it. */
+/** A setting's value and origin, formatted for display. */
 export interface SettingView {
-  /** `cluster`, or `asterisk.mode` for other sections than `[general]`. */
+  /** The setting's key, such as `cluster`. Outside `[general]` it has a prefix: `asterisk.mode`. */
   readonly name: string
   readonly value: string
-  /** A flag, an environment variable, `FILE:LINE` or `default`. */
+  /** Where the value came from: a flag, an environment variable, `FILE:LINE` or `default`. */
   readonly source: string
 }
 
 export interface Configuration {
-  /** Incomplete when there are faults. */
+  /** The parsed settings. Some values may be missing if `errors` is not empty. */
   readonly settings: Settings
   readonly settingViews: readonly SettingView[]
   readonly errors: readonly ConfigProblem[]
   readonly warnings: readonly ConfigProblem[]
 }
 
-/** What was typed on the command line: settings of `[general]`, and `config`, the file. */
+/** Parsed command-line flags: any `[general]` setting, plus `config` for the configuration file. */
 export type Flags = Readonly<Record<string, string | boolean | readonly string[] | undefined>>
 
 /**
- * A setting with its names: `keyFile` is `key_file` in the file, `--key-file` and
- * `LAMPFIELD_KEY_FILE`.
+ * A setting's definition together with all spellings of its name. For example, `keyFile` is
+ * `key_file` in the file, `--key-file` as a flag and `LAMPFIELD_KEY_FILE` in the environment.
  */
 interface NamedSetting extends Setting<unknown> {
   readonly section: string
@@ -73,8 +73,8 @@ export const allSettings: readonly NamedSetting[] = Object.entries(settingDefini
 )
 
 /**
- * Takes each setting from its flag, else from its environment variable, else from the file, else
- * its default.
+ * Reads and validates the configuration. In order of precedence, each setting comes from its flag,
+ * its environment variable, the configuration file or its default.
  */
 export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configuration {
   const errors: ConfigProblem[] = []
@@ -93,7 +93,7 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
       source: rawValues[0]?.source ?? '',
     }
   })
-  // Each row reads a value of the right type.
+  // The cast is safe because `Settings` is derived from the definitions that parsed these values.
   const settings = values as unknown as Settings
   if (errors.length === 0) validateCombinations(settings, settingViews, errors)
   const unknownVariables = Object.keys(env).filter(
@@ -125,8 +125,8 @@ export function settingsAfterReload(current: Settings, next: Settings): Settings
 }
 
 /**
- * Returns the settings that differ. It compares parsed values, because the text of a setting does
- * not show a new password or the new content of a key file.
+ * Returns the settings that differ between two configurations. Parsed values are compared, because
+ * a setting's displayed text does not reveal a new password or new contents of a key file.
  */
 export function findChangedSettings(before: Settings, after: Settings): NamedSetting[] {
   return allSettings.filter(
@@ -140,8 +140,8 @@ function settingValueOf(settings: Settings, { section, name }: NamedSetting): un
 }
 
 /**
- * The data directory, which is the only setting that a client of the node needs. Throws all errors
- * of the configuration if this setting is invalid.
+ * Returns the data directory, which is the only setting that a client of the daemon needs. If that
+ * setting is invalid, throws an error that lists every error in the configuration.
  */
 export function readDataDirectory(flags: Flags, env: NodeJS.ProcessEnv): string {
   const entries = readEntries(resolveConfigFile(flags, env), [], [])
@@ -155,10 +155,10 @@ export function readDataDirectory(flags: Flags, env: NodeJS.ProcessEnv): string 
   throw configurationError(readConfiguration(flags, env))
 }
 
-/** This many findings fit on a terminal. */
+/** Maximum number of errors or warnings to print, so that the list fits on one screen. */
 const maxProblemsShown = 20
 
-/** A line for each of the first findings, and one that counts the others. */
+/** Formats one line per problem, up to `maxProblemsShown`, plus a line with the number omitted. */
 export function formatProblemLines(
   problems: readonly ConfigProblem[],
   noun: 'error' | 'warning',
@@ -173,7 +173,7 @@ export function formatProblemLines(
     : [...lines, `and ${hiddenCount} more ${noun}${hiddenCount === 1 ? '' : 's'}`]
 }
 
-/** An error that lists the faults. */
+/** Returns an error whose message lists the errors in a configuration. */
 export const configurationError = ({ errors }: Pick<Configuration, 'errors'>): LampfieldError =>
   new LampfieldError('file-invalid', formatProblemLines(errors, 'error').join('\n'))
 
@@ -186,7 +186,7 @@ function findRawValues(
   if (section === 'general' && flags[name] !== undefined) {
     return [flags[name]].flat().map((value) => ({ text: String(value), source: flag }))
   }
-  // Files with variables, as containers read them, keep quotation marks.
+  // Strip quotation marks, because container runtimes leave them in values read from env files.
   if (env[envVariable]) return [{ text: stripQuotes(env[envVariable]), source: envVariable }]
   const matchingEntries = entries.filter((entry) => entry.section === section && entry.key === key)
   return matchingEntries.length > 0
@@ -194,13 +194,13 @@ function findRawValues(
     : [{ text: defaultText, source: 'default' }]
 }
 
-/** The configuration file that these flags and this environment choose. */
+/** Returns the configuration file's path: `--config`, else `LAMPFIELD_CONFIG`, else the default. */
 export const resolveConfigFile = ({ config }: Flags, env: NodeJS.ProcessEnv): string =>
   typeof config === 'string' ? config : env['LAMPFIELD_CONFIG'] || systemConfFile
 
 /**
- * The lines of the configuration file. Lines of an old `ais.conf` or `res_corosync.conf` become
- * settings of `[general]`.
+ * Reads the entries of the configuration file, and reports unknown or obsolete settings. Event
+ * lines from an old `ais.conf` or `res_corosync.conf` are accepted as `[general]` settings.
  */
 function readEntries(
   file: string,
@@ -253,7 +253,7 @@ function readEntries(
       })
     }
   }
-  // A file with only one of the two directions wants only this one.
+  // If the file sets only one of `publish_event` and `subscribe_event`, turn the other one off.
   const [publish, subscribe] = ['publish_event', 'subscribe_event'].map((key) =>
     entries.find((entry) => entry.key === key),
   )
@@ -263,7 +263,7 @@ function readEntries(
   if (subscribe !== undefined && publish === undefined) {
     entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
   }
-  // Asterisk's modules shared two more events, which nodes do not need.
+  // Drop the `ping` and `cluster_discovery` events, which only Asterisk's modules needed.
   return entries.filter(
     ({ key, value }) => !(isEventKey(key) && /^(ping|cluster_discovery)$/i.test(value)),
   )
@@ -271,11 +271,14 @@ function readEntries(
 
 const isEventKey = (key: string): boolean => key === 'publish_event' || key === 'subscribe_event'
 
-/** What `peers` took in version 0.1. */
+/** Returns whether a value is a list of peer IDs, which the `peers` setting held in version 0.1. */
 const isListOfPeerIds = (value: string): boolean =>
   value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(stripQuotes(word)))
 
-/** A line that was copied from a dialplan, such as `exten => 1234,hint,PJSIP/alice`. */
+/**
+ * Converts a line copied from a dialplan, such as `exten => 1234,hint,PJSIP/alice`, into a `hint`
+ * entry. Adds an error instead if the line is not a plain hint for a single extension.
+ */
 function addDialplanHint(entry: ConfEntry, entries: ConfEntry[], errors: ConfigProblem[]): void {
   const [, extension = '', devices = ''] = /^([^,]+),\s*hint\s*,(.+)$/i.exec(entry.value) ?? []
   const isSingleExtensionHint =
@@ -300,7 +303,7 @@ function readConfText(file: string, errors: ConfigProblem[]): TextFile {
   }
 }
 
-/** What a single value cannot show. */
+/** Adds errors for settings that are well-formed individually but invalid in combination. */
 function validateCombinations(
   { general, hints, asterisk }: Settings,
   settingViews: readonly SettingView[],
@@ -362,10 +365,11 @@ function validateCombinations(
   )
 }
 
-/** The commented sample of a configuration file. */
+/** Returns a sample configuration file, with a comment that explains each setting. */
 export function formatSampleConf(): string {
   const wrapAsComment = (text: string): string => text.replaceAll(/(.{1,98})(?: |$)/g, '; $1\n')
-  // New servers are closed. The default is that of configurations from before this setting.
+  // The sample sets `admit = known`, so that new servers are closed to outsiders. The built-in
+  // default stays `everyone` for configurations written before this setting existed.
   const formatSettingLine = (key: string, defaultText: string): string =>
     key === 'admit' ? 'admit = known' : `;${key} = ${defaultText}`
   const header =

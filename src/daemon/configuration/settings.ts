@@ -1,7 +1,4 @@
-/**
- * The table of all settings. Flags, environment variables, the sample file and the reference follow
- * from it.
- */
+/** Defines every setting of the daemon, and the parsers for their values. */
 import { accessSync, constants, existsSync } from 'node:fs'
 import { homedir, hostname } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
@@ -24,30 +21,33 @@ import { userFeatures } from '../../model/user-features.ts'
 import { readClusterKeys } from './cluster-key.ts'
 import type { ConfigProblem } from './conf-file.ts'
 
-/** One setting: how it is described and read. */
+/** The definition of one setting: its documentation, its default and its parser. */
 export interface Setting<Value> {
-  /** Stands for the value in help texts. */
+  /** The name shown in place of the value in help texts, such as `HOST:PORT`. */
   readonly placeholder: string
-  /** The default, as one would write it. */
+  /** The default value, as it would be written in the configuration file. */
   readonly defaultText: string
-  /** The description of the setting. The help of its flag is the first sentence. */
+  /** The description of the setting. Its first sentence is also the help text of the flag. */
   readonly help: string
   readonly isList: boolean
   readonly read: (rawValues: readonly RawValue[], errors: ConfigProblem[]) => Value
 }
 
-/** What was written for a setting, and where: `FILE:LINE`, a flag or an environment variable. */
+/** An unparsed setting value and its source: `FILE:LINE`, a flag or an environment variable. */
 export interface RawValue {
   readonly text: string
   readonly source: string
 }
 
-/** Reads one value, or throws `invalid-argument`. Relative paths begin at the directory. */
+/**
+ * Parses one setting value, or throws an `invalid-argument` error. Relative paths are resolved
+ * against `directory`.
+ */
 type ValueParser<Value> = (text: string, directory: string) => Value
 
 /**
- * The only list of settings: flags, environment variables, the file, the sample and
- * `lampfield settings` follow from it.
+ * The single source of truth for all settings. The flags, environment variables, file keys, sample
+ * file, reference page and `lampfield settings` output are all derived from this table.
  */
 export const settingDefinitions = {
   general: {
@@ -312,7 +312,7 @@ export const settingDefinitions = {
   },
 }
 
-/** The settings that a reload applies. All others need a restart. */
+/** The settings that a reload can apply. Changing any other setting requires a restart. */
 export const reloadableSettings: {
   readonly [Section in keyof Settings]?: readonly (keyof Settings[Section])[]
 } = {
@@ -322,8 +322,8 @@ export const reloadableSettings: {
 }
 
 /**
- * Settings of earlier releases, such as `general.name`, with what replaces them. They have no
- * effect.
+ * Settings that older releases had and that now have no effect. Maps each `section.key` to the
+ * warning that is shown if the file still contains it.
  */
 export const removedSettings: Readonly<Record<string, string>> = {
   'general.coalesce_ms': 'coalesce_ms has had no effect since version 0.2: remove the line',
@@ -336,7 +336,7 @@ export const removedSettings: Readonly<Record<string, string>> = {
     'departed_mailboxes has had no effect since version 0.2: remove the line',
 }
 
-/** The values of all settings, by section of the file. */
+/** The parsed values of all settings, grouped by section of the configuration file. */
 export type Settings = {
   readonly [Section in keyof SettingDefinitions]: {
     readonly [Name in keyof SettingDefinitions[Section]]: SettingValueOf<
@@ -347,7 +347,10 @@ export type Settings = {
 type SettingDefinitions = typeof settingDefinitions
 type SettingValueOf<TSetting> = TSetting extends Setting<infer Value> ? Value : never
 
-/** The settings of the bridge to Asterisk, whether or not it is on. */
+/**
+ * Returns the settings for the Asterisk bridge. The mode `off` is returned as `bridge`, so that the
+ * settings are usable even while the bridge is disabled.
+ */
 export function bridgeSettingsOf({
   asterisk: { mode, username, password, passwordFile, ...others },
 }: Settings): AsteriskSettings {
@@ -357,7 +360,7 @@ export function bridgeSettingsOf({
   return { ...others, mode: mode === 'observe' ? 'observe' : 'bridge', credentials }
 }
 
-/** Undefined if HTTP over TCP is off. */
+/** Returns the options for serving HTTP over TCP, or undefined if the `http` setting is off. */
 export function httpOptionsOf({ general }: Settings): HttpOptions | undefined {
   const { http, httpTokenFile: tokenFile, httpReadTokenFile: readTokenFile } = general
   return http === undefined ? undefined : { ...http, tokenFile, readTokenFile }
@@ -378,13 +381,13 @@ function singleSetting<Value>(
       for (const { source } of rawValues.slice(1)) {
         errors.push({ source, sentence: 'this is set a second time: keep one line' })
       }
-      // Incomplete settings are never used.
+      // The result is undefined if parsing failed, but callers check `errors` before relying on it.
       return parseEach(rawValues.slice(0, 1), parse, errors)[0] as Value
     },
   }
 }
 
-/** Each line is an item. */
+/** Defines a list setting that is repeated in the file, with one item per line. */
 function repeatedSetting<Item>(
   placeholder: string,
   defaultText: string,
@@ -402,7 +405,9 @@ function repeatedSetting<Item>(
   }
 }
 
-/** Items are divided by commas or blanks, or stand on several lines. */
+/**
+ * Defines a list setting whose items are separated by commas or spaces, or by repeating the line.
+ */
 function listSetting<Item>(
   placeholder: string,
   defaultText: string,
@@ -426,7 +431,8 @@ function parseEach<Item>(
   return rawValues.flatMap(({ text, source }) => {
     try {
       if (text === '') throw invalidArgument('the value is missing')
-      // The directory of `DIRECTORY/FILE:LINE`; of a flag it is the current one.
+      // Resolve relative paths against the configuration file's directory. For a flag or an
+      // environment variable, `dirname` yields the current directory.
       return [parse(text, dirname(source))]
     } catch (error) {
       if (!(error instanceof LampfieldError)) throw error
@@ -453,7 +459,7 @@ function oneOf<Word extends string>(...allowed: readonly Word[]): ValueParser<Wo
   }
 }
 
-/** The words that Asterisk takes for yes and no. */
+/** Parses a boolean, accepting the same words for yes and no as Asterisk does. */
 function parseBoolean(text: string): boolean {
   return /^(yes|true|y|t|1|on)$/.test(
     oneOf('yes', 'true', 'y', 't', '1', 'on', 'no', 'false', 'n', 'f', '0', 'off')(text, ''),
@@ -467,7 +473,7 @@ function parseHttpUrl(text: string): string {
   )
 }
 
-/** Reads a whole number. */
+/** Parses a whole number from `min` to `max` inclusive, or throws an `invalid-argument` error. */
 export function parseWholeNumber(text: string, min: number, max: number): number {
   if (/^\d{1,10}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
   throw invalidArgument(`"${text}" is not a whole number from ${min} to ${max}`)
@@ -491,12 +497,12 @@ function parsePattern(text: string): string {
   return text
 }
 
-/** A path as it is written in a directory. */
+/** Resolves a path against `directory`, expanding a leading `~/` to the home directory. */
 export function resolvePath(text: string, directory: string): string {
   return text.startsWith('~/') ? join(homedir(), text.slice(2)) : resolve(directory, text)
 }
 
-/** An extension and its hint. The context is `default` if none is written, as in the dialplan. */
+/** Parses `EXTENSION[@CONTEXT], DEVICES`. As in the dialplan, the default context is `default`. */
 function parseHintSetting(text: string): readonly [extension: string, hint: Hint] {
   const withoutQuotes = text.replaceAll(/["“”]/g, '')
   const [, extension, context = '@default', devices = ''] =
@@ -534,8 +540,11 @@ function parseProgramPath(text: string, directory: string): string {
 }
 
 /**
- * systemd names the directory that it made for the service. Other users ask the node of the service
- * too: a second node on this server would have the same entity ID, and replace its states.
+ * Returns the service's data directory for root and wherever that directory exists, and a per-user
+ * directory otherwise. systemd passes the service's directory in `STATE_DIRECTORY`.
+ *
+ * Other users default to it too, so that their commands reach the service's node. A second node on
+ * this server would have the same entity ID, and would replace the service's states.
  */
 function defaultDataDirectory(): string {
   const serviceDirectory = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
@@ -548,7 +557,10 @@ export function userDataDirectory(): string {
   return join(homedir(), '.local/state/lampfield')
 }
 
-/** The classes of POSIX, as JavaScript writes them between brackets. Letters match in any case. */
+/**
+ * JavaScript equivalents of the POSIX character classes, for use inside brackets. Letters are
+ * listed only in lower case, because filters match case-insensitively.
+ */
 const posixClasses: Readonly<Record<string, string>> = {
   alnum: 'a-z0-9',
   alpha: 'a-z',
@@ -562,8 +574,8 @@ const posixClasses: Readonly<Record<string, string>> = {
 }
 
 /**
- * Reads a filter of Asterisk, such as `^PJSIP/[[:digit:]]+$`. Some people write only one pair of
- * brackets.
+ * Parses a POSIX regular expression as used in Asterisk's filters, such as `^PJSIP/[[:digit:]]+$`.
+ * A class with only one pair of brackets, `[:digit:]`, is a common mistake and is accepted too.
  */
 function parseRegex(text: string): RegExp {
   const source = text.replaceAll(/\[(?:\[:[a-z]+:\]|[^\]])+\]/g, (bracketExpression) =>
@@ -579,7 +591,7 @@ function parseRegex(text: string): RegExp {
   }
 }
 
-/** An address of this machine for HTTP or SIP. A port alone means loopback. */
+/** Parses an `IP:PORT` address for HTTP or SIP. A bare port number means that port on 127.0.0.1. */
 function parseIpAddress(text: string): Address {
   const hostAndPort = /^\d{1,5}$/.test(text) ? `127.0.0.1:${text}` : text
   if (!/:\d{1,5}$|^\//.test(hostAndPort)) {
@@ -594,7 +606,7 @@ function parseIpAddress(text: string): Address {
   return { host: host === 'localhost' ? '127.0.0.1' : host, port: Number(port) }
 }
 
-/** An address for SIP. Containers know each other by name. */
+/** Parses a SIP address. Host names are allowed, because containers reach each other by name. */
 function parseSipAddress(text: string): Address {
   const [, host, port] = /^(?!localhost:)([a-z][\w.-]*):(\d{1,5})$/i.exec(text) ?? []
   return host === undefined
