@@ -1,6 +1,7 @@
 /**
- * Command lines, configuration files and HTTP requests, wrong ones included, get the same answers as
- * from the last release. Each intended difference is listed with its reason.
+ * Differential test against the last release: command lines, configuration files and HTTP requests,
+ * including invalid ones, must produce the same output. Each intended difference is listed in
+ * `fixes` with its reason.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -20,7 +21,10 @@ const directory = makeTempDirectory()
 
 const fixes: Record<string, string> = {}
 
-/** They run in this order on one node. An underscore between letters is a space inside a word. */
+/**
+ * The command lines to compare, which run in this order against one node. An underscore stands for
+ * a space inside an argument.
+ */
 const commandLines = `nothing; stop; restart now; db set a b c; db; mwi; config; help nothing; stats
   get; get a b; get --nothing a; get Custom:a; set Custom:a; set Custom:a WRONG; set Custom:a inuse
   set night BUSY; set Custom:b BUSY --for; set Custom:b BUSY --for 1x; set Custom:b BUSY --for 99d
@@ -45,7 +49,7 @@ const commandLines = `nothing; stop; restart now; db set a b c; db; mwi; config;
   .split(/[;\n]/)
   .map((line) => line.trim())
 
-/** Each follows a line with `[general]`. */
+/** The configuration files to compare. Each snippet is written below a `[general]` line. */
 const configurations = [
   '',
   'cluster = "a b" # c',
@@ -90,7 +94,10 @@ const values = [
   '0.12345678901234567890',
 ]
 
-/** The method, the path, and a body, which is a form unless it looks like JSON. */
+/**
+ * The HTTP requests to compare, as "METHOD path body". The body is sent as a form unless it looks
+ * like JSON.
+ */
 const requests = [
   ...[
     'node',
@@ -147,6 +154,10 @@ async function send(data: string, line: string): Promise<string> {
   return `${response.statusCode} ${response.headers['content-type']} ${await text(response)}`
 }
 
+/**
+ * Starts a daemon, runs all commands, configurations and requests against it, and returns the
+ * output for each input. Parts that vary between runs, such as times and paths, are masked.
+ */
 async function record(t: TestContext, daemon: string, program: typeof run) {
   const data = mkdtempSync(join(directory, 'data-'))
   const flags = '--no-mdns --listen 127.0.0.1:0 --name pbx1 --entity-id 02:00:00:00:00:01'.split(

@@ -1,7 +1,9 @@
 /**
- * The bridge of each release wrote the files in its `bridge-*` before a planned restart. Its phone
- * 100 was in use, and had two messages. Another server had the phone 200 in use, and had turned on
- * night mode and the DND of 104.
+ * Checks that the Asterisk bridge can start from the journal files of earlier releases.
+ *
+ * Each `bridge-*` directory holds the files that the release wrote before a planned restart. At
+ * that time, the local phone 100 was in use and had two voicemail messages. On another server,
+ * phone 200 was in use, and night mode and do-not-disturb for 104 had been turned on.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

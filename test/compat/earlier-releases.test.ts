@@ -1,4 +1,4 @@
-/** What a server of an earlier release left: its configuration and its data. */
+/** Checks that configuration files and data directories from earlier releases still work. */
 import { cpSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
@@ -42,7 +42,7 @@ departed_mailboxes = keep
   })
 })
 
-/** All files below a directory with their content. */
+/** Returns the contents of all files below a directory, keyed by path. */
 function filesOf(directory: string): Readonly<Record<string, string>> {
   const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((file) =>
     file.isFile(),
@@ -55,7 +55,7 @@ function filesOf(directory: string): Readonly<Record<string, string>> {
   )
 }
 
-/** Starts a node with such data, and resolves with what it knows then. */
+/** Starts a node on the given data directory, and returns the entity ID and entries it loaded. */
 async function restored(data: string): Promise<object> {
   await using node = createNode({
     dataDirectory: data,
@@ -68,7 +68,10 @@ async function restored(data: string): Promise<object> {
   return { entity: node.entity, entries: entries.map(({ key, value, time }) => [key, value, time]) }
 }
 
-/** A copy of the data that a server of this release wrote. */
+/**
+ * Copies the data directory that a release wrote to a temporary location, and returns the path. An
+ * `-absent` fixture comes from a second server, which missed the last writes of the first.
+ */
 function dataOf(
   release: '0.1' | '0.2' | '0.3' | `${keyof typeof writtenAt}${'' | '-absent'}`,
 ): string {
@@ -86,7 +89,7 @@ const of01 = {
   ],
 }
 
-/** When each release wrote its data. */
+/** The wall-clock time, in milliseconds, at which each release's fixture was written. */
 const writtenAt = {
   '0.4': 1798285510000,
   '0.5': 1798440688244,
@@ -95,7 +98,7 @@ const writtenAt = {
   '0.8': 1798693163115,
 }
 
-/** Starts a node with such data, this many hours after a time. */
+/** Starts a node on the given data directory, with its wall clock set to `hours` after `time`. */
 async function startedAfter(
   time: number,
   hours: number,
@@ -152,7 +155,7 @@ describe('stored data', () => {
     const level = new ClassicLevel(join(data, 'store'))
     await level.del('entry/device_state/Custom:door')
     await level.close()
-    // Version 0.1 counts its writes here.
+    // Version 0.1 counts its writes in this file, so changing the file simulates a write by 0.1.
     writeFileSync(join(data, 'store/ACKNOWLEDGED'), 'one more')
     expect(await restored(data)).toEqual({ ...of01, entries: of01.entries.slice(1) })
   })
@@ -181,7 +184,7 @@ describe('stored data', () => {
   test('of 0.4 is read, with the lasting values of other servers', async () => {
     const [own, absent] = ['02:11:22:33:44:41', '02:11:22:33:44:42']
     const data = dataOf('0.4')
-    // The second start reads what the first one has made of it.
+    // Start twice, so that the second start reads the data as the first start migrated it.
     for (const hours of [1, 2]) {
       await using node = await startedAfter(writtenAt['0.4'], hours, data)
       expect(node.entity).toBe(own)

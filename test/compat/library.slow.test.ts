@@ -1,7 +1,7 @@
 /**
- * The library as programs that were written for revision 0348c29 use it: each exported name,
- * method, argument and property. A change that fails here breaks these programs. Offer the new way
- * beside the old one.
+ * Exercises every exported name, method, argument and property that the library had at revision
+ * 0348c29 (the API of 0.2). A change that fails here would break existing applications, so add the
+ * new API alongside the old one instead.
  */
 import { execFileSync } from 'node:child_process'
 import { generateKeyPairSync, sign as signWith, verify as verifyWith } from 'node:crypto'
@@ -79,7 +79,7 @@ import {
 } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 
-/** A transport of the user's own, within one process. */
+/** A user-supplied `Network` that connects nodes within one process. */
 class OwnNetwork implements Network {
   static readonly all: Map<string, OwnNetwork> = new Map()
   readonly connected: Set<string> = new Set()
@@ -142,7 +142,7 @@ class OwnNetwork implements Network {
   }
 }
 
-/** Keeps the values of a node in a map. */
+/** A user-supplied `Storage` that is backed by a map. */
 class OwnStorage implements Storage {
   constructor(readonly values: Map<string, unknown>) {}
   async read(): Promise<ReadonlyMap<string, unknown>> {
@@ -429,7 +429,7 @@ describe('the library interface of 0.2', () => {
     await expect(a!.node.set('mwi', '1@a', 1 as never)).rejects.toMatchObject({
       code: 'invalid-argument',
     })
-    // Programs that name a code must still compile.
+    // These assignments check at compile time that the error codes and alarm kinds still exist.
     const others: readonly ErrorCode[] = [
       'data-directory-in-use',
       'data-directory-unusable',

@@ -1,7 +1,7 @@
 /**
- * The program as administrators and their scripts used it at revision 0348c29: each setting, flag,
- * variable, command, route and metric. A change that fails here breaks a server that is upgraded.
- * Keep the old name beside the new one.
+ * Exercises every setting, flag, environment variable, command, route and metric that the daemon
+ * had at revision 0348c29 (the interface of 0.2). A change that fails here would break an upgraded
+ * server, so keep the old name working alongside the new one.
  */
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -20,11 +20,12 @@ const dataDirectory = join(directory, 'data')
 const conf = join(directory, 'lampfield.conf')
 const token = 'a-token-of-enough-characters'
 /**
- * It takes requests and never answers, as an Asterisk does that has not loaded its configuration.
+ * A UDP socket that receives SIP requests and never responds, like an Asterisk that has not loaded
+ * its configuration.
  */
 const silentAsterisk = createSocket('udp4')
 
-/** A file with each setting. */
+/** Builds a configuration file that uses every setting of 0.2. */
 const confText = (http: number, sip: number, asterisk: number): string => `[general]
 cluster = office
 entity_id = 02:00:00:00:00:07
@@ -67,7 +68,7 @@ mailboxes_out = .*
 
 let httpPort = 0
 let running: Promise<CliResult>
-/** Runs a command for the node, whose data directory it finds in the configuration. */
+/** Runs a CLI command against the daemon under test. */
 const lampfield = (line: string, input?: string): Promise<CliResult> =>
   cli([...line.split(' '), '--data-dir', dataDirectory], input)
 
@@ -84,7 +85,7 @@ beforeAll(async () => {
   expect(await Promise.race([running, answers])).toBe(undefined)
 })
 afterAll(async () => {
-  // What systemd sends for a restart.
+  // Stop the daemon with SIGUSR2, the signal that systemd sends for a restart.
   process.emit('SIGUSR2')
   expect(await running).toMatchObject({ code: 0, err: '' })
   silentAsterisk.close()
@@ -107,7 +108,7 @@ const entry = {
 }
 const channel = { channel: 'device_state', publish: true, subscribe: true }
 
-/** Each route with what it answers. */
+/** Every HTTP route with its expected response body. An empty string means status 204. */
 const routes: readonly (readonly [request: string, answer: unknown])[] = [
   ['PUT /api/v1/deviceStates/Custom:a?deviceState=inuse', ''],
   ['GET /api/v1/deviceStates/Custom:a', { name: 'Custom:a', state: 'INUSE' }],
@@ -247,7 +248,8 @@ describe("the daemon's interface of 0.2", () => {
       'LOG_LEVEL LOG_FORMAT HINTS_HINT REDUCERS_LATEST HOOKS_ON_CHANGE HOOKS_CHANNEL HOOKS_PATTERN HOOKS_CONCURRENCY HOOKS_TIME_LIMIT_S ' +
       'ASTERISK_MODE ASTERISK_SIP_LISTEN ASTERISK_ASTERISK ASTERISK_NAME ASTERISK_USERNAME ASTERISK_PASSWORD ASTERISK_DEVICES_IN ' +
       'ASTERISK_DEVICES_OUT ASTERISK_MAILBOXES_IN ASTERISK_MAILBOXES_OUT'
-    // An empty variable has no effect, and an unknown one gives a warning.
+    // An empty variable has no effect, but an unknown one causes a warning. An empty list of
+    // findings therefore proves that all of these names are still recognised.
     const env = {
       LAMPFIELD_CONFIG: conf,
       ...Object.fromEntries(variables.split(' ').map((name) => [`LAMPFIELD_${name}`, ''])),
@@ -292,7 +294,8 @@ mwi unset 100@default`
     for (const line of lines.split('\n')) {
       expect(await lampfield(line), line).toMatchObject({ code: 0, err: '' })
     }
-    // They find something to complain about: no other server, and an Asterisk that does not answer.
+    // Both commands must exit with 1, because there is no other server and Asterisk does not
+    // respond.
     for (const line of ['check --others 1 --json', 'asterisk status --json']) {
       await until(async () => (await lampfield(line)).code === 1)
       expect(JSON.parse((await lampfield(line)).out), line).toBeTypeOf('object')

@@ -1,4 +1,7 @@
-/** A codec that is built only from the tables of `src/PROTOCOL.md` agrees with the real ones. */
+/**
+ * Checks `src/PROTOCOL.md` against the code: an encoder built only from the document's tables must
+ * produce the same bytes as the real codecs.
+ */
 import { describe, expect, test } from 'vitest'
 import * as today from '../../src/cluster/feed/messages.ts'
 import { protocolsOf } from '../../src/cluster/network/protocols.ts'
@@ -8,10 +11,10 @@ import { revisions } from '../support/releases.ts'
 
 const page = 'src/PROTOCOL.md'
 
-/** A name, a list with its item, or a structure. */
+/** A wire type: the name of a primitive or message, a list of one item type, or a structure. */
 type Type = string | [Type] | { [field: string]: Type }
 
-/** The fields of a message that a release knows. */
+/** Returns the documented fields of a message, without those that were added after `release`. */
 function typeOf(message: string, release = '9'): Record<string, Type> {
   const rows = readTable(page, message).filter(([, , since]) => since! <= release)
   return Object.fromEntries(
@@ -26,7 +29,7 @@ function typeOf(message: string, release = '9'): Record<string, Type> {
 const uint = (value: number): number[] =>
   value < 128 ? [value] : [128 + (value % 128), ...uint(Math.floor(value / 128))]
 
-/** The codecs give these numbers their meaning. */
+/** Fixed samples for the fields that are integers on the wire, but decode to a richer value. */
 const interpreted: Record<string, [value: unknown, bytes: number[]]> = {
   goodbye: [{ kind: 'restarts', withinMs: 4 }, [5]],
   stage: ['searching', [2]],
@@ -34,7 +37,10 @@ const interpreted: Record<string, [value: unknown, bytes: number[]]> = {
 
 let serial = 1000
 
-/** A value of a type, with other numbers and strings in each field, and its encoding. */
+/**
+ * Returns a sample value of a type together with its encoding. Every field gets a different number
+ * or string, so that swapped fields are detected.
+ */
 function sampleOf(type: Type): [value: any, bytes: number[]] {
   serial += 1
   if (type === 'uint') return [serial, uint(serial)]
@@ -71,7 +77,8 @@ describe('the page on the wire protocol', () => {
     expect([...codec.encode(value)]).toEqual(bytes)
   })
 
-  // Earlier releases have other names for messages and fields, so this compares their bytes.
+  // Earlier releases use different names for messages and fields, so compare the encoded length
+  // instead of the decoded values.
   test.for(Object.entries(revisions))(
     'says which fields release %s knows',
     async ([release, revision]) => {

@@ -1,4 +1,4 @@
-/** Whatever today's encoder accepts, the decoders of earlier releases read right. */
+/** Checks that earlier releases correctly decode every message that the current encoder accepts. */
 import { describe, expect, test } from 'vitest'
 import * as today from '../../src/cluster/feed/messages.ts'
 import { bundleRevision } from '../support/bundle.ts'
@@ -15,7 +15,7 @@ const releases: [Release, codecs: any, unknownFields: string[]][] = [
 
 const message = today.Message.decode(new Uint8Array(32))
 
-/** The fields that each message has always had, and those that were appended, in their order. */
+/** For each message type: its original fields, and the fields appended later, in wire order. */
 const samples = {
   GossipMessage: [message, { view: 1 }],
   PassedOn: [message, { ageMs: 1 }],

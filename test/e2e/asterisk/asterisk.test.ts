@@ -1,16 +1,17 @@
 /**
- * What administrators promise the users of their phones, on three real Asterisk servers.
+ * Tests the behaviour that phone users rely on, with three real Asterisk servers.
  *
- * What a server shows for a device, and whether its queue rings a member with this state:
+ * The table lists the state that Asterisk shows for a device, and whether a queue rings a member in
+ * that state:
  *
- * | its own state | another server reports | Asterisk shows | the queue rings |
- * | ------------- | ---------------------- | -------------- | --------------- |
- * | none          | NOT_INUSE              | NOT_INUSE      | yes             |
- * | none          | INUSE                  | INUSE          | no              |
- * | none          | INVALID                | INVALID        | no              |
- * | none          | nothing any more       | UNKNOWN        | yes             |
- * | NOT_INUSE     | INUSE                  | INUSE          | no              |
- * | NOT_INUSE     | INVALID, or nothing    | NOT_INUSE      | yes             |
+ * | local state | another server reports | Asterisk shows | the queue rings |
+ * | ----------- | ---------------------- | -------------- | --------------- |
+ * | none        | NOT_INUSE              | NOT_INUSE      | yes             |
+ * | none        | INUSE                  | INUSE          | no              |
+ * | none        | INVALID                | INVALID        | no              |
+ * | none        | nothing any more       | UNKNOWN        | yes             |
+ * | NOT_INUSE   | INUSE                  | INUSE          | no              |
+ * | NOT_INUSE   | INVALID, or nothing    | NOT_INUSE      | yes             |
  */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
@@ -32,7 +33,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
   const untilAllAgree = (): Promise<void> =>
     until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
 
-  /** The agents that a call to a queue of a server rings. */
+  /**
+   * Places a call to a queue on the given server, and returns the names of the agents that ring.
+   */
   const ringingAgents = async ({ manager }: PbxServer, queue: string): Promise<string[]> => {
     const firstEventIndex = manager.events.length
     const called = (): string[] =>
@@ -131,24 +134,25 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
       const startMs = performance.now()
       await a.run('systemctl restart lampfield')
       await untilAllAgree()
-      // Longer than the others wait for a fast machine.
+      // Confirm that the restart took longer than peers would wait for a fast machine.
       expect(performance.now() - startMs).toBeGreaterThan(6000)
     }
     await a.console('devstate change Custom:restart INUSE')
-    // The first restart shows how long it takes.
+    // Restart once beforehand, so that the daemon learns how long a restart takes on this machine.
     await restart()
     await untilAllShow('Custom:restart', 'INUSE')
     const changes = await Promise.all(
       [a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')),
     )
     await restart()
-    // After 5 s a node withdraws from its Asterisk what it has not heard again.
+    // Wait for more than 5 s, after which a restarted node withdraws from Asterisk any state that
+    // it has not received again.
     await sleep(6000)
     expect(changes.map((each) => each())).toEqual([[], [], []])
   })
 
   test('the state of the endpoint of the node is not shared', async () => {
-    // Asterisk reports its endpoints when it starts.
+    // Restart Asterisk, because it reports the state of all its endpoints at startup.
     await b.killAsterisk()
     await b.startAsterisk()
     await until(async () => (await b.run('lampfield devices')).includes('PJSIP/amail'))

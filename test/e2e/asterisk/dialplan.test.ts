@@ -1,4 +1,6 @@
-/** The lines of dialplan that the manual gives for plain Asterisk, judged by what phones get. */
+/**
+ * Runs the manual's dialplan examples for plain Asterisk, and checks the results with SIP phones.
+ */
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
@@ -8,7 +10,6 @@ import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
 import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../support/pbx/server.ts'
 
-/** The name of the second server. */
 const secondServerName = 'pbx-2.example.com'
 
 const dialplan = [
@@ -25,13 +26,14 @@ const dialplan = [
 
 const endpoint = (name: string | number, context: string, contact = ''): string =>
   `[${name}]\ntype=endpoint\ncontext=${context}\naors=${name}\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\n${contact && `contact=${contact}`}\n`
-/** The other server, as each of them knows it. */
+/** Builds the PJSIP configuration for a trunk to the other server. */
 const trunk = (name: string, host: string): string =>
   `${endpoint(name, 'from-servers', `sip:${host}`)}[${name}]\ntype=identify\nendpoint=${name}\nmatch=${host}\n`
 
 /**
- * Phones can register at any server. The agent 102 and the web phone 99101 belong to the second one
- * alone.
+ * Builds a server's configuration. Phones in `registered` have a contact on this server, while
+ * those in `others` only have an endpoint. Agent 102 and web phone 99101 exist only on the second
+ * server.
  */
 const siteTemplate = (
   registered: readonly number[],
@@ -58,7 +60,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     const lifetime = fileLifetime()
     let outputs: string[] = []
     let [a, b] = [] as unknown as [PbxServer, PbxServer]
-    /** Only the first is at the first server. */
+    /** `caller` is connected to the first server, and the other three phones to the second. */
     let [caller, callee, agent, colleague] = [] as unknown as [Phone, Phone, Phone, Phone]
 
     const hangUp = (): Promise<void> => hangUpAll([a, b], [caller, callee, agent, colleague])
@@ -171,8 +173,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await expectThroughout(1000, () => !agent.isRinging)
       await b.console('queue unpause member PJSIP/102 queue support')
       await until(() => agent.isRinging)
-      // States arrive in order, but can be late. Each one is awaited, so that the next wait does
-      // not take it for its own.
+      // States arrive in order, but can be late. Wait for each one here, so that a later wait does
+      // not match a state left over from this call.
       await untilQueueShows(/Ringing/)
       await hangUp()
       await untilQueueShows(/Not in use/)
@@ -190,7 +192,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     })
 
     test('calls and queues reach the other server while either node is down or frozen', async () => {
-      // Only the other server has these phones.
+      // Phone 103 exists only on server `b`, so its hint on `a` depends on replication.
       const hint = async (): Promise<unknown> =>
         (await a.manager.action('ExtensionState', { Exten: '103', Context: 'users' }))['StatusText']
       await caller.watch('103')

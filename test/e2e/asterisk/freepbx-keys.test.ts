@@ -1,6 +1,6 @@
 /**
- * On FreePBX a key does on every server what it does on its own, after nothing but the setup.
- * Phones are the judges.
+ * Checks with SIP phones that BLF and feature keys on FreePBX work across servers as they do
+ * locally, with no configuration beyond `lampfield asterisk setup`.
  */
 import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
@@ -22,8 +22,8 @@ const berlin: FreepbxOptions = {
   routes: { _2XX: [3], _3XX: [2] },
 }
 /**
- * It reaches 10X by the trunk and, if that fails, by the carrier; 11X by the carrier alone, also on
- * congestion; 12X by IAX2.
+ * The second server. Calls to 10X use the inter-office trunk and fall back to the carrier. Calls to
+ * 11X use only the carrier, also on congestion. Calls to 12X use IAX2.
  */
 const paris: FreepbxOptions = {
   extensions: [200, 201],
@@ -33,10 +33,13 @@ const paris: FreepbxOptions = {
   congestionTrunks: { _10X: 1, _11X: 1 },
   hasBadNumberContext: false,
 }
-/** Its trunk 2 leads to the first server. Nothing answers at the end of its trunks 3 and 4. */
+/** The third server. Trunk 2 leads to the first server, and trunks 3 and 4 get no response. */
 const rome: FreepbxOptions = { extensions: [300, 301], phones: [300, 301], branch: '10.77.0.1' }
 
-/** The steps that Asterisk runs for a number. Each comes from the first extension that has it. */
+/**
+ * Returns the dialplan steps that Asterisk runs for a number, by priority. Where several extensions
+ * match, each priority comes from the first extension that defines it.
+ */
 async function stepsOf(
   server: PbxServer,
   number: string,
@@ -47,7 +50,7 @@ async function stepsOf(
   return new Map(steps.reverse().map(([, priority, step]) => [Number(priority), step!]))
 }
 
-/** The steps for each extension of the dialplan, and for a number that matches each pattern. */
+/** Returns the steps of every extension in the dialplan, using a sample number for each pattern. */
 async function dialplanOf(server: PbxServer): Promise<Map<string, Map<number, string>>> {
   const file = await server.run('cat /etc/asterisk/extensions_additional.conf')
   const dialplan = new Map<string, Map<number, string>>()
@@ -58,7 +61,9 @@ async function dialplanOf(server: PbxServer): Promise<Map<string, Map<number, st
   return dialplan
 }
 
-/** Applies another configuration to the dialplan until the test ends. */
+/**
+ * Loads the dialplan that FreePBX would generate for `options`, until the current test finishes.
+ */
 async function changeDialplan(server: PbxServer, options: FreepbxOptions): Promise<void> {
   const file = '/etc/asterisk/extensions_additional.conf'
   const load = async (content: string): Promise<void> => {
@@ -71,7 +76,7 @@ async function changeDialplan(server: PbxServer, options: FreepbxOptions): Promi
   await load(generatedFiles(options)['extensions_additional.conf']!)
 }
 
-/** Disables trunks until the test ends. */
+/** Disables the given trunks until the current test finishes. */
 async function disableTrunks(server: PbxServer, trunks: readonly number[]): Promise<void> {
   for (const trunk of trunks) {
     const Variable = `OUTDISABLE_${trunk}`
@@ -93,8 +98,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
 
     /**
-     * 100 calls a number, and the key of 200 blinks for that call. The lamp must be dark first,
-     * because the end of the previous call can still be on its way.
+     * Calls a number from phone 100, and waits until the BLF lamp for it blinks on phone 200. The
+     * lamp must be off first, because the end of the previous call may still be replicating.
      */
     async function ring(number: string): Promise<{ status: Promise<number> }> {
       const lamp = await phone(200).watch(number)
@@ -105,8 +110,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     }
 
     /**
-     * 200 picks up a call for a number. Asterisk answers before it connects the parties, and can
-     * transfer only a connected call.
+     * Rings a number and picks up the call from phone 200. Waits until the parties are bridged,
+     * because Asterisk answers before that, and only a bridged call can be transferred.
      */
     async function pickUpCallFor(number: string): Promise<void> {
       const call = await ring(number)
@@ -158,7 +163,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         await expect.poll(lamp).toBe('early')
         await hangUp()
       }
-      // Another user can log in at the adhoc device 5002 at any time.
+      // The ad hoc device 5002 must not be assigned to user 101, because another user can log in
+      // there at any time.
       expect(await a.run('lampfield settings')).toMatch(/user +101, PJSIP\/5001 /)
       expect(
         (await b.manager.action('ExtensionState', { Exten: '701', Context: 'from-internal' }))[
@@ -255,7 +261,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         for (const [priority, step] of steps) {
           if (step === before.get(priority)) continue
           const previous = before.get(priority - 1)?.split('(')[0]
-          // Until Pickup() has failed, the original step runs as a subroutine.
+          // A step before the failed Pickup() does not count as replaced if the original step still
+          // runs in a subroutine.
           if (previous !== 'Pickup' && step.includes('lampfield-own-step')) {
             const subroutine = await stepsOf(a, number, 'lampfield-own-step')
             if (subroutine.get(priority) === before.get(priority)) continue
@@ -274,7 +281,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     test('a pickup never reaches the carrier, although a call does', async () => {
       await pickUpCallFor('110')
       await hangUp()
-      // The other server declines, as when the ringing has just ended.
+      // Fake a ringing state, so that the other server declines the pickup, as it does when the
+      // ringing has just stopped.
       await a.run('lampfield set PJSIP/102 RINGING')
       onTestFinished(async () => void (await a.run('lampfield set PJSIP/102 NOT_INUSE')))
       await expect.poll(await phone(200).watch('102')).toBe('early')
@@ -299,7 +307,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         const [, variables] = /Variables:([^]*?)CDR Variables/.exec(
           await b.console(`core show channel ${channel}`),
         )!
-        // Asterisk and FreePBX write their variables in capitals.
+        // No variable of the pickup may remain on the channel: neither trunk settings (OUT...) nor
+        // lower-case names, since Asterisk and FreePBX name their variables in capitals.
         expect(variables).not.toMatch(/^(OUT|[a-z])/m)
       }
       await phone(200).transfer('119')
@@ -317,7 +326,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
 
     test('of two people who pick up one call across a slow link, one gets it', async () => {
       const call = await ring('102')
-      // The first pickup is still on its way when the second one begins.
+      // Freeze Asterisk, so that the first pickup is still in flight when the second one starts.
       await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
       const first = phone(200).dial('**102')
       await sleep(80)
@@ -330,7 +339,10 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     })
 
     describe('through the head office', () => {
-      /** Each server on the way judges by its own Asterisk, which can be later than the key's. */
+      /**
+       * Waits until all three servers see the number ringing. Each server that forwards a pickup
+       * checks its local Asterisk, which can lag behind the BLF lamp of the phone.
+       */
       async function untilRingingOnAll(number: string): Promise<void> {
         await expect.poll(await phone(200).watch(number)).toBe('early')
         for (const server of [a, c]) {
@@ -339,8 +351,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       }
 
       /**
-       * No server has this user, so each one passes the pickup on. The results tell on which trunks
-       * of the head office it came in and went out.
+       * Dials a pickup for a user that no server has, so that every server forwards it. Returns
+       * functions that list the trunks on which the pickup entered and left the head office.
        */
       async function pickUpUnknownUser(
         number: string,
@@ -358,7 +370,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
             .slice(firstEventIndex)
             .filter(({ Event, Exten }) => Event === 'Newchannel' && Exten === extension)
             .map(({ Channel }) => Channel!.split('-')[0]!)
-        // Asterisk gives an outgoing channel the extension `s`.
+        // Outgoing channels are recognisable because Asterisk gives them the extension `s`.
         return { in: () => trunksWith(`**${number}`), out: () => trunksWith('s') }
       }
 
@@ -382,7 +394,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         const trunks = await pickUpUnknownUser('556')
 
         expect(trunks.in().slice(0, 2)).toEqual(['PJSIP/sister', 'PJSIP/branch'])
-        // The picker's two trunks have 5 s each, and the head office passes a number on once in 5 s.
+        // The picking server tries two trunks for 5 s each, and the head office forwards a number
+        // at most once every 5 s, which allows three attempts.
         const toBranch = trunks.out().filter((trunk) => trunk === 'PJSIP/branch')
         expect(toBranch.length).toBeLessThanOrEqual(3)
       })
@@ -421,12 +434,15 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       expect(await setUpWith('/^OUT_[234]/d')).toContain(
         'note: Pickup with ** reaches no other server',
       )
-      // A pickup takes no route, so a dial prefix does not matter.
+      // A pickup dials the trunks directly, so a route that strips a prefix needs no note.
       expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).not.toContain('Pickup')
       expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
     })
 
-    /** Runs the setup on the third server while `sed` has changed one of its files. */
+    /**
+     * Edits an Asterisk file on the third server with `sed` until the test finishes, runs the
+     * setup, and returns its output.
+     */
     async function setUpWithEdit(name: string, script: string): Promise<string> {
       const file = `/etc/asterisk/${name}`
       onTestFinished(async () => void (await c.run(`mv ${file}.old ${file}`)))
@@ -477,7 +493,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         await phone(200).dial('*46')
         await untilAgentIs('In use')
         void phone(100).dial('400')
-        // The queue rings all its agents at once.
+        // The queue rings all its agents at once, so the paused agent would ring together with 110.
         await until(() => phone(110).isRinging)
         await expectThroughout(1000, () => !phone(200).isRinging)
         await hangUp()

@@ -1,6 +1,6 @@
 /**
- * Several servers with FreePBX act like one, after nothing but the setup, and stay so after "Apply
- * Config".
+ * Checks that several FreePBX servers behave like one after `lampfield asterisk setup`, and that
+ * FreePBX's "Apply Config" does not undo that.
  */
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -37,7 +37,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
 
     const fileChecksumsOf = (server: PbxServer): Promise<string> =>
       server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
-    /** FreePBX writes its files anew, and reloads Asterisk. */
+    /** Simulates "Apply Config": FreePBX regenerates its files and reloads Asterisk. */
     async function applyConfig(
       server: PbxServer,
       options: FreepbxOptions = server === a ? berlin : paris,
@@ -48,8 +48,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       await server.console('core reload')
     }
     /**
-     * What a phone of the server sees when it watches a number: `Idle`, `InUse`, or `Unknown` for a
-     * number without a hint.
+     * Returns the BLF state that a phone on this server sees for a number, such as `Idle` or
+     * `InUse`. A number without a hint is `Unknown`.
      */
     const lamp = async (server: PbxServer, number: string): Promise<string> =>
       (await server.manager.action('ExtensionState', { Exten: number, Context: 'from-internal' }))[
@@ -57,7 +57,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       ] ?? ''
     const untilLampIs = (server: PbxServer, number: string, state: string): Promise<void> =>
       until(async () => (await lamp(server, number)) === state)
-    /** Someone dials a number, or is called at a phone. */
+    /** Originates a call, either into the dialplan (`Local/...`) or to a phone (`PJSIP/...`). */
     const call = (server: PbxServer, channel: string, seconds = 1): Promise<unknown> =>
       server.manager.action('Originate', {
         Channel: channel,
@@ -65,14 +65,17 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
         Data: String(seconds),
         Async: 'true',
       })
-    /** Where the last call to the company went. */
+    /** Calls the main number, and returns where the day/night switch routed the call. */
     async function dayNightRouteOf(server: PbxServer): Promise<string> {
       await server.manager.action('Setvar', { Variable: 'ROUTED', Value: 'nowhere' })
       await call(server, 'Local/10@from-internal')
       await until(async () => (await server.manager.get('ROUTED')) !== 'nowhere')
       return server.manager.get('ROUTED')
     }
-    /** Devices reach the other server in order, so what was changed before has arrived. */
+    /**
+     * Waits until all earlier device state changes on `from` have reached `to`. Changes replicate
+     * in order, so it is enough to toggle a marker device and wait for that.
+     */
     async function untilReplicated(from: PbxServer, to: PbxServer): Promise<void> {
       await from.console('devstate change Custom:marker INUSE')
       await until(async () => (await to.device('Custom:marker')) === 'INUSE')
@@ -88,8 +91,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
         "printf 'username = node\\npassword = secret\\n' >>/etc/lampfield/lampfield.conf",
       )
       before = await fileChecksumsOf(a!)
-      // An Asterisk that polls its mailboxes is asked a second question: these servers share their
-      // voicemail storage.
+      // The setup asks a second question if Asterisk polls its mailboxes. Answering yes means that
+      // the servers share their voicemail storage.
       outputs = [
         await a!.run('yes | lampfield asterisk setup'),
         await b!.run('yes | lampfield asterisk setup'),
@@ -205,7 +208,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       await untilLampIs(a!, '*2810', 'Idle')
       await until(async () => (await dayNightRouteOf(a!)) === 'day')
 
-      // The first server is away while the second one is switched.
+      // Toggle the switch on the second server while the first server's daemon is down.
       await a!.run('systemctl stop lampfield')
       await call(b!, 'Local/*2810@from-internal')
       await untilLampIs(b!, '*2810', 'InUse')
@@ -323,7 +326,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       })
 
       test('leaves the night lamp off, also after a restart of Asterisk', async () => {
-        // Asterisk saves its database once a second.
+        // Wait before killing Asterisk, because it saves its database only once a second.
         await sleep(2000)
         await a!.killAsterisk()
         await a!.startAsterisk()

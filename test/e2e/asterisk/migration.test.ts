@@ -1,4 +1,4 @@
-/** The steps of the manual's page on migration, from each mechanism that Asterisk has. */
+/** Follows the manual's migration guide for SIP publication, XMPP and res_corosync. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { corosyncRequirement, hasCorosync, startCorosync } from '../../support/pbx/corosync.ts'
@@ -44,7 +44,10 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await expect.poll(() => reader.device('Custom:lamp')).toBe(state)
   }
 
-  /** An Asterisk that is refused once publishes nothing more, so the writer starts last. */
+  /**
+   * Restarts both servers with SIP publication. The writer starts last, because Asterisk stops
+   * publishing for good after one refused attempt.
+   */
   const usePublication = async (sectionsFor = sipPublicationConfig): Promise<void> => {
     await restartWith(reader, sectionsFor('10.77.0.1'))
     await restartWith(writer, sectionsFor('10.77.0.2'))
@@ -64,7 +67,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
       /The plan[^]*warning: .*SIP publication: \[other\] at \/etc\/asterisk\/old.conf:21/,
     )
 
-    // The reader's node runs before the reader has moved, as in the guide.
+    // As in the guide, start the reader's daemon before its Asterisk has been migrated.
     await reader.run('systemctl start')
     await restartWith(writer, '')
     const first = await setUp(writer)
@@ -82,7 +85,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
   })
 
   test('keep their filters with the lines that the dry run prints', async () => {
-    // Each direction has its own filter, and mailboxes are not accepted.
+    // Configure different filters for sending and receiving, and accept no mailbox states.
     await usePublication((other) =>
       sipPublicationConfig(other)
         .replace('event = asterisk-devicestate\n', '$&@device_state_filter = lamp|sent\n')
@@ -94,7 +97,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
       for (const name of ['night', 'sent', 'accepted']) {
         await writer.console(`devstate change Custom:${name} ${state}`)
       }
-      // This change follows the others, so they would have arrived by now.
+      // This unfiltered change is sent last. Once it arrives, the filtered ones would have too.
       await expectShared(state)
       for (const name of ['Custom:night', 'Custom:sent', 'Custom:accepted']) {
         expect(await reader.device(name), name).toBe('UNKNOWN')
@@ -111,7 +114,8 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     }
     await expectFiltered('BUSY', 2)
 
-    // The cluster has what the old publication sent, and not what it would have accepted.
+    // The cluster must contain exactly what passed the old sending filter, regardless of the
+    // receiving filter.
     await expect.poll(() => reader.run('lampfield get Custom:sent')).toBe('BUSY')
     expect(await reader.run('lampfield get Custom:accepted || true')).not.toContain('BUSY')
   })
@@ -163,7 +167,7 @@ describe.runIf(canRun)('servers with res_corosync', () => {
     await startCorosync(servers)
     await expectShared('BUSY', 1)
 
-    // The administrator overlooks the warning, and runs both.
+    // Simulate an administrator who overlooks the warning and runs both res_corosync and Lampfield.
     const warning = /warning: .*"noload => res_corosync.so"/
     expect(await dryRun(writer)).toMatch(warning)
     expect(await setUp(writer)).toMatch(warning)

@@ -1,4 +1,4 @@
-/** Two servers that stand in for each other, with real Asterisks. */
+/** Tests high-availability pairs, both active/standby and active/active, with real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
@@ -82,14 +82,15 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
     await a.console('devstate change Custom:phone INUSE')
     await untilOtherShows('INUSE')
     await crash(a)
-    // Another program has the port there, and the node there learns nothing of it.
+    // Move the address to `b`, where another process holds the SIP port. Probes then get neither a
+    // response nor a refusal, and the node on `b` does not take over.
     await b.run(`ip address add ${floatingAddress}/24 dev eth0`)
     const listener = b.spawn([
       'node',
       '-e',
       `require('dgram').createSocket('udp4').bind(5060, '${floatingAddress}'); process.stdin.on('end', process.exit).resume()`,
     ])
-    // An Asterisk that hangs keeps its lamps for 30 s.
+    // The timeout is below the 30 s for which the states of a merely hung Asterisk are kept.
     await untilOtherShows('UNKNOWN', 20_000).finally(() => listener.stdin!.end())
     await until(() => listener.exitCode !== null)
     await b.startAsterisk()
@@ -104,7 +105,10 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
 
 describe.runIf(canRun)('an active pair with FreePBX', () => {
   const lifetime = fileLifetime()
-  /** The feature codes of FreePBX, and a number that follows them as its extensions do. */
+  /**
+   * A dialplan with FreePBX's feature codes for do-not-disturb and call forwarding, and an
+   * extension 104 that obeys them as a FreePBX extension does.
+   */
   const features = `[from-internal-custom]
 exten => *78,1,Set(DB(DND/\${CALLERID(num)})=YES)
  same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=BUSY)
@@ -144,7 +148,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   const fileChecksumsOf = (server: PbxServer): Promise<string> =>
     server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
 
-  /** What a call to 104 does on a server: the number that rings, or the status for the caller. */
+  /**
+   * Calls 104 on a server. Returns the number that rings, or else the caller's final SIP status.
+   */
   async function call(server: PbxServer): Promise<number> {
     let status: number | undefined
     const ringing = (): number | undefined =>
@@ -176,7 +182,10 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await untilInStep(server)
   }
 
-  /** Sets up both servers with a cluster key, once. The second can run an earlier revision. */
+  /**
+   * Sets up both servers with a cluster key, unless that has been done. If `revision` is given, the
+   * second server runs that earlier revision.
+   */
   async function setUp(revision?: string): Promise<void> {
     if (isSetUp) return
     isSetUp = true
@@ -252,7 +261,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   describe('after the setup', () => {
-    // The tests above have done it, unless they were not selected.
+    // The earlier tests normally run the setup, but a test filter may have skipped them.
     beforeAll(() => setUp())
 
     test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
@@ -322,7 +331,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await expectLamps('PJSIP/99102', 'RINGING')
       const firstEventIndex = b.manager.events.length
       expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
-      // The phone, and one call over each of the two trunks.
+      // Expect three channels: one for the phone, and one for each of the two trunks.
       expect(
         b.manager.events.slice(firstEventIndex).filter((event) => event['Event'] === 'Newchannel'),
       ).toHaveLength(3)
@@ -366,10 +375,12 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       expect(log).not.toMatch(/WARNING|ERROR/)
       expect(megabytesADay(log)).toBeGreaterThan(0)
       expect(megabytesADay(log)).toBeLessThan(19)
-      // One read every 10 s and a probe each minute, each with its challenge.
+      // The security log may only show one database read every 10 s and one probe a minute, each
+      // with its authentication challenge.
       expect(security.split('\n').length).toBeLessThanOrEqual(11)
 
-      // The reads still notice a key that changes without its lamp.
+      // The periodic reads must still detect an AstDB key that changes without a device state
+      // change.
       await a.console('database put DND 439 YES')
       await expect.poll(() => b.console('database show DND')).toContain('/DND/439')
     })

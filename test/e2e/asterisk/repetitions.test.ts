@@ -1,4 +1,7 @@
-/** What a real Asterisk only repeats is never news. `BOOTS=20` boots a server this many times. */
+/**
+ * Checks that a state which Asterisk merely reports again, for example at boot or on a mailbox
+ * poll, is not replicated as a new change. Set `BOOTS=20` to run the boot test with more reboots.
+ */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { sleep, until } from '../../support/wait.ts'
@@ -15,7 +18,7 @@ const phones = Array.from({ length: 200 }, (_, index) => 100 + index)
   )
   .join('')
 
-/** 200 phones, and one that shows a mailbox which Asterisk polls. */
+/** An office with 200 phones, plus one phone that subscribes to a mailbox which Asterisk polls. */
 const officeTemplate: PbxTemplate = {
   ...plainAsterisk,
   files: {
@@ -36,7 +39,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     const untilBothShow = (device: string, state: string): Promise<void> =>
       until(async () => (await a.device(device)) === state && (await b.device(device)) === state)
 
-    /** The first server has got all that the second one reported so far. */
+    /** Waits until the first server has received everything that the second has reported so far. */
     const untilReplicated = async (): Promise<void> => {
       for (const state of ['INUSE', 'NOT_INUSE']) {
         await b.console(`devstate change Custom:last ${state}`)
@@ -58,7 +61,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       }
       const changes = await a.manager.watch('Custom:last')
       await untilReplicated()
-      // Without res_manager_devicestate.so these tests would see no change at all.
+      // Make sure that state change events arrive. Without res_manager_devicestate.so there would
+      // be none, and the assertions that nothing changed could never fail.
       await until(() => changes().includes('NOT_INUSE'))
     })
 
@@ -71,12 +75,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         await a.console('devstate change Custom:night NOT_INUSE')
         await untilBothShow('Custom:night', 'NOT_INUSE')
         const changes = await a.manager.watch('Custom:night', 'NOT_INUSE')
-        // Asterisk saves its database once a second.
+        // Wait before killing Asterisk, because it saves its database only once a second.
         await sleep(2000)
         for (let boot = 0; boot < bootCount; boot++) {
           await b.run('systemctl stop lampfield')
           await b.killAsterisk()
-          // Either of the two can be ready first.
+          // Vary the boot order, because either Asterisk or the daemon can be ready first.
           if (boot % 4 === 1) await b.startAsterisk()
           await b.run('systemctl start lampfield')
           if (boot % 4 !== 1) {
@@ -118,8 +122,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     })
 
     test('invariant 11: polling an empty spool does not clear the MWI lamp of another server', async () => {
-      // Asterisk 16 reports nothing at a poll, so there a voicemail server says what later versions
-      // do.
+      // Asterisk 16 reports nothing when it polls a mailbox. On that version, send the counts as an
+      // external voicemail server would, to imitate later versions.
       const is16 = (await b.console('core show version')).startsWith('Asterisk 16')
       const inbox = '/var/spool/asterisk/voicemail/default/100/INBOX'
       const leaveMessagesCommand = `mkdir -p ${inbox}; cd ${inbox}; touch msg0000.txt msg0001.txt msg0002.txt; chown -R asterisk: /var/spool/asterisk`
@@ -142,7 +146,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await b.run(
         `sed -i 's/^mailbox_storage = separate/mailbox_storage = shared/' /etc/lampfield/lampfield.conf; systemctl restart lampfield`,
       )
-      // Without polls, since these two servers only pretend to share their storage.
+      // Turn off mailbox polling, because these two servers do not really share their storage.
       for (const server of [a, b]) {
         await server.run('asterisk -rx "module unload app_voicemail.so" || true')
       }

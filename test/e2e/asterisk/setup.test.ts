@@ -1,6 +1,6 @@
 /**
- * The setup on Asterisk as people configure it: it works, or it changes nothing and names the line
- * to write.
+ * Runs `lampfield asterisk setup` against realistic Asterisk configurations. The setup must either
+ * succeed, or change nothing and print the line that the administrator has to add.
  */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -21,7 +21,7 @@ const udp = transport('udp', '0.0.0.0')
 const phones = '[phone](!)\ntype=endpoint\n[100](phone)\n[101](phone)\n'
 const modules = (...lines: string[]): string => `[modules]\n${lines.join('\n')}\n`
 
-/** Answers the questions of res_config_curl from a table with the endpoint 100. */
+/** A realtime database backend for res_config_curl, which contains only the endpoint 100. */
 const databaseScript = `require('http').createServer((request, response) => {
   let body = ''
   request.on('data', (part) => (body += part)).on('end', () => {
@@ -32,7 +32,8 @@ const databaseScript = `require('http').createServer((request, response) => {
 const realtimeFiles = (more = ''): Files => ({
   'extconfig.conf': `[settings]\n${['endpoints', 'identifies', 'publishes'].map((table) => `ps_${table} => curl,http://127.0.0.1:8099/${table}\n`).join('')}`,
   'sorcery.conf': `[res_pjsip]\nendpoint=realtime,ps_endpoints\n[res_pjsip_endpoint_identifier_ip]\nidentify=realtime,ps_identifies\n${more}`,
-  // The database has replaced this endpoint.
+  // A leftover endpoint in the file, which Asterisk ignores because it reads them from the
+  // database.
   'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
 })
 
@@ -53,7 +54,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
         : server.write(`/etc/asterisk/${name}`, content))
     }
   }
-  /** A server as Debian installs it, with these files, on which Lampfield has never run. */
+  /**
+   * Resets the server to Debian's default configuration plus `files`, with no trace of Lampfield.
+   */
   async function resetServer(files: Files): Promise<void> {
     await server.run(
       'systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /var/tmp/asterisk /etc/; : >/var/log/asterisk/messages',
@@ -61,12 +64,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await writeFiles({ 'pjsip.conf': udp + phones, ...files })
     await restartAsterisk()
   }
-  /** The content, owner and mode of each file. */
+  /** Returns the checksum, owner and mode of every configuration file. */
   const snapshotFiles = (): Promise<string> =>
     server.run(
       'cd /etc; for f in asterisk lampfield; do find $f -type f -exec md5sum {} + -printf "%p %u %m\\n"; done 2>/dev/null | sort',
     )
-  /** What a command prints, and its exit code. */
+  /** Runs a shell command, and returns its output followed by `exit N`. */
   const runWithExitCode = (command: string): Promise<string> =>
     server.run(`${command} 2>&1; echo "exit $?"`)
   const loadedObjects = async (): Promise<string[]> =>
@@ -87,8 +90,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
   }
 
   /**
-   * The setup connects, Asterisk restarts with all that it had, and --undo leaves the files as they
-   * were.
+   * Asserts that the setup connects Asterisk, that Asterisk keeps its endpoints and transports
+   * across a restart, and that `--undo` restores the original files.
    */
   async function expectSetupWorks(afterRestart = async (): Promise<void> => {}): Promise<void> {
     const [files, objects] = [await snapshotFiles(), await loadedObjects()]
@@ -106,7 +109,10 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(await server.console('pjsip list endpoints')).not.toContain('lampfield')
   }
 
-  /** The setup and the status give this remedy, and nothing changes. */
+  /**
+   * Asserts that the setup refuses and changes nothing, and that setup and status both print
+   * `remedy`.
+   */
   async function expectSetupRefuses(remedy: RegExp): Promise<void> {
     const [files, objects] = [await snapshotFiles(), await loadedObjects()]
     const output = await runWithExitCode('lampfield asterisk setup --yes')
@@ -297,7 +303,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       'endpoint/cache=memory_cache',
       'endpoint=realtime,ps_endpoints',
     ]
-    // The list stops at the cache as soon as the file has an endpoint, such as that of the node.
+    // Once the file has an endpoint, such as Lampfield's own, Asterisk lists only cached endpoints
+    // and no longer queries the database.
     await resetServer({
       ...realtimeFiles(),
       'pjsip.conf': udp,
@@ -434,7 +441,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await server.run(
       `echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`,
     )
-    // Release 0.4.1 left the file open to all.
+    // The second round starts from a world-readable file, as release 0.4.1 left it.
     for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {
       expect(await runWithExitCode(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
       expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe(
@@ -449,7 +456,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       'sorcery.conf': '[acl]\nacl=config,firewall.conf,criteria=type=acl\n',
       'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',
     })
-    // Only an access control list lets Asterisk read the file.
+    // Make pjsip.conf readable to Asterisk only through a POSIX ACL, which the rollback must
+    // preserve.
     const user = await server.run(
       'cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk',
     )
@@ -476,7 +484,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       ]).stdout!,
     )
     await until(async () => (await server.console('pjsip list endpoints')).includes('lampfield'))
-    // A terminal sends it to the whole group.
+    // Send SIGINT to the whole process group, as a terminal does on Ctrl-C.
     await server.run('kill -INT -$(cat /var/tmp/pid)')
     expect(await output).toMatch(/has restored all files.\nproblem: The setup was interrupted/)
     await expectRestored()

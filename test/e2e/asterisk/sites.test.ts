@@ -1,4 +1,4 @@
-/** A head office and two branches behind NAT, each with a real Asterisk. */
+/** Tests a head office and two branches behind NAT, each with a real Asterisk. */
 import { describe, expect, test } from 'vitest'
 import { Lan } from '../../support/lan.ts'
 import { addRouter, WanLink } from '../../support/wan-link.ts'
@@ -24,7 +24,7 @@ describe('branches behind a head office', () => {
       )
       const lamps = servers.map(({ name }) => `Custom:${name}`)
       for (const [index, server] of servers.entries()) {
-        // A TUN device has no hardware address from which Asterisk could take its entity ID.
+        // Set the entity ID explicitly, because a TUN device has no MAC address to derive it from.
         await server.run(
           `sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:0${index + 1}/' /etc/asterisk/asterisk.conf`,
         )
@@ -44,7 +44,8 @@ describe('branches behind a head office', () => {
           (await servers[0]!.run('lampfield check --others 2 || true')).includes('all agree'),
         )
       }
-      // Until all know which servers are far.
+      // Give the nodes time to measure their round trips and classify the other servers as far
+      // (WAN).
       await sleep(5000)
       const eventCountsBefore = servers.map(({ manager }) => manager.events.length)
       await restart()

@@ -1,4 +1,4 @@
-/** The examples of the manual's page on values, with real Asterisks. */
+/** Runs the examples from the manual's page on shared values against real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'

@@ -1,4 +1,7 @@
-/** Commands that act on all keys must not act on only some of them. */
+/**
+ * Checks that commands which act on all keys, such as export and deltree, never run against the
+ * partial state of a node that is still joining.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
@@ -12,7 +15,10 @@ import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()
 
-/** Resolves as soon as the socket of a new daemon exists. */
+/**
+ * Starts a daemon, and returns a function that runs CLI commands against it. Resolves as soon as
+ * the control socket is up, so the node may not have joined yet.
+ */
 async function startDaemon(t: TestContext, ...flags: string[]) {
   const data = mkdtempSync(join(directory, 'data-'))
   const daemon = await startNode(data, flags)

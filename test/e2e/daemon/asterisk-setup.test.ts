@@ -20,9 +20,12 @@ const pickupListing = `  '_**.' =>  1. Macro(user-callerid)
              4. Hangup()`
 
 /**
- * Files of an Asterisk and a node, and programs that stand for `asterisk` and `systemctl`. The
- * second one waits until the test has done it. A file in `console` adds to the output of the
- * console command with its name.
+ * Creates configuration directories for Asterisk and Lampfield, with stub `asterisk` and
+ * `systemctl` commands.
+ *
+ * The `systemctl` stub writes its verb to the file `asked`, and blocks until the test has emptied
+ * that file. A file in `console/` adds its content to the output of the Asterisk console command of
+ * the same name.
  */
 function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
   const directory = mkdtempSync(join(sitesDirectory, 'site-'))
@@ -71,7 +74,7 @@ printf '%s.so  Module  0  Running  core\\n' ${modules}
   return { pathTo, setup, files }
 }
 
-/** A site with the files of FreePBX, and these in place of some. */
+/** Creates a site with FreePBX's configuration files, with those in `changed` overridden. */
 function makeFreepbxSite(changed: Readonly<Record<string, string>>) {
   const site = makeSite('[local]\ntype=transport\n')
   const { 'pjsip.conf': _, ...files } = freepbx({
@@ -91,7 +94,7 @@ describe('asterisk setup with a scripted console', () => {
     asterisk.ownStates.set('PJSIP/100', 'INUSE')
     await asterisk.start()
     onTestFinished(() => asterisk.kill())
-    // As an old editor on Windows saved it.
+    // Use Latin-1 and CRLF line endings, as an old Windows editor would.
     const { pathTo, setup, files } = makeSite(
       '; Büro\r\n[local]\r\ntype=transport\r\n',
       asterisk.port,
@@ -104,7 +107,9 @@ describe('asterisk setup with a scripted console', () => {
 
     let node: DaemonProcess | undefined
     onTestFinished(async () => void (await node?.stop()))
-    /** Runs the setup, and does with the node what systemd is asked for. */
+    /**
+     * Runs the setup while playing systemd: stops and starts the daemon when the stub asks for it.
+     */
     const runSetupWithSystemd = async (...flags: readonly string[]): Promise<CliResult> => {
       const result = setup(flags)
       for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
@@ -222,14 +227,16 @@ describe('asterisk setup with a scripted console', () => {
 
 const transport = '[local]\ntype=transport\n'
 
-/** The warnings of a dry run, which must succeed, on a site with these files. */
+/**
+ * Runs a successful dry run on a site with the given files, and returns the site and the warnings.
+ */
 async function dryRunWith(files: Readonly<Record<string, string>>) {
   const site = makeSite(transport)
   for (const [name, content] of Object.entries(files)) writeFileSync(site.pathTo(name), content)
 
   const { code, out, err } = await site.setup(['--dry-run'])
   expect(code).toBe(0)
-  // The packages compare the standard output with a fixed text.
+  // Warnings must go to stderr, because the package's postinst compares stdout with a fixed string.
   expect(out).not.toContain('warning')
   return { ...site, warnings: err }
 }
@@ -270,7 +277,7 @@ describe('status beside res_corosync', () => {
     await asterisk.start()
     onTestFinished(() => asterisk.kill())
 
-    // This connection was configured by hand, so the setup has never warned.
+    // Configure the bridge by hand, so that the administrator has never seen the setup's warning.
     const { pathTo } = makeSite(transport, asterisk.port)
     writeFileSync(
       pathTo('etc/lampfield.conf'),

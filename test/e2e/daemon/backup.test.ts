@@ -1,5 +1,6 @@
 /**
- * The steps of the manual's page on backup, on machines that have their own network, /etc and /var.
+ * Follows the manual's page on backup, on simulated machines that each have their own network, /etc
+ * and /var.
  */
 import { execFile } from 'node:child_process'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
@@ -19,7 +20,8 @@ const execFileAsync = promisify(execFile)
 
 const stubScripts = {
   lampfield: `exec '${process.execPath}' '${program}' "$@"`,
-  // Like systemd it makes the data directory, and returns when the node is ready or has stopped.
+  // Like systemd, this stub creates the data directory, and blocks until the daemon is ready or has
+  // stopped.
   systemctl: `case $1 in
 start)
   mkdir -p /var/lib/lampfield
@@ -31,7 +33,7 @@ stop)
 esac`,
 }
 
-/** A system on which the package was just installed. */
+/** A simulated machine on which the Lampfield package has just been installed. */
 class Machine {
   readonly #disk: string
 
@@ -68,7 +70,7 @@ class Machine {
     return (await execFileAsync('ip', ['netns', 'exec', this.host, ...shell])).stdout
   }
 
-  /** Waits until the other server agrees, and these are the values. */
+  /** Waits until this server agrees with the other one and has exactly the given shared values. */
   async untilValuesAre(values: Readonly<Record<string, string>>): Promise<void> {
     const runCli = (...args: string[]) =>
       cli([...args, '--json', '--data-dir', this.path('var/lib/lampfield')])
@@ -113,8 +115,8 @@ describe("the manual's page on backup", () => {
         await pbx1.run('stat -c %a /var/backups/lampfield.tar.gz; head -1 /var/backups/*.csv'),
       ).toBe('600\n\ufeffkey,value,expires\n')
 
-      // A restore of one server brings back its own states, and nothing that was deleted or
-      // replaced since.
+      // Restoring one server brings back its own device states, but not shared values that were
+      // deleted or overwritten since the backup.
       await pbx2.run('lampfield unset Custom:door')
       await pbx1.run(
         'lampfield db del desk 2; lampfield db put desk 3 new; lampfield db put desk 4 new',
@@ -129,8 +131,8 @@ describe("the manual's page on backup", () => {
       await pbx1.run(example('backup.md', 'db import /var'))
       await pbx2.untilValuesAre({ ...saved, 'desk/4': 'new' })
 
-      // An export that fails leaves the last one. After a restore of all servers, everything of the
-      // backup is back.
+      // A failed export must leave the previous export file intact. Restoring all servers brings
+      // back everything in the backup.
       await pbx1.run('lampfield db deltree desk')
       await pbx2.untilValuesAre({})
       await runOnBoth('systemctl stop lampfield')
@@ -140,7 +142,8 @@ describe("the manual's page on backup", () => {
       await pbx1.untilValuesAre(saved)
       await pbx2.untilValuesAre(saved)
 
-      // Without an archive, the values come from the other server.
+      // A server that lost its data directory and has no backup gets the values from the other
+      // server.
       await pbx1.run(
         'systemctl stop lampfield; rm -r /var/lib/lampfield; systemctl start lampfield',
       )

@@ -12,9 +12,11 @@ const directory = makeTempDirectory()
 const program = await bundle('src/cli/main.ts')
 
 /**
- * The prefix of a command whose clock is ahead. It preloads libfaketime, because `faketime` itself
- * would keep signals from the program. The program gets its own /dev/shm: a killed one leaves a
- * semaphore there, on which a later `faketime` with the same process ID fails.
+ * Returns a command prefix that runs a program with its wall clock ahead by `minutes`.
+ *
+ * It preloads libfaketime directly, because the `faketime` wrapper does not forward signals. The
+ * program gets a private /dev/shm, because a killed process leaves a semaphore there that makes a
+ * later `faketime` with the same process ID fail.
  */
 function clockAhead(minutes: number): string[] {
   const script = `set -e

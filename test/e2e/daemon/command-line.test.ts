@@ -276,7 +276,8 @@ describe('the daemon', () => {
 
   test('has its states discarded at once when it stops', async () => {
     expect(await nodes.alpha.stop()).toBe(0)
-    // A server that did not say so would be missed later.
+    // The timeout is short, because without the goodbye message beta would need longer to notice
+    // the stop.
     await until(async () => (await beta('get', 'Custom:restart')).out === 'INVALID\n', 3000)
     expect(await alpha('members')).toMatchObject({
       code: 1,

@@ -1,4 +1,7 @@
-/** A real daemon is put into each condition, and all its surfaces must tell the same. */
+/**
+ * Triggers each health condition in a real daemon, and checks that every surface (CLI, HTTP API,
+ * metrics, log, hook and web UI) reports it consistently.
+ */
 import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
@@ -45,7 +48,7 @@ class Daemon {
     writeFileSync(join(this.home, 'runs'), '')
   }
 
-  /** `settings` continue the section [general]. */
+  /** Starts the daemon. `settings` is appended to the `[general]` section of its configuration. */
   async start(settings = '', flags: string[] = [], host?: string): Promise<this> {
     this.#configure(settings)
     this.node = await startNode(
@@ -64,7 +67,7 @@ class Daemon {
     this.node.process.kill('SIGHUP')
   }
 
-  /** Starts it with a bridge, and returns its Asterisk. */
+  /** Starts the daemon with a bridge to a scripted Asterisk, and returns that Asterisk. */
   async startPbx(settings = ''): Promise<ScriptedAsterisk> {
     const port = await freePort()
     const asterisk = new ScriptedAsterisk(entityId, port)
@@ -77,7 +80,7 @@ class Daemon {
     return asterisk
   }
 
-  /** Another member, in this process. */
+  /** Starts a library node in the test process that joins the daemon's cluster. */
   async addNode(options: NodeOptions = {}): Promise<Node> {
     const node = createNode({
       name: 'pbx2',
@@ -107,7 +110,7 @@ class Daemon {
     return text(response as IncomingMessage)
   }
 
-  /** What the web UI renders above its lamps. */
+  /** Returns the text of the warning banners that the web UI would show. */
   async banners(): Promise<string> {
     const { Banners } = await import(join(import.meta.dirname, '../../../src/web-ui/banners.tsx'))
     const textOf = (part: any): string => {
@@ -129,7 +132,7 @@ class Daemon {
   }
 }
 
-/** Causes a condition, and returns what ends it. */
+/** Causes a condition in a daemon, and returns a function that clears the condition again. */
 type ConditionTrigger = (daemon: Daemon) => Promise<() => unknown>
 
 const triggerByNode =
@@ -141,7 +144,10 @@ const triggerByNode =
     return () => node.stop()
   }
 
-/** On a full disk the lock of the store does not keep a second daemon away. */
+/**
+ * Tries to start a second daemon on the same data directory. That must fail even on a full disk,
+ * where the store's own lock does not prevent it.
+ */
 async function startSecondDaemon({ data }: Daemon): Promise<unknown> {
   const args = [
     await bundle('src/cli/main.ts'),
@@ -155,7 +161,7 @@ async function startSecondDaemon({ data }: Daemon): Promise<unknown> {
   return promisify(execFile)(process.execPath, args, { timeout: 30_000 })
 }
 
-/** A port that accepts connections, and is silent. */
+/** Opens a TCP port that accepts connections but never sends anything. */
 async function occupyPort(t: TestContext) {
   const server = createServer((socket) => t.onTestFinished(() => void socket.destroy()))
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -307,11 +313,13 @@ describe('invariant 21: all surfaces of a daemon', () => {
       if (kind !== 'joining') await until(async () => (await daemon.client.node()).joined === true)
       const condition = (await daemon.findCondition(kind))!
       const { server } = condition
-      // Each retry of LevelDB fails at another file, and the log and the hook have the first message.
+      // Strip the LevelDB error: each retry fails on a different file, while the log and the hook
+      // keep the first message.
       const message = formatCondition(condition).replace(/\(IO error.*/, '')
       const code = severity === 'note' ? 0 : 1
 
-      // A dead server has a line of its own in a check, and a banner of its own.
+      // `check` and the web UI report a dead server with their own wording instead of the common
+      // line.
       const isDead = kind === 'server-dead'
       const line = `${severity}: ${message}`
       expect(await daemon.runCli('status')).toMatchObject({

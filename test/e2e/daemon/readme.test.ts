@@ -1,4 +1,4 @@
-/** Runs the commands and programs of README and of the manual that need no Asterisk. */
+/** Runs the commands and code examples from the README and the manual that need no Asterisk. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,12 +9,12 @@ import { example, root } from '../../support/manual-pages.ts'
 const test = anyTest.runIf(
   hasPrerequisites('root', 'unshare', 'ip', 'mount', 'curl', 'script', 'setpriv'),
 )
-/** Inside the package, so that examples can import it by its name. */
+/** A scratch directory inside the package, so that examples can import `lampfield` by name. */
 const scratchDirectory = join(root, '.artifacts', 'readme')
 
 /**
- * Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an
- * empty home, /tmp and /var/lib.
+ * Runs a shell script as root in an isolated environment, which has only a loopback network, a copy
+ * of /etc, and an empty home directory, /tmp and /var/lib.
  */
 function runIsolated(script: string): string {
   const prelude = `set -eu
@@ -61,9 +61,9 @@ describe('the commands of README and the manual', () => {
     const [install, demo, tests] = example('README.md', 'npm ci').split(/\n| && /)
     expect(install).toBe('npm ci')
     expect(tests).toMatch(/^npm test /)
-    // demo.test.ts runs it.
+    // The web demo is only checked for its presence here, because demo.test.ts runs it.
     expect(example('README.md', '--web')).toMatch(/^npx lampfield demo --web /)
-    // bench.test.ts runs it.
+    // The benchmark is only checked for its presence here, because bench.test.ts runs it.
     expect(example('README.md', 'npm run bench')).toMatch(/^npm run bench /)
     const output = runIsolated(`npm start >/mnt/log 2>&1 &
 until grep 'looking for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
@@ -74,7 +74,7 @@ ${demo}`)
     expect(output).not.toContain('INVALID')
     expect(output).toContain('8. pbx3 is connected again')
     expect(output).toMatch(/(pbx\d ● RINGINUSE, Bob +){3}/)
-    // Closing its terminal must not leave its nodes behind.
+    // Closing the demo's terminal (SIGHUP) must not leave the demo's nodes or their files behind.
     expect(
       runIsolated(
         'TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home',

@@ -1,4 +1,6 @@
-/** What becomes of the work in progress when the daemon stops, restarts or reloads. */
+/**
+ * Tests what happens to running hooks and HTTP requests when the daemon stops, restarts or reloads.
+ */
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { request } from 'node:http'
@@ -30,7 +32,10 @@ function createServer(t: TestContext, hook = '') {
       await cli(['set', 'Custom:door', 'INUSE', '--data-dir', data])
       await until(() => existsSync(join(data, 'begun')))
     },
-    /** Resolves when the daemon has the header of a request, and waits for its body. */
+    /**
+     * Starts a PUT request, and resolves once the daemon has its headers and is waiting for the
+     * body.
+     */
     async beginUpload() {
       const upload = request({
         socketPath: join(data, 'control.sock'),

@@ -1,4 +1,4 @@
-/** The library under Bun, in a cluster with a node under Node.js. */
+/** Runs the library under Bun, in a cluster with a node that runs under Node.js. */
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,7 +8,7 @@ import { NodeProcess } from '../../support/servers.ts'
 
 describe('a node under Bun', () => {
   test('exchanges states with one under Node.js, with a cluster key', async (t) => {
-    // It is too large for every "npm ci".
+    // Install Bun on demand, because it is too large to be a development dependency.
     const [directory, name] = [
       join(root, 'node_modules/.cache/bun'),
       `@oven/bun-linux-${process.arch === 'arm64' ? 'aarch64' : 'x64'}`,
@@ -27,7 +27,7 @@ describe('a node under Bun', () => {
       { stdio: 'pipe' },
     )
     const server = await NodeProcess.start(t, { clusterKey: new Uint8Array(32) })
-    // Only long messages need the cipher that Bun can lack.
+    // Publish enough states for a long message, since only those use the cipher that Bun may lack.
     const peers = await server.run(async ({ node }) => {
       for (let number = 0; number < 500; number += 1) {
         await node.set('device_state', `PJSIP/${number}`, 'INUSE')

@@ -1,6 +1,6 @@
 /**
- * The programs of test/examples, each on three servers that find each other, of which one is
- * killed. At the end, another one is stopped with SIGTERM.
+ * Runs each application in test/examples on three servers that discover each other. Each test kills
+ * one server, and finally checks that a server stops cleanly on SIGTERM.
  */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
@@ -15,7 +15,7 @@ const root = join(import.meta.dirname, '../../..')
 
 class ExampleProcess {
   #process!: ChildProcess
-  /** What all runs of this server printed. */
+  /** The standard output of this server, accumulated across restarts. */
   output = ''
 
   constructor(
@@ -47,7 +47,9 @@ class ExampleProcess {
     expect(this.#process.exitCode, 'the exit code after SIGTERM').toBe(0)
   }
 
-  /** Sends a request from the host itself. Undefined while its server does not run. */
+  /**
+   * Sends an HTTP request to the example from its own host. Returns undefined if it is not running.
+   */
   request(path: string, method = 'GET'): string | undefined {
     try {
       const command = [
@@ -84,7 +86,7 @@ describe('the examples on three servers', () => {
   test('presence shows a user online while any server has a connection', async (context) => {
     const servers = await startThreeProcesses(context, 'presence')
     const [a, b, c] = servers
-    /** A browser of a user. It shows who is online. */
+    /** Connects a simulated browser for a user. `shown` returns the latest list of online users. */
     const open = (server: ExampleProcess, user: string): { shown(): string; close(): void } => {
       const source = `import { WebSocket } from 'ws'
       const connect = () => new WebSocket('ws://127.0.0.1:8080/${user}')
@@ -130,7 +132,8 @@ describe('the examples on three servers', () => {
     expect(b.request('checkout')).toBe('true')
     expect(b.request('checkout', 'DELETE')).toBe('false')
     a.start()
-    // Its first answer is right.
+    // The restarted server's very first response must already have the new value, not the one on
+    // disk.
     await expect.poll(() => a.request('checkout')).toBeDefined()
     expect(a.request('checkout')).toBe('false')
     expect(a.request('%0A'.repeat(600), 'PUT')).toContain('at most 512 bytes')
@@ -151,7 +154,8 @@ describe('the examples on three servers', () => {
     const [second] = leaders().filter((server) => server !== first)
     const before = reportTimesOf(second!).length
     await expect.poll(() => reportTimesOf(second!).length).toBeGreaterThan(before + 5)
-    // No run was too early, whichever server did it, also while the first one came back.
+    // Across all servers, the job never ran twice within its interval, even while the first leader
+    // was rejoining.
     const times = servers.flatMap(reportTimesOf).sort((a, b) => a - b)
     expect(times.filter((time, index) => index > 0 && time < times[index - 1]! + 1000)).toEqual([])
     await second!.expectCleanStop()

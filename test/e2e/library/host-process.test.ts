@@ -1,6 +1,6 @@
 /**
- * A node does no harm to the process around it: no error escapes from it, and nothing of it
- * outlives its stop.
+ * Checks that an embedded node is safe for its host application: it causes no uncaught errors, and
+ * leaves no open handles after it has stopped.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -24,7 +24,7 @@ import { hasJoined, NodeProcess, startCluster } from '../../support/servers.ts'
 
 const directory = makeTempDirectory()
 
-/** "ip netns exec" shows these files in /etc. */
+/** Writes files that `ip netns exec` mounts over those in /etc, for processes on the given host. */
 function writeEtcFiles(
   t: TestContext,
   host: string,
@@ -39,8 +39,9 @@ function writeEtcFiles(
 
 describe('no error escapes into the application', () => {
   /**
-   * An uncaught error or an unhandled rejection ends the process of a server, and the next call
-   * fails.
+   * Starts two nodes, and returns a helper that checks that they survive an injected fault. An
+   * uncaught error or unhandled rejection would terminate a node's process, which fails the next
+   * call to it.
    */
   async function startPair(t: TestContext): Promise<{
     pid: number
@@ -84,7 +85,10 @@ describe('no error escapes into the application', () => {
     }
   }
 
-  /** Lets the nodes write, look up a name and connect again while something fails. */
+  /**
+   * Keeps a fault active while it runs `work`, in which the nodes write, resolve a name and
+   * reconnect.
+   */
   type FaultInjector = (work: () => Promise<void>) => Promise<void>
 
   test('when the process has no file descriptor for six seconds', async (t) => {
@@ -123,7 +127,7 @@ describe('no error escapes into the application', () => {
         await sleep(100)
       }
       leaveFree(0)
-      // A DNS query without questions.
+      // Send an empty DNS query, so that mDNS handles a packet while no file descriptor is free.
       querySocket.send(Buffer.alloc(12), 5353, '127.0.0.1')
       await sleep(6000)
       leaveFree(200)
@@ -145,8 +149,9 @@ describe('no error escapes into the application', () => {
   })
 
   /**
-   * System calls, their error, and the open files for which they fail. Node.js itself cannot live
-   * without reading and writing.
+   * The faults to inject: the system calls, the error they return, and optionally the files to
+   * which this is limited. Reads and writes must be limited, because Node.js itself cannot run
+   * without them.
    */
   const syscallFaults: readonly [calls: string, error: string, files?: RegExp][] = [
     ['socket', 'EMFILE'],
@@ -165,13 +170,13 @@ describe('no error escapes into the application', () => {
     if (!hasPrerequisites('strace')) t.skip()
     const { pid, expectSurvives } = await startPair(t)
     for (const [calls, error, files] of syscallFaults) {
-      // The first four lead to this test.
+      // Skip descriptors 0 to 3, which are the standard streams and the IPC channel to this test.
       const descriptors = readdirSync(`/proc/${pid}/fd`).filter((number) => Number(number) > 3)
       const paths = descriptors
         .map((number) => readLinkOrEmpty(`/proc/${pid}/fd/${number}`))
         .filter((path) => files?.test(path))
       await expectSurvives(`${calls}-${error}`, async (work) => {
-        // Other processors lack some of these calls.
+        // The `?` prefix makes strace ignore calls that do not exist on this CPU architecture.
         const set = calls.replaceAll(/\w+/g, '?$&')
         const filter = [
           `--trace=${set}`,
@@ -189,7 +194,8 @@ describe('no error escapes into the application', () => {
         await until(() => seen.has('attached'))
         await work()
         await until(() => seen.has('INJECTED'))
-        // The timers of a node come round each second.
+        // Keep the fault active for over a second, so that the node's periodic timers also run into
+        // it.
         await sleep(1200)
         strace.kill()
         await once(strace, 'exit')
@@ -197,7 +203,7 @@ describe('no error escapes into the application', () => {
     }
   })
 
-  /** Empty for a file that has just been closed. */
+  /** Returns the target of a /proc file descriptor link, or '' if the file has just been closed. */
   function readLinkOrEmpty(path: string): string {
     try {
       return readlinkSync(path)
@@ -209,8 +215,9 @@ describe('no error escapes into the application', () => {
 
 describe('no handle outlives the stop', () => {
   /**
-   * Resolves with what still holds the event loop three seconds after the stop. What the cases
-   * below begin would last twice as long, or more.
+   * Stops the node, and returns the handles that still keep the event loop alive three seconds
+   * later. The operations that the tests start would take at least twice that long to finish by
+   * themselves.
    */
   async function handlesAfterStop({ node }: ProcessContext): Promise<string[]> {
     await node.stop()
@@ -337,7 +344,8 @@ describe('a peer is found by its name without getent', () => {
     const getent = join(directory, 'getent')
     writeFileSync(getent, '#!/bin/sh\necho "Unknown database: $1" >&2\nexit 1\n', { mode: 0o755 })
 
-    // "ip netns exec" has given the server a mount namespace of its own.
+    // The bind mount affects only this process, because `ip netns exec` gave it its own mount
+    // namespace.
     const server = await NodeProcess.start(t, { host: localHost })
     const pid = await server.run(() => process.pid)
     const mount = ['mount', '--bind', getent, '/usr/bin/getent']
@@ -411,7 +419,7 @@ describe('the lookup of peer names', () => {
 describe('a node whose cable is pulled', () => {
   test('reports that among the possible causes', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
-    // Without its other end, the card has an address and no carrier.
+    // Take the switch port down, which leaves the host's interface with an address but no carrier.
     ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)
     const server = await NodeProcess.start(t, { host, mdns: true })
     await expect

@@ -4,7 +4,9 @@ import { NodeProcess, startCluster } from '../../support/servers.ts'
 
 const count = 100_000
 
-/** Sets all entries, in steps as short as those of a busy server. */
+/**
+ * Sets `count` devices to a state, yielding to the event loop every 50 writes like a busy server.
+ */
 async function setAll({ node }: ProcessContext, count: number, state: string): Promise<void> {
   for (let number = 0; number < count; number += 1) {
     void node.set('device_state', `PJSIP/phone-${number}`, state as 'INUSE')
@@ -28,7 +30,8 @@ describe('a cluster with 100,000 entries', () => {
         `${phase}: the longest turns did ${work.map(({ longest, total }) => `${longest} of ${total}`).join(', ')}\n`,
       )
       expect(work.at(-1)!.total).toBeGreaterThan(count)
-      // Each entry takes 19 operations or more, so no turn handles much more than a tenth of them.
+      // An entry costs at least 19 map operations, so this limit allows about a tenth of all
+      // entries in one turn of the event loop.
       for (const { longest } of work) expect(longest).toBeLessThan(2 * count)
     }
     for (const server of servers) await server.run((context) => context.countWork())

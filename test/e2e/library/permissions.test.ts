@@ -19,7 +19,8 @@ describe('under the permission model of Node.js', () => {
       console.log(node.get('device_state', 'Custom:night'))
       await node.stop()`
     const supportedFlags = process.allowedNodeEnvironmentFlags
-    // The loader of LevelDB's addon looks for /etc/alpine-release.
+    // /etc/alpine-release must be readable, because the loader of LevelDB's native addon checks for
+    // it.
     const readable = [join(import.meta.dirname, '../../..'), directory, '/etc/alpine-release']
     const flags = [
       supportedFlags.has('--permission') ? '--permission' : '--experimental-permission',

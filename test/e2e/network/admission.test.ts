@@ -1,6 +1,6 @@
 /**
- * Whom a node without a cluster key lets in. All hosts are namespaces, with addresses that count as
- * public ones.
+ * Tests which peers a node without a cluster key admits. All hosts are network namespaces, some of
+ * them with addresses that Lampfield treats as public.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,7 +10,10 @@ import { sleep } from '../../support/wait.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { hasJoined, NodeProcess } from '../../support/servers.ts'
 
-/** 203.0.113.1 and .2 on one network, and behind a router 198.51.100.1 and .2, and 100.64.0.1. */
+/**
+ * Creates three routed networks of two hosts each: the public 203.0.113.0/24 and 198.51.100.0/24,
+ * and the non-public 100.64.0.0/24.
+ */
 function createRoutedNetworks(t: TestContext) {
   const lans = ['203.0.113', '198.51.100', '100.64.0'].map(
     (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
@@ -39,7 +42,8 @@ describe('admission without a cluster key', () => {
     await NodeProcess.start(t, { host: vpn, peers: ['203.0.113.1'] })
     await server.until(hasJoined, 3)
 
-    // An announcement that comes through a router does not make the server dial.
+    // An mDNS announcement from another network must not make the server dial the announced
+    // address.
     const announceScript = `const tag = '_lampfield-' + crypto.hash('sha1', 'lampfield').slice(0, 8) + '._udp.local'
     const answers = [{ name: tag, type: 'PTR', data: tag }, { name: tag, type: 'TXT', data: 'dnsaddr=/ip4/198.51.100.1/tcp/4001/p2p/' + process.argv[1] }]
     const socket = dgram.createSocket('udp4')
@@ -73,11 +77,11 @@ describe('admission without a cluster key', () => {
 
   test('admit = known accepts a named peer and the servers that it knows', async (t) => {
     const [[here], [peer, other]] = createRoutedNetworks(t)
-    // "ip netns exec" shows this folder as /etc.
+    // `ip netns exec` mounts the files of this directory over those in /etc.
     mkdirSync(`/etc/netns/${here}`, { recursive: true })
     t.onTestFinished(() => rmSync(`/etc/netns/${here}`, { recursive: true }))
     writeFileSync(`/etc/netns/${here}/hosts`, '198.51.100.1 branch.example\n')
-    // As behind NAT, the others can dial, and cannot be dialled.
+    // Simulate NAT: the two remote hosts can dial the server, but the server cannot dial them.
     for (const host of [peer, other]) {
       ip(
         `netns exec ${host} nft table inet t { chain c { type filter hook input priority 0 ; ip saddr 203.0.113.1 tcp dport 4001 drop ; } ; }`,

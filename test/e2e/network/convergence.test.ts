@@ -1,6 +1,6 @@
 /**
- * Real nodes converge in the topologies and under the faults that `cluster/membership` has in
- * virtual time.
+ * Checks that real libp2p nodes converge under the topologies and faults that the tests in
+ * `cluster/membership` cover in virtual time.
  */
 import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
@@ -9,7 +9,7 @@ import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { startCluster } from '../../support/servers.ts'
 
-/** Nodes on loopback in this process, with a firewall that decides who can dial whom. */
+/** In-process nodes on loopback, where `mayDial` acts as a firewall between each pair of nodes. */
 class FirewalledCluster {
   readonly nodes: Node[] = []
 
@@ -74,13 +74,13 @@ describe('the convergence of real nodes', () => {
         (node) => node.stats()['connections'] === 6 && node.list('device_state').length === 7,
       ),
     )
-    // Gossipsub fills its mesh with the peers of the site.
+    // Give gossipsub time to fill its mesh with peers from the same site before the link comes up.
     await sleep(1000)
     isLinkUp = true
     await until(() => nodes.every((node) => node.list('device_state').length === 14))
     await sleep(3000)
 
-    // Gossip carries the changes across the link, so they need no sync each.
+    // Changes must cross the link by gossip, rather than each needing a sync request.
     const seen: unknown[] = []
     nodes[6]!.addEventListener('change', ({ detail }) => seen.push(detail.after))
     const states = Array.from({ length: 100 }, (_, index) =>

@@ -1,4 +1,7 @@
-/** What `@libp2p/mdns` does without its supplement, and how many packets both of them send. */
+/**
+ * Checks that `@libp2p/mdns` discovers peers even without `MdnsSupplement`, and limits the number
+ * of packets that the two send together.
+ */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
@@ -55,7 +58,7 @@ async function startDaemon(t: TestContext, host: string, program: Program): Prom
   return client
 }
 
-/** Two hosts on an ordinary IPv4 network. */
+/** Creates two hosts on an ordinary IPv4 network with a default route. */
 function createTwoHosts(t: TestContext): [string, string] {
   const { hosts } = new Lan(t, 2)
   for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
@@ -67,7 +70,9 @@ const releases = (Object.keys(programs) as Program[]).filter(
   (program) => program !== libp2pMdnsOnly,
 )
 
-/** The UDP packets that the host of a process has sent, over IPv4 and IPv6. */
+/**
+ * Returns the number of UDP packets (IPv4 and IPv6) sent from the network namespace of a process.
+ */
 function packetsSentBy({ pid }: ChildProcess): number {
   const [, ip4] = /^Udp: \d+ \d+ \d+ (\d+)/m.exec(readFileSync(`/proc/${pid}/net/snmp`, 'utf8'))!
   const [, ip6] = /^Udp6OutDatagrams\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/net/snmp6`, 'utf8'))!
@@ -85,7 +90,7 @@ describe('mDNS discovery', () => {
   ])('%s finds %s, when the %s one starts first', async ([finder, found, first], t) => {
     if (!hasPrerequisites('root', 'nft')) t.skip()
     const [here, there] = createTwoHosts(t)
-    // Only the finder can dial.
+    // Drop incoming connections to the finder, so that the nodes connect only if the finder dials.
     const rule = 'type filter hook input priority 0; tcp flags & (syn | ack) == syn drop;'
     execFileSync('ip', ['netns', 'exec', here, 'nft', `table inet t { chain c { ${rule} }; }`])
 
@@ -93,7 +98,8 @@ describe('mDNS discovery', () => {
     const [startFirst, startSecond] = first === 'finder' ? starts : starts.toReversed()
     const earlier = await startFirst!()
     await earlier.setDeviceState('PJSIP/alice', 'INUSE')
-    // A node answers once a second, and has just answered its own query.
+    // Wait out the rate limit: a node answers at most once a second, and has just answered its own
+    // query.
     await sleep(1000)
     const later = await startSecond!()
 
@@ -153,7 +159,8 @@ describe('mDNS discovery', () => {
       process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
       return rate
     }
-    // Each node queries once a minute. About three nodes answer in a second, and one announces.
+    // The expected traffic is one query per node per minute, plus about three answers and one
+    // announcement per second.
     const maxRate = nodeCount / 60 + 10
     expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(maxRate)
 

@@ -7,7 +7,7 @@ import { expectWithin, hasJoined, startCluster, type NodeProcess } from '../../s
 const lampsOf = (servers: readonly NodeProcess[]): string[] =>
   servers.map((_, index) => `PJSIP/${index + 1}`)
 
-/** Each server sets its own lamp. */
+/** Makes each server publish `state` for its own device. */
 async function setLamps(servers: readonly NodeProcess[], state: string): Promise<void> {
   const setLamp = ({ node }: ProcessContext, lamp: string, state: string): Promise<void> =>
     node.set('device_state', lamp, state as 'INUSE')
@@ -16,7 +16,7 @@ async function setLamps(servers: readonly NodeProcess[], state: string): Promise
   )
 }
 
-/** Resolves when each of these servers shows all these lamps in this state. */
+/** Waits until every given server shows every given device in `state`. */
 async function untilAllShow(
   servers: readonly NodeProcess[],
   lamps: readonly string[],
@@ -36,15 +36,16 @@ const areNear = ({ node }: ProcessContext): boolean =>
 async function partitionAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const name = mdns ? 'with mDNS' : 'without mDNS'
   const lan = new Lan(t, 3)
-  // With mDNS no server knows an address.
+  // In the mDNS variant no peers are configured, so the servers depend on discovery.
   const options = lan.hosts.map((host) => ({ host, mdns, ...(mdns && { peers: [] }) }))
   const servers = await startCluster(t, options)
   const [connected, isolated] = [servers.slice(0, 2), servers.slice(2)]
   const lamps = lampsOf(servers)
   await setLamps(servers, 'INUSE')
   await untilAllShow(servers, lamps, 'INUSE')
-  // On a busy machine a neighbour looks far until one ping is quick. While its first pings are
-  // under way, it can look near without one.
+  // Wait until all members are classified as near (LAN), and check twice. On a busy machine a
+  // member looks far until one ping is fast, and it can look near by default while its first pings
+  // are in flight.
   await Promise.all(servers.map((server) => server.until(areNear)))
   await setTimeout(3000)
   await Promise.all(servers.map((server) => server.until(areNear)))
@@ -71,9 +72,11 @@ describe('real nodes under faults', () => {
     const heartbeatMs = 10_000
     const servers = await startCluster(t, [{ heartbeatMs }, { heartbeatMs }, { heartbeatMs }])
     await setLamps(servers, 'INUSE')
-    // A neighbour that still looks far is no witness of the crash of a near one.
+    // Wait until all members are near (LAN), because a member that still looks far cannot confirm
+    // the crash of a near one.
     await Promise.all(servers.map((server) => server.until(areNear)))
-    // One of them has heard more of the third than the other.
+    // The check gives the first server newer evidence of the third than the second has. That
+    // difference must not delay the detection.
     await servers[0]!.run(async ({ node }) => void (await node.check()))
     servers[2]!.signal('SIGKILL')
     const killedAt = performance.now()
@@ -106,8 +109,8 @@ describe('real nodes under faults', () => {
     const [leaving, frozen] = servers as [NodeProcess, NodeProcess]
     await setLamps(servers, 'INUSE')
     await untilAllShow(servers, lampsOf(servers), 'INUSE')
-    // It then sends before it reads. The second write to a closed socket fails, and Node.js
-    // discards what is still unread.
+    // Block the node's event loop, and then make it write before it reads the goodbye. The second
+    // write to a closed socket fails, and Node.js then discards all unread data.
     const thawed = frozen.run(async ({ node }) => {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
       for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
@@ -122,12 +125,13 @@ describe('real nodes under faults', () => {
     leaving.signal('SIGKILL')
     await thawed
     await frozen.until(({ node }) => node.members().some(({ connected }) => !connected))
-    // Longer than a server without a goodbye counts.
+    // Wait longer than the states would survive if the goodbye had been lost.
     await setTimeout(3000)
     expect(await frozen.run(({ node }) => node.get('device_state', 'PJSIP/1'))).toBe('INUSE')
   })
 
-  // The time limits of a stream or a socket would end the wait as well, after 40 s or more.
+  // The test timeout is below 40 s, after which the stream and socket timeouts would end the wait
+  // anyway.
   test('stop although a peer never answers their goodbye', { timeout: 30_000 }, async (t) => {
     const [leaving, frozen] = (await startCluster(t, [{}, {}])) as [NodeProcess, NodeProcess]
     frozen.signal('SIGSTOP')

@@ -48,7 +48,7 @@ describe('the identity of a server', () => {
       const server = await NodeProcess.start(t, { host, dataDirectory })
       entities.push(await server.run(({ node }) => node.entity))
       await server.run(({ node }) => node.stop())
-      // The next one is another machine.
+      // Remove the data directory, so that the next iteration behaves like a different machine.
       await rm(dataDirectory, { recursive: true })
     }
     expect(new Set(entities).size).toBe(2)

@@ -62,7 +62,8 @@ const cases: [
     ],
     /10\.77\.0\.\d belongs to the cluster "(office|shop)"/,
   ],
-  // All servers can have the same list, with their own address in it.
+  // The list includes the server's own address, because administrators often use one list
+  // everywhere.
   [
     'a peer that does not answer',
     [{ peers: ['10.77.0.1', '10.77.0.9'] }],
@@ -82,7 +83,10 @@ const cases: [
   ],
 ]
 
-/** Docker's bridge has the same address on every host. */
+/**
+ * The network setups to test. Docker is included because its bridge has the same address on every
+ * host.
+ */
 const networks: Readonly<Record<string, (host: string) => void>> = {
   'without a default route': () => {},
   'with a default route and Docker': (host) => {
@@ -156,7 +160,8 @@ describe('an isolated server', () => {
           alarms: [expect.stringContaining('was discovered but cannot be reached')],
         })
     }
-    // On a busy machine a neighbour can look far, and then has more time.
+    // Wait for the warnings instead of a fixed time: on a busy machine a peer can be classified as
+    // far (WAN), which gives it a longer timeout.
     for (const server of servers.slice(2)) await server.until(({ warnings }) => warnings.length > 0)
     await sleep(2000)
     unpluggedLan.plug(unpluggedLan.hosts[0]!)

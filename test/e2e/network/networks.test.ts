@@ -37,6 +37,7 @@ const networks: Readonly<
         ip(`-n ${host} link set container${number} up`)
         ip(`-n ${host} address add 172.17.${number}.1/24 dev docker${number}`)
       }
+      // Move the LAN address to a new interface, so that it is listed after the Docker bridges.
       // Interfaces are listed in the order of their creation.
       ip(`-n ${host} address flush dev eth0`)
       ip(`-n ${host} link add office up link eth0 type macvlan`)
@@ -71,7 +72,8 @@ describe('servers on real networks', () => {
     const other = await NodeProcess.start(t, { host: there, cluster: 'office' })
     const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
     const tag = `_lampfield-${hash('sha1', 'office').slice(0, 8)}._udp.local`
-    // Only `@libp2p/mdns` asks, and only it reads additional records.
+    // This answer tests `@libp2p/mdns` specifically: the supplement neither sends queries nor reads
+    // additional records.
     const answer = dns.encode({
       type: 'response',
       answers: [{ name: tag, type: 'PTR', data: `other.${tag}` }],
@@ -123,9 +125,9 @@ describe('servers on real networks', () => {
         ),
       ),
     )
-    // The firewall comes to a cluster that is at rest.
+    // Let the cluster become idle before the firewall is enabled.
     await setTimeout(4000)
-    // New connections are refused, and so is each packet of the present one.
+    // Reject both new connections and every packet of the existing connection with a TCP reset.
     const chain = (hook: string): string =>
       `chain ${hook} { type filter hook ${hook} priority 0; ip saddr 10.77.0.2 meta l4proto tcp reject with tcp reset; };`
     execFileSync('ip', [
@@ -152,14 +154,14 @@ describe('servers on real networks', () => {
   test('are discovered only on the interface that they listen on', async (t) => {
     const [phones, office] = [new Lan(t, 2), new Lan(t, 2, (number) => `10.78.0.${number}/24`)]
     const [dualHomedHost, phone] = phones.hosts as [string, string]
-    // The first host has a card in both networks.
+    // Give the first host an interface on both networks.
     ip(`-n ${office.hosts[0]} link set eth0 name eth1 netns ${dualHomedHost}`)
-    // As at many hosting providers, the address does not tell its network. Nor does that of a card
-    // which has just come up.
+    // Use a /32 address, as many hosting providers do, so that the subnet cannot be derived from
+    // it. The same is true of an interface that has only just come up.
     ip(`-n ${dualHomedHost} address add 10.78.0.1/32 dev eth1`)
     ip(`-n ${dualHomedHost} link set eth1 up`)
     ip(`-n ${dualHomedHost} route add 10.78.0.0/24 dev eth1`)
-    // Another program listens on all cards, as Avahi does.
+    // Let another process join the mDNS group on the second interface, as Avahi would.
     const listen = `const socket = require('dgram').createSocket({ type: 'udp4', reuseAddr: true })
     socket.bind(5353, () => console.log(socket.addMembership('224.0.0.251', '10.78.0.1')))`
     const avahi = spawn('ip', ['netns', 'exec', dualHomedHost, process.execPath, '-e', listen])
@@ -173,7 +175,7 @@ describe('servers on real networks', () => {
     const outsider = await NodeProcess.start(t, { host: office.hosts[1]!, mdns: true })
     const second = await NodeProcess.start(t, { host: phone, mdns: true })
     await Promise.all([first, second].map((server) => server.until(hasJoined, 2)))
-    // It would hear a server that it cannot reach.
+    // The outsider must discover nothing. Otherwise it would report a server that it cannot reach.
     await outsider.until(async ({ node }) =>
       (await node.check()).alarms.some((text) => text.startsWith('No other server was discovered')),
     )
@@ -220,7 +222,8 @@ describe('servers on real networks', () => {
     if (!hasPrerequisites('root', 'nft')) t.skip()
     const { hosts } = new Lan(t, 2)
     const containers = hosts.map((host) => createContainer(t, host))
-    // Each container has the same path, and this machine has it only once.
+    // Both containers would use the same data directory path, but here they share one file system.
+    // Create the first directory at that path, and then move it aside.
     const [directory, moved] = ['data', 'moved'].map((name) => join(parent, name)) as [
       string,
       string,
@@ -267,7 +270,8 @@ describe('servers on real networks', () => {
       printSendersScript,
     ])
     const senders = (await text(listener.stdout)).trim().split('\n')
-    // The others can have announced once more before they heard the first one again.
+    // Allow some extra packets, because the other nodes may announce once more before they hear the
+    // first node again.
     expect(senders.length).toBeGreaterThanOrEqual(3)
     expect(senders.length).toBeLessThan(12)
     expect(new Set(senders.slice(-2)).size).toBe(1)

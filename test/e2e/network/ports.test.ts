@@ -1,4 +1,4 @@
-/** An administrator knows each port that a node listens on. */
+/** Checks that a node listens only on TCP ports that the administrator knows about. */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -13,9 +13,7 @@ import { until } from '../../support/wait.ts'
 const directory = makeTempDirectory()
 const currentProgram = await bundle('src/cli/main.ts')
 
-/**
- * Runs a node on a host until it has started. Returns the TCP ports that were open, and its log.
- */
+/** Starts a daemon on a host and stops it again. Returns its listening TCP ports and its log. */
 async function startAndListPorts(program: string, host: string, ...flags: readonly string[]) {
   const start = [process.execPath, program, 'start', '--data-dir', join(directory, host), ...flags]
   const node = spawn('ip', ['netns', 'exec', host, ...start], {

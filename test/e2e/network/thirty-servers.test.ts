@@ -2,8 +2,7 @@ import { describe, test } from 'vitest'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { startCluster } from '../../support/servers.ts'
 
-// It needs a machine that has nothing else to do for two minutes, so it runs only with SERVERS=30
-// in the environment.
+// This test needs an otherwise idle machine for two minutes, so it runs only with SERVERS=30 set.
 const count = Number(process.env['SERVERS'] ?? 0)
 
 const isFullyConnected = ({ node }: ProcessContext, count: number): boolean =>

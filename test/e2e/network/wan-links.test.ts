@@ -1,6 +1,6 @@
 /**
- * Real nodes at several sites, behind lines that are out, full, narrow or long. The tests wait most
- * of the time, so they run side by side.
+ * Tests real nodes at several sites, over WAN links with outages, congestion, low bandwidth or high
+ * latency. The tests mostly wait, so they run concurrently.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -18,7 +18,10 @@ const directory = makeTempDirectory()
 const clusterKey = new Uint8Array(32).fill(1)
 const officeAddress = '10.77.0.1'
 
-/** A head office with one server, and a line for each of these options. */
+/**
+ * Creates a head office with one host, and a branch behind a WAN link for each element of
+ * `options`.
+ */
 async function createSites(
   t: TestContext,
   ...options: readonly WanLinkOptions[]
@@ -31,7 +34,7 @@ async function createSites(
   }
 }
 
-/** Each server has a lamp with its name. */
+/** Starts a node that publishes one device named after the server. */
 async function startServer(
   t: TestContext,
   host: string,
@@ -51,7 +54,10 @@ async function startServer(
   return server
 }
 
-/** Resolves when all show the lamps of all, and know which servers are far. */
+/**
+ * Starts a node at every site. Resolves once each node shows the devices of all, and has classified
+ * the remote servers as far (WAN).
+ */
 async function startSites(
   t: TestContext,
   ...options: readonly WanLinkOptions[]
@@ -90,21 +96,24 @@ const hasAlarm = async ({ node }: ProcessContext, pattern: string): Promise<bool
   return !agreed && alarms.some((alarm) => new RegExp(pattern).test(alarm))
 }
 
-/** With extension numbers alone, the compressed states would be about one packet. */
+/**
+ * Publishes enough states to fill many packets. The names are random, because sequential extension
+ * numbers would compress to about one packet.
+ */
 function publishManyPackets({ node }: ProcessContext): void {
   for (let number = 0; number < 500; number += 1) {
     void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
   }
 }
 
-/** The alarm follows the failure of two connections, and each can take 40 s to fail. */
+/** Waits for the MTU warning, which needs two failed connections of up to 40 s each. */
 async function expectMtuWarning(t: TestContext, server: NodeProcess): Promise<void> {
   await t.expect
     .poll(() => server.run(({ warnings }) => warnings.join()), { interval: 1000, timeout: 150_000 })
     .toContain('MTU')
 }
 
-/** Runs a program that prints a line when it listens. */
+/** Runs a Node.js script on a host, and waits for the line that it prints once it is listening. */
 async function startListener(t: TestContext, host: string, code: string): Promise<void> {
   const child = spawn('ip', ['netns', 'exec', host, process.execPath, '-e', code])
   t.onTestFinished(() => void child.kill('SIGKILL'))
@@ -203,7 +212,8 @@ describe
         })
         await branch.until(hasAll, 5003)
         await sleep(3000)
-        // The entries have 300 kB, and some 35 kB when they are compressed.
+        // The entries take 300 kB uncompressed and about 35 kB compressed, so this allows only one
+        // transfer.
         t.expect(await branch.run(({ node }) => node.stats()['bytes_in'])).toBeLessThan(55_000)
         t.expect(link.bytes.down).toBeLessThan(150_000)
       },
@@ -211,8 +221,8 @@ describe
 
     test('resolve a peer although the first name server is down', async (t) => {
       const { host, links } = await createSites(t, { nat: true })
-      // 10.77.0.1 answers each question for an IPv4 address with its own. The router, 10.77.0.2,
-      // answers none.
+      // The name server at 10.77.0.1 answers every A query with its own address. The one on the
+      // router, 10.77.0.2, never answers.
       const responderScript = `(query) => {
       const end = query.indexOf(0, 12) + 5, isA = query.readUInt16BE(end - 4) === 1
       const head = Buffer.from([query[0], query[1], 0x81, 0x80, 0, 1, 0, Number(isA), 0, 0, 0, 0])
@@ -229,7 +239,7 @@ describe
       const branch = await startServer(t, links[0]!.host, 'branch', { peers: [] })
       const file = join(directory, 'resolv.conf')
       writeFileSync(file, 'nameserver 10.77.0.2\nnameserver 10.77.0.1\n')
-      // The process has mounts of its own.
+      // Replace resolv.conf for the branch's process only, which has its own mount namespace.
       execFileSync('nsenter', [
         '--mount',
         '--target',
@@ -250,7 +260,7 @@ describe
       const branch = await startServer(t, links[0]!.host, 'branch')
       t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
       await expectMtuWarning(t, branch)
-      // The alarm lasts, although the connection is replaced again and again.
+      // The alarm must stay raised without flapping, although the connection keeps being replaced.
       await sleep(65_000)
       t.expect(
         await branch.run(({ events }) =>
@@ -264,7 +274,7 @@ describe
     })
 
     test('raise the MTU alarm even if both servers dial at once', async (t) => {
-      // The round trip is long enough for the two dials to cross.
+      // Use a round trip long enough for both dials to be in flight at the same time.
       const { host, links } = await createSites(t, { mtu: 1400, roundTripMs: 400 })
       const office = await startServer(t, host, 'office')
       await office.run(publishManyPackets)
@@ -279,7 +289,8 @@ describe
       await expectMtuWarning(t, branch)
     })
 
-    // The handshake fits into 300 bytes, and the response of identify needs more than 650.
+    // The MTUs are chosen by message size: the handshake fits in 300 bytes, while the response of
+    // libp2p's identify protocol needs more than 650.
     test.for([
       ['identify', 576],
       ['the first sync', 700],
@@ -296,7 +307,8 @@ describe
       'report a port forward without a node, instead of a wrong key (%#)',
       async ([key], t) => {
         const { host, links } = await createSites(t, {})
-        // As Docker's proxy and HAProxy do it.
+        // This forwarder accepts a connection and closes it when the backend refuses, as Docker's
+        // proxy and HAProxy do.
         const portForwardScript = `net.createServer((from) => {
       const to = net.connect(4002, '127.0.0.1').on('error', () => from.destroy())
       from.on('error', () => {}).pipe(to).pipe(from)

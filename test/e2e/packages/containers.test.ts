@@ -34,7 +34,7 @@ describe('two containers whose Asterisks have one entity ID', () => {
     await until(async () =>
       (await b.run('lampfield check --others 1 || true')).includes('all agree'),
     )
-    // What a program sets replaces the own state of Asterisk.
+    // A state set through the CLI overrides the one that the local Asterisk reported.
     await b.run('lampfield set Custom:lamp NOT_INUSE')
     await untilBothShow('Custom:lamp', 'NOT_INUSE')
   })

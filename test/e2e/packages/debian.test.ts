@@ -1,4 +1,4 @@
-/** The Debian package in a new Debian system without Node.js, which systemd runs. */
+/** Tests the Debian package on fresh Debian systems that run systemd and have no Node.js. */
 import { execFile } from 'node:child_process'
 import { copyFile, cp, mkdtemp, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -19,8 +19,9 @@ const execFileAsync = promisify(execFile)
 const debianPackage = async (): Promise<string> => join(root, await buildDebianPackage())
 
 /**
- * Builds the package, `next.deb` with a higher version and another sample of the configuration, and
- * `earlier.deb` with the scripts and the configuration file of release 0.2.
+ * Builds three packages: `first.deb` from the current source, `next.deb` with a higher version and
+ * a different sample configuration, and `earlier.deb` with the maintainer scripts and configuration
+ * file of release 0.2.
  */
 async function buildPackages(directory: string): Promise<void> {
   expect(example('install.md', 'npm run deb')).toBe('npm ci && npm run deb\n')
@@ -56,7 +57,7 @@ describe('the Debian package', () => {
       for (const name of ['first.deb', 'next.deb', 'earlier.deb']) {
         await rename(join(directory, name), join(debian, 'srv', name))
       }
-      // A server of release 0.1 ran here.
+      // Start with a data directory left behind by release 0.1.
       await cp(
         join(import.meta.dirname, '../../compat/data-0.1'),
         join(debian, 'var/lib/lampfield'),
@@ -65,7 +66,8 @@ describe('the Debian package', () => {
         },
       )
       const system = await DebianSystem.start(t, debian, hosts[0]!)
-      // As from a script: a question would end the installation.
+      // Install without standard input, as a script would, so that any prompt makes the
+      // installation fail.
       const install = (name: string): Promise<string> =>
         system.run(`apt-get install -y /srv/${name}.deb 2>&1 </dev/null`)
 
@@ -83,8 +85,8 @@ describe('the Debian package', () => {
         /02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/,
       )
 
-      // A second node of another user would have the same entity ID, and replace the states of the
-      // service.
+      // Another user must not be able to start a node with the default data directory. That node
+      // would have the same entity ID, and replace the service's states.
       expect(await system.run("su -s /bin/sh nobody -c 'lampfield start' 2>&1 || true")).toMatch(
         /\/var\/lib\/lampfield\/store.* cannot be used .*--data-dir/,
       )
@@ -128,7 +130,7 @@ describe('the Debian package', () => {
       await system.run('apt-get purge -y lampfield')
       expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
 
-      // The user of the service must not make root write a file for it.
+      // The service user must not be able to make root write to another file by planting a symlink.
       await system.run(
         'install -d -o lampfield /etc/lampfield && su -s /bin/sh lampfield -c "ln -s /etc/nologin /etc/lampfield/lampfield.conf"',
       )
@@ -139,7 +141,8 @@ describe('the Debian package', () => {
         'No such file',
       )
 
-      // The package of release 0.2 asked about a changed configuration, and would have failed here.
+      // Upgrade from 0.2 with an edited configuration file. The 0.2 package prompted in that
+      // situation, which would make this installation fail.
       await install('earlier')
       await system.run(changeName)
       await system.run('lampfield systemd >/etc/systemd/system/lampfield.service')
@@ -151,7 +154,8 @@ describe('the Debian package', () => {
         'rm /etc/systemd/system/lampfield.service && systemctl daemon-reload && systemctl restart lampfield',
       )
 
-      // An old systemd loses notifications, so it must not wait for them.
+      // Old versions of systemd lose readiness notifications, so the unit must not depend on them
+      // there.
       const showServiceType = 'systemctl show --property Type,WatchdogUSec lampfield'
       const oldSystemctl = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
       await writeFile(join(debian, 'usr/sbin/systemctl'), oldSystemctl, { mode: 0o755 })
@@ -164,7 +168,8 @@ describe('the Debian package', () => {
         ),
       ).toBe('Type=notify\nWatchdogUSec=30s')
 
-      // A fault that lasts is no reason to start ten times a second.
+      // A permanent failure, such as a damaged store, must not make systemd restart the daemon in a
+      // tight loop.
       await system.run(
         'systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield',
       )
@@ -206,7 +211,7 @@ describe('the Debian package', () => {
         await execFileAsync('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
         await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
         await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
-        // A PBX with phones on pjsip.
+        // Configure Asterisk as a minimal PBX that uses PJSIP.
         await writeFile(
           join(debian, 'etc/asterisk/pjsip.conf'),
           '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
@@ -237,7 +242,7 @@ describe('the Debian package', () => {
         first.outputIncludes('journalctl --unit lampfield', '198.51.100.2 was refused'),
       )
 
-      // The first two have met without a key.
+      // The first two servers share a LAN, so they have already formed a cluster without a key.
       await until(() => first.outputIncludes('lampfield members', 'pbx2'))
       expect(await first.run(`echo n | ${invite} 2>&1 || ls /etc/lampfield`)).toMatch(
         /without a key: pbx2\.[^]*\nlampfield\.conf$/,
@@ -264,7 +269,7 @@ describe('the Debian package', () => {
       expect(await outsider.run('lampfield get Custom:door')).toBe('INVALID')
       expect(await first.run('lampfield get Custom:night')).toBe('INVALID')
 
-      // A server that cannot meet the others says why.
+      // If `join` cannot reach any other server, it must fail and explain why.
       lans[1]!.unplug(lans[1]!.hosts[1]!)
       expect(await outsider.run(`${joinCommand} ${line} || echo failed`)).toMatch(
         /reached no other server[^]*203\.0\.113\.1[^]*is isolated[^]*failed$/,

@@ -1,6 +1,7 @@
 /**
- * Nodes with the arguments, variables, users and files that compose.yaml and kubernetes.yaml name.
- * No engine for containers takes part. `UPDATES=30` makes a long run of rolling updates.
+ * Runs nodes with the arguments, environment, users and files from compose.yaml and
+ * kubernetes.yaml. Containers are imitated with namespaces, so no container engine is needed. Set
+ * `UPDATES=30` for a long series of rolling updates.
  */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -23,7 +24,10 @@ import type { PbxTemplate } from '../../support/pbx/server.ts'
 const updateCount = Number(process.env['UPDATES'] ?? 1)
 const [composeDirectory, kubernetesDirectory] = [makeTempDirectory(), makeTempDirectory()]
 
-/** Runs commands of the manual in a directory. Returns a reader of the files that they made. */
+/**
+ * Runs shell commands from the manual in a directory, and returns a function that reads the files
+ * they created.
+ */
 async function runManualCommands(
   directory: string,
   commands: string,
@@ -36,7 +40,7 @@ async function runManualCommands(
   return (name) => readFileSync(join(directory, name), 'utf8')
 }
 
-/** Puts files of root on a file system that cannot be written. */
+/** Mounts root-owned files read-only into a container, like a secret or a config map. */
 async function mountReadOnly(
   { system }: Container,
   directory: string,
@@ -70,7 +74,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
       composeDirectory,
       example('containers.md', 'chgrp'),
     )
-    // Compose mounts the file of the host as it is.
+    // Compose bind-mounts a secret, so the container sees the group and mode of the file on the
+    // host.
     const [secret] = service.secrets
     const [group, mode] = execFileSync('stat', ['-c', '%g %a', secrets[secret].file], {
       cwd: composeDirectory,
@@ -118,7 +123,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
       )
       const { containers, initContainers, volumes, securityContext } = deployment.spec.template.spec
       const [[asterisk], [sidecar]] = [containers, initContainers]
-      // So it stops after Asterisk, and no stall makes the pod unready.
+      // As a native sidecar, Lampfield stops after Asterisk. It has no readiness or liveness probe,
+      // so that a stalled node cannot make the pod unready.
       expect([sidecar.restartPolicy, sidecar.readinessProbe, sidecar.livenessProbe]).toEqual([
         'Always',
         undefined,
@@ -134,7 +140,10 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
         kubernetesDirectory,
         example('containers.md', 'asterisk config'),
       )
-      /** The files that "kubectl create" of the manual puts into a secret or a config map. */
+      /**
+       * Returns the files that the manual's `kubectl create` command puts into a secret or config
+       * map.
+       */
       const filesOf = (name: string): Record<string, string> => {
         const line = new RegExp(`kubectl create .* ${name} (.*)`).exec(
           read('src/manual/containers.md'),
@@ -222,7 +231,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
     const startNode = async () => {
       const container = await network.create('lampfield', pbxTemplate(''), false)
       await container.system.write('/etc/lampfield/lampfield.conf', conf)
-      // Docker resolves the own name of a container to its address on the first network.
+      // Imitate Docker, which resolves a container's own name to its address on the first network.
       await container.system.run(
         'ip address add 172.30.0.2/24 dev lo; echo 172.30.0.2 lampfield >>/etc/hosts',
       )

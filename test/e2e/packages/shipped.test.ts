@@ -1,4 +1,7 @@
-/** One scenario with a crash and a damaged disk, against each form in which Lampfield ships. */
+/**
+ * Runs one scenario, with a crash and a corrupted store, against every form in which Lampfield
+ * ships.
+ */
 import { execFile, spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
@@ -28,11 +31,11 @@ const shell = (script: string, ...args: string[]) =>
   execFileAsync('sh', ['-ec', script, 'sh', ...args])
 
 interface Installation {
-  /** The words that run `lampfield`. */
+  /** The command and arguments that run `lampfield`. */
   readonly command: readonly string[]
-  /** The root directory of that process, as the test sees it. */
+  /** The root directory of the `lampfield` process, as a path on the test machine. */
   readonly system: string
-  /** A directory in which that process can write, as it sees it. */
+  /** A directory that the `lampfield` process can write to, as a path inside its own root. */
   readonly volume: string
 }
 
@@ -43,7 +46,10 @@ async function installPackage(workDirectory: string): Promise<string> {
   return system
 }
 
-/** Runs a program in a Debian system, as the user of the package. */
+/**
+ * Describes how to run a command in a Debian chroot as the user `lampfield`, with the root file
+ * system writable or read-only.
+ */
 function inSystem(system: string, mode: 'rw' | 'ro', program: readonly string[]): Installation {
   const volume = '/var/lib/lampfield'
   const script = `mount --bind ${system} ${system}
@@ -72,7 +78,7 @@ const installers: Record<string, (workDirectory: string) => Promise<Installation
   },
 
   async 'the npm tarball'(workDirectory) {
-    // Packing builds `dist`, which other tests are using in the checkout.
+    // Pack from a copy of the source, because packing rebuilds `dist`, which other tests are using.
     const script = `mkdir "$2/source" "$2/app"
       cd "$1"; cp -r src package.json tsconfig.json LICENSE "$2/source"
       cd "$2/source"; ln -s "$1/node_modules"; npm pack --pack-destination ../app
@@ -126,7 +132,7 @@ function createServer(
       const closed = once(child, 'close')
       const crash = async (): Promise<void> => {
         if (child.exitCode !== null || child.signalCode !== null) return
-        // In the image, the node is the child of tini.
+        // Kill the child processes too, because in the container image the daemon runs under tini.
         const childPids = readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')
         for (const pid of childPids.match(/\d+/g) ?? []) process.kill(Number(pid), 'SIGKILL')
         child.kill('SIGKILL')
@@ -149,7 +155,9 @@ function createServer(
   }
 }
 
-/** LevelDB writes its first table after 4 MB, and stores values like these uncompressed. */
+/**
+ * Enough incompressible values to make LevelDB write a table file, which it first does after 4 MB.
+ */
 const values = Array.from({ length: 6000 }, (_, number) => {
   const parts = Array.from({ length: 10 }, (_, part) =>
     hash('sha512', `${number} ${part}`, 'base64url'),

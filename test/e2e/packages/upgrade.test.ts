@@ -1,4 +1,6 @@
-/** Two Debian servers with Asterisk get today's package in place of that of the last release. */
+/**
+ * Upgrades the Debian package from earlier releases to the current one, on servers with Asterisk.
+ */
 import { execFile } from 'node:child_process'
 import { copyFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -16,7 +18,10 @@ import { sleep } from '../../support/wait.ts'
 const directory = makeTempDirectory()
 const execFileAsync = promisify(execFile)
 
-/** The lamps 100 to 199 belong to pbx1, 200 to 299 to pbx2, and 300 to 399 to pbx3. */
+/**
+ * Dialplan hints for 300 devices: 100 to 199 belong to pbx1, 200 to 299 to pbx2, and the rest to
+ * pbx3.
+ */
 const hints = Array.from(
   { length: 300 },
   (_, index) => `exten => ${100 + index},hint,Custom:${100 + index}\n`,
@@ -29,7 +34,10 @@ const asteriskFiles = {
     '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
 }
 
-/** Compression would take most of the time, and tells nothing about an earlier release. */
+/**
+ * Builds the packages of the given releases and of the current source. The earlier ones are left
+ * uncompressed, because compression would take most of the time.
+ */
 async function buildPackages(...releases: readonly Release[]): Promise<void> {
   const script = `mkdir "$3"; cd "$3"; git -C "$1" archive "$2" | tar -x
     sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
@@ -72,8 +80,12 @@ async function startEarlierServer(
 }
 
 /**
- * In an upgrade the earlier release announces the time: twice that of its last restart, and at
- * least 5 s. That minimum is too short on a loaded machine, and today's package cannot change it.
+ * Restarts the service once with a 10 s delay, so that it announces a longer downtime for the
+ * upgrade.
+ *
+ * During an upgrade it is the earlier release that announces the downtime: twice its last restart
+ * time, and at least 5 s. That minimum is too short on a loaded machine, and the new package cannot
+ * change it.
  */
 async function restartSlowly(system: DebianSystem): Promise<void> {
   const dropIns = '/run/systemd/system/lampfield.service.d'
@@ -82,13 +94,18 @@ async function restartSlowly(system: DebianSystem): Promise<void> {
     systemctl daemon-reload; systemctl restart lampfield; rm ${dropIns}/slow.conf`)
 }
 
-/** Three busy processes for each core slow the start down to a quarter. */
+/**
+ * Restarts the service while three busy processes per core slow it down to a quarter of its speed.
+ */
 async function restartUnderLoad(system: DebianSystem): Promise<void> {
   await system.run(`for each in $(seq $((3 * $(nproc)))); do timeout 60 yes >/dev/null & busy="$busy $!"; done
     systemctl restart lampfield; kill $busy`)
 }
 
-/** Returns a function that lists the extensions whose hints have changed since. */
+/**
+ * Starts watching hint changes over AMI. Returns a function that lists the extensions changed
+ * since.
+ */
 async function watchLamps(system: DebianSystem): Promise<() => string[]> {
   const login = String.raw`Action: Login\r\nUsername: test\r\nSecret: test\r\n\r\n`
   const events = system.spawn(
@@ -122,7 +139,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
           await system.run('apt-get install -y /srv/today.deb </dev/null')
           await expect.poll(() => system.run('lampfield check --others 2')).toContain('all agree')
           expect(await system.run('lampfield status || true')).toContain(version)
-          // A bridge withdraws what it takes for stale 5 s after its start.
+          // Wait for more than 5 s, after which a restarted bridge withdraws the states it
+          // considers stale.
           await sleep(7000)
           const counts = watchers.map((changedLamps) => changedLamps().length)
           expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([

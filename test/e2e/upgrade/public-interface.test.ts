@@ -1,6 +1,6 @@
 /**
- * Whatever the programs and the libraries of releases 0.3.2 to 0.8.0 offer, those of today offer
- * too. `compat` holds what each thing does.
+ * Checks that every command, flag, setting, route, metric and export of releases 0.3.2 to 0.8.0
+ * still exists. The tests in `test/compat` check their behaviour.
  */
 import { execFile, spawn } from 'node:child_process'
 import { dirname, join } from 'node:path'
@@ -26,7 +26,10 @@ const runProgram = async (program: string, ...args: readonly string[]): Promise<
 const captureAll = (text: string, pattern: RegExp): string[] =>
   [...text.matchAll(pattern)].map(([, name]) => name!)
 
-/** `least` shows that each earlier release was read at all. */
+/**
+ * Asserts that the first list contains every name in the other lists. `minCount` guards against
+ * passing only because the names of an earlier release could not be extracted.
+ */
 function expectNoneRemoved(
   [today, ...earlier]: readonly (readonly string[])[],
   minCount: number,
@@ -37,7 +40,7 @@ function expectNoneRemoved(
   }
 }
 
-/** A command, its flags, and the same of the commands below it. */
+/** Lists a command's flags and subcommands recursively, by parsing the output of `--help`. */
 async function commandsOf(program: string, commandPath: readonly string[] = []): Promise<string[]> {
   const help = await runProgram(program, ...commandPath, '--help')
   const names = captureAll(help, /^ {2}(?:-\w, )?(--?[a-z][\w-]*)/gm).map((flag) =>
@@ -54,7 +57,8 @@ async function commandsOf(program: string, commandPath: readonly string[] = []):
 }
 
 /**
- * The routes with their parameters, the fields of their answers, and the metrics of a running node.
+ * Starts a daemon, and lists its HTTP routes with their parameters and response fields, and its
+ * metrics.
  */
 async function httpInterfaceOf(program: string, t: TestContext): Promise<string[]> {
   const port = await freePort()

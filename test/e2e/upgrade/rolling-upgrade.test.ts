@@ -1,6 +1,6 @@
 /**
- * Servers are upgraded one by one, so the program of an earlier release and that of today share a
- * cluster for days.
+ * Tests clusters of mixed releases. Servers are upgraded one at a time, so an earlier release and
+ * the current one may share a cluster for days.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -30,7 +30,7 @@ const release06 = await bundleRevision('aa0db69')
 const release07 = await bundleRevision('c6ca89a')
 const release08 = await bundleRevision('05ed2a6')
 
-/** A host with a data directory. Any release of the program can run there. */
+/** A network namespace with a data directory, on which any release of the daemon can run. */
 class Host {
   readonly client: ApiClient
   #process: ChildProcess | undefined
@@ -43,7 +43,7 @@ class Host {
     this.client = new ApiClient(join(directory, host))
   }
 
-  /** Resolves when the node answers. */
+  /** Starts the given build of the daemon, and waits until its API responds. */
   async start(program: string): Promise<void> {
     const command = ['netns', 'exec', this.host, process.execPath, program, 'start']
     const flags = [
@@ -78,11 +78,18 @@ class Host {
   }
 }
 
-/** How long the lamps of some hosts differed at a stretch from what their programs had set. */
+/**
+ * Measures the longest time for which any host showed a device state other than the one last set.
+ */
 class LampDivergenceMonitor {
-  /** What is true now. A host can show the state before until the change has arrived. */
+  /**
+   * The state last set for each device. Other hosts show the previous one until the change arrives.
+   */
   readonly lamps: Map<string, DeviceState> = new Map()
-  /** A node that stops can take a change and cut off its answer. Then either state is right. */
+  /**
+   * Writes whose response was lost. A stopping daemon may or may not have applied such a write, so
+   * both the old and the new state are accepted.
+   */
   readonly #unacknowledged = new Map<string, DeviceState>()
   longestMs = 0
   #wrongSince = new Map<string, number>()
@@ -93,7 +100,10 @@ class LampDivergenceMonitor {
     this.#done = Promise.all(hosts.map((host) => this.#watch(host)))
   }
 
-  /** Changes a lamp and notes what to expect. A node that is being replaced may miss the change. */
+  /**
+   * Sets a device state and records it as expected. The write may fail while the daemon is being
+   * upgraded.
+   */
   async set({ client }: Host, lamp: string, state: DeviceState): Promise<void> {
     try {
       await client.setDeviceState(lamp, state)
@@ -114,7 +124,8 @@ class LampDivergenceMonitor {
     while (!this.#isStopped) {
       const now = performance.now()
       const expected = [...this.lamps]
-      // A host whose program is being replaced shows nothing.
+      // The request fails while the host's daemon is being upgraded, which does not count as a
+      // wrong state.
       const shown = await client.deviceStates('Custom:lamp*').catch(() => undefined)
       for (const [lamp, state] of expected) {
         const key = `${host} ${lamp}`
@@ -160,7 +171,7 @@ describe('a cluster of mixed releases', () => {
       await cli(['keygen', key])
       const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
       await a.start(waiting)
-      // It asks for what was set before it came.
+      // Write before the second node starts, so that it has to fetch these states with a sync.
       for (let number = 0; number < 50; number += 1) {
         await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
       }
@@ -202,7 +213,7 @@ describe('a cluster of mixed releases', () => {
     'keeps its states while three servers of %s are upgraded in turn',
     async ([, release], t) => {
       const lan = new Lan(t, 3)
-      // Servers of release 0.2 find each other only by a default route.
+      // Add a default route, because mDNS discovery in release 0.2 does not work without one.
       for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
       const hosts = lan.hosts.map((host) => new Host(t, host))
       const seesOthersAlive = async ({ client }: Host): Promise<boolean> =>
@@ -212,7 +223,8 @@ describe('a cluster of mixed releases', () => {
       for (const host of hosts) await until(() => seesOthersAlive(host))
       const monitor = new LampDivergenceMonitor(hosts)
       let isOver = false
-      // One program on each host changes a lamp. While the node is being replaced, it tries again.
+      // Simulate an application on each host that keeps toggling a device, even while its daemon is
+      // down.
       const programs = hosts.map(async (host, index) => {
         for (let turn = 0; !isOver; turn += 1) {
           await monitor.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
@@ -224,7 +236,7 @@ describe('a cluster of mixed releases', () => {
       for (const host of hosts) {
         await setTimeout(2000)
         const startedAt = performance.now()
-        // systemd sends it for a restart.
+        // Stop the daemon with SIGUSR2, the signal that systemd sends for a restart.
         await host.stop('SIGUSR2')
         await host.start(currentProgram)
         await until(() => seesOthersAlive(host))
@@ -267,8 +279,8 @@ describe('a cluster of mixed releases', () => {
       await b.client.deleteValue('desk/104')
       await until(async () => (await a.client.value('desk/104')) === undefined)
       await old.untilShows('Custom:job', 'INUSE')
-      // An earlier release passes on values in a sync, but signs of life only by gossip, so they
-      // can arrive a heartbeat later.
+      // Wait for the members, which can appear a heartbeat after their values: an earlier release
+      // relays values in a sync, but liveness only by gossip.
       for (const { client } of [a, b]) {
         await until(
           async () =>

@@ -1,4 +1,6 @@
-/** `lampfield demo --web` in a terminal and in Chromium, for a user who is not root. */
+/**
+ * Runs `lampfield demo --web` in a terminal as an unprivileged user, and drives it with Chromium.
+ */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, readdirSync } from 'node:fs'
@@ -14,7 +16,10 @@ const nobody = { uid: 65_534, gid: 65_534 }
 const textReader = (page: Page, selector: string) => (): Promise<string> =>
   page.locator(selector).innerText()
 
-/** Waits until the page shows this for the lamp and the value that both sides change. */
+/**
+ * Waits until the web UI shows the given device state and shared value. The demo changes both on
+ * each side of a partition.
+ */
 async function expectShown(page: Page, state: string, value: string): Promise<void> {
   const lamp = page.locator('.lamp[data-device="Custom:lamp"]')
   await expect.poll(() => lamp.getAttribute('data-state')).toBe(state)

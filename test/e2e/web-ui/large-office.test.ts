@@ -1,4 +1,4 @@
-/** The page of an office with 150 phones, on a desktop and on a phone. */
+/** Tests the web UI for an office with 150 phones, at desktop and mobile screen sizes. */
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -49,7 +49,7 @@ const lamp = (page: Page, device: string): Locator => page.locator(`.lamp[data-d
 const button = (parent: Page | Locator, name: string): Locator =>
   parent.getByRole('button', { name, exact: true })
 
-/** The texts of the elements that a user sees whole, without scrolling. */
+/** Returns the text of the matching elements that are fully visible without scrolling. */
 const visibleTexts = (page: Page, selector: string): Promise<string[]> =>
   page.evaluate(`new Promise((resolve) => {
     const observer = new IntersectionObserver((entries) => resolve(entries
@@ -232,7 +232,8 @@ describe('the page of an office with 150 phones', () => {
     pbx3.signal('SIGKILL')
     await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
     await expect.poll(() => page.locator('.lamp.past').count()).toBe(50)
-    // The next poll drops the lamps that the page has only kept in place.
+    // Wait for two polls, after which the web UI has dropped any lamps that it only kept as
+    // placeholders.
     await page.waitForResponse(/\/members/)
     await page.waitForResponse(/\/members/)
     expect(await page.evaluate('layouts.size')).toBe(1)

@@ -1,4 +1,4 @@
-/** The page and the commands behind Debian's Apache and nginx, configured as in the manual. */
+/** Tests the web UI and the CLI behind Debian's Apache and nginx, configured as in the manual. */
 import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, copyFileSync, writeFileSync } from 'node:fs'
@@ -31,7 +31,8 @@ const serveHttp = (): Promise<void> =>
 
 beforeAll(async () => {
   execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
-  // Under root, the workers of both servers run as another user.
+  // Make the directory readable, because Apache and nginx run their workers as another user under
+  // root.
   chmodSync(directory, 0o755)
   const request = 'req -x509 -newkey rsa:2048 -nodes -keyout pbx1.key -out pbx1.pem -subj /CN=pbx1'
   execFileSync('openssl', [...request.split(' '), '-addext', 'subjectAltName=IP:127.0.0.1'], {
@@ -53,9 +54,10 @@ afterAll(async () => {
   await pbx[Symbol.asyncDispose]()
 })
 
-/** Runs a server until the end of the test, and resolves when it listens. */
+/** Runs a web server until the test finishes, and resolves once it is listening. */
 async function runServer(port: number, command: string, ...args: string[]): Promise<void> {
-  // It gets a process group, because after SIGTERM Apache waits 10 s for an open event stream.
+  // Use a separate process group so that all workers can be killed. After SIGTERM, Apache would
+  // wait 10 s for an open event stream.
   const server = spawn(command, args, { stdio: 'inherit', detached: true })
   const exit = once(server, 'exit')
   onTestFinished(async () => {
@@ -70,7 +72,7 @@ async function runServer(port: number, command: string, ...args: string[]): Prom
   }, 60_000)
 }
 
-/** Resolves with the address of the page. */
+/** Starts Apache with the given proxy configuration, and returns the URL of the web UI. */
 async function startApache(lines: string): Promise<string> {
   const port = await freePort()
   const modules = 'mpm_event authz_core alias ssl proxy proxy_http'.split(' ')
@@ -95,7 +97,7 @@ async function startApache(lines: string): Promise<string> {
   return `https://127.0.0.1:${port}/lamps/`
 }
 
-/** Resolves with the address of the page. */
+/** Starts nginx with the given server block, and returns the URL of the web UI. */
 async function startNginx(block: string): Promise<string> {
   const port = await freePort()
   const server = block
@@ -122,7 +124,9 @@ async function startNginx(block: string): Promise<string> {
   return `https://127.0.0.1:${port}/`
 }
 
-/** Runs a command in a process that trusts the certificate, and resolves with all its output. */
+/**
+ * Runs a CLI command in a process that trusts the test certificate, and returns all of its output.
+ */
 async function lampfield(url: string, ...commandArgs: string[]): Promise<string> {
   const args = [
     await bundle('src/cli/main.ts'),

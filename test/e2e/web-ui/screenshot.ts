@@ -1,6 +1,6 @@
 /**
- * `npm run screenshot [FILE]` renews the picture in README: the page of one of three daemons on
- * loopback, with the lamps of an office.
+ * `npm run screenshot [FILE]` regenerates the screenshot in the README. It shows the web UI of one
+ * of three daemons on loopback, with the phones of a sample office.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -19,9 +19,9 @@ const deviceCount = 20_000
 let browser: Browser
 let alpha: NodeWithApi
 let beta: NodeWithApi
-/** Errors of the page, with what its own policy refused. */
+/** Errors that the browser reported, including Content Security Policy violations. */
 const errors: string[] = []
-/** What is wrong between the first node and its Asterisk. */
+/** Asterisk problems that the node `alpha` reports. Tests add messages here to simulate them. */
 const problems: string[] = []
 
 beforeAll(async () => {
@@ -49,7 +49,7 @@ async function openPage(url: string, options: BrowserContextOptions = {}): Promi
 
 async function visit(page: Page, url: string): Promise<Page> {
   page.on('pageerror', ({ message }) => errors.push(message))
-  // The browser reports a node that is away as an error of the network.
+  // Ignore network errors, which the browser logs whenever a test takes a node offline.
   page.on(
     'console',
     (message) =>
@@ -85,7 +85,7 @@ describe('the page', () => {
     await dialog.getByText('Only one server reports it.').waitFor()
     await alpha.node.set('device_state', 'Custom:door', 'INUSE')
     await dialog.locator('h2', { hasText: 'In use' }).waitFor()
-    // It leaves the lamp as it is.
+    // This write appears in the history, although it does not change the combined state.
     await beta.node.set('device_state', 'Custom:door', 'NOT_INUSE')
     await dialog.locator('#history li', { hasText: 'beta' }).waitFor()
     const history = await dialog.locator('#history li').allInnerTexts()
@@ -227,7 +227,7 @@ describe('the page', () => {
     gamma.signal('SIGKILL')
     await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
     await page.getByRole('img', { name: '2 servers alive, 1 dead' }).waitFor()
-    // Its lamps are grey, and a click on the server lists them.
+    // The dead server's lamps are greyed out, and clicking the server lists them.
     await page.locator('#servers').getByRole('button', { name: 'gamma', exact: true }).click()
     await page
       .locator(`${lampSelector('PJSIP/gamma')}.past`, { hasText: 'Last known at' })
@@ -241,7 +241,7 @@ describe('the page', () => {
       .filter({ hasText: '1 server is unreachable' })
       .waitFor({ state: 'detached' })
     await page.locator('#search').fill('Custom:door')
-    // The first server reports the same lamp.
+    // Alpha also reports Custom:door, so the lamp remains, but no longer under gamma's heading.
     await expect
       .poll(() => servers.filter({ hasText: 'gamma' }).count(), { timeout: 10_000 })
       .toBe(0)
@@ -264,7 +264,7 @@ describe('the page', () => {
   test('works under a path behind a proxy', async () => {
     const proxy = createServer((incoming, proxyResponse) => {
       const { method, headers, url = '' } = incoming
-      // What Apache does by default.
+      // Rewrite the headers as Apache's reverse proxy does by default.
       const forwarded = {
         ...headers,
         host: new URL(alpha.url).host,
@@ -315,11 +315,13 @@ describe('the page', () => {
         tokenFile,
       })
     }
-    // It reports the answer 401 while the browser shows the dialog.
+    // Ignore the navigation error: Playwright reports the 401 while the browser shows its login
+    // dialog.
     const loadPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
     /**
-     * Types into the dialog. One that is still opening misses the first keys and leaves its cursor
-     * anywhere, so the next attempt needs a new one.
+     * Types the token into the browser's login dialog. A dialog that is still opening misses the
+     * first keys and leaves the cursor in an unknown place, so each retry reloads to get a new
+     * dialog.
      */
     const logIn = (token: string): Promise<void> =>
       expect
@@ -333,14 +335,16 @@ describe('the page', () => {
     await useToken('the-first-token-is-secret')
     await loadPage()
     await logIn('the-first-token-is-secret')
-    // The first comparison of the servers is the last request of a page that loads.
+    // Wait for the agreement check, which is the last request that the web UI makes while loading.
     await page.locator('#agreement[data-tone]').waitFor()
 
-    // The browser fetches the icon by itself, and its refusal would open a dialog over the page.
+    // Let the browser fetch the favicon before the token changes. A 401 for it would open a login
+    // dialog.
     await page.waitForTimeout(5000)
 
     await useToken('the-other-token-is-secret')
-    // The browser shows its dialog where `Basic` is offered.
+    // Record the challenges of API responses. They must not offer `Basic`, which opens the login
+    // dialog.
     const challenges: (string | undefined)[] = []
     page.on('response', (response) => {
       if (response.status() === 401 && response.url().includes('/api/')) {
@@ -350,7 +354,7 @@ describe('the page', () => {
     const logInAgainButton = page.getByRole('button', { name: 'Log in again' })
     await logInAgainButton.waitFor()
     await page.waitForTimeout(3000)
-    // The page asks two questions at once, and then no more.
+    // The web UI may send two requests at once, but must not keep retrying after a 401.
     expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
     const [challenge] = await Promise.all([
       page.waitForResponse(`${alpha.url}/`),
