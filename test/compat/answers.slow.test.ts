@@ -204,7 +204,7 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
 }
 
 describe('the daemon and its commands', () => {
-  test('answer as release 0.8 does, apart from the listed fixes', async (t) => {
+  test('produce the same output as release 0.8, apart from the listed fixes', async (t) => {
     const earlier = await import(await bundleRevision(revisions['0.8'], 'cli/program'))
     const [before, today] = await Promise.all([
       record(t, await bundleRevision(revisions['0.8']), earlier.run),

@@ -55,7 +55,7 @@ describe.for(['0.6', '0.7', '0.8'])('a bridge that starts with the journals of %
   ] as const)('a missed change of %s', (_, channel, key, held, file) => {
     const time = lastRecordOf(read(file)).time + 1
 
-    test('is dated just after the saved entry', () => {
+    test('gets a timestamp just after that of the saved entry', () => {
       expect(site.node.explain(channel, key).entries).toMatchObject([{ time }])
     })
 

@@ -12,7 +12,7 @@ import { makeTempDirectory } from '../support/machine.ts'
 
 const directory = makeTempDirectory()
 
-describe('the configuration of 0.1', () => {
+describe('a configuration file from 0.1', () => {
   test('works, with a warning for each removed setting', async () => {
     const conf = join(directory, 'lampfield.conf')
     const text = `[general]
@@ -334,7 +334,7 @@ describe('stored data', () => {
     },
   )
 
-  test('of a later release is refused untouched, with the name of that release', async () => {
+  test('of a later release is left unchanged, and the error names that release', async () => {
     const data = dataOf('0.2')
     await restored(data)
     writeFileSync(join(data, 'store/FORMAT'), '{"format":3,"version":"9.1.0"}')

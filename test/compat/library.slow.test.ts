@@ -503,7 +503,7 @@ describe('the library interface of 0.2', () => {
     expect(rings).toBe(3)
   })
 
-  test('keeps the virtual cluster', async () => {
+  test('keeps the API of the virtual cluster', async () => {
     expect(seededRandom(1)()).toBe(seededRandom(1)())
     const cluster = new VirtualCluster({ seed: 7 })
     const { hub, clock }: { readonly hub: VirtualLan; readonly clock: VirtualClock } = cluster
@@ -547,7 +547,7 @@ describe('the library interface of 0.2', () => {
     await a!.stop({ returnMs: 0 })
   })
 
-  test('keeps each type', () => {
+  test('still type-checks', () => {
     const root = join(import.meta.dirname, '../..')
     execFileSync(
       process.execPath,

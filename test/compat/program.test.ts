@@ -213,7 +213,7 @@ const http = (path: string, method = 'GET'): Promise<Response> =>
   })
 
 describe("the daemon's interface of 0.2", () => {
-  test('keeps each setting', async () => {
+  test('still accepts every setting', async () => {
     const views = JSON.parse((await lampfield('settings --json')).out) as {
       name: string
       value: string
@@ -234,7 +234,7 @@ describe("the daemon's interface of 0.2", () => {
     expect(await cli(['config', 'check', conf, '--json'])).toMatchObject({ code: 0, out: '[]\n' })
   })
 
-  test('keeps each flag of start and each variable', async () => {
+  test('still accepts every start flag and environment variable', async () => {
     const flags =
       '--cluster office --entity-id auto --name x --listen 127.0.0.1:0 --peer 127.0.0.1:9 127.0.0.1:10 --mdns no ' +
       '--no-mdns --key-file none --http none --http-token-file none --publish-event mwi --subscribe-event mwi --entries-max 1 ' +
@@ -266,7 +266,7 @@ describe("the daemon's interface of 0.2", () => {
     expect(await text(stdout.end())).toBe('[]\n')
   })
 
-  test('keeps each command', async () => {
+  test('still runs every command', async () => {
     const lines = `set PJSIP/alice INUSE
 mwi set 100@default 2 1
 members --json
@@ -342,7 +342,7 @@ core show help`
     }
   })
 
-  test('keeps each route', async () => {
+  test('still serves every HTTP route', async () => {
     for (const [request, expected] of routes) {
       const [method, path = ''] = request.split(' ')
       await until(async () => path !== '/readyz' || (await http(path)).ok)
@@ -395,7 +395,7 @@ core show help`
     })
   })
 
-  test('keeps each metric', async () => {
+  test('still exports every metric', async () => {
     const names =
       'info open_cluster members_alive connections entries own_entries alarms messages_in messages_out bytes_in bytes_out questions hook_runs ' +
       'hook_failures hook_changes_dropped asterisk_problems asterisk_received asterisk_published asterisk_malformed asterisk_refused ' +

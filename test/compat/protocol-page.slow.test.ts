@@ -61,13 +61,13 @@ function sampleOf(type: Type): [value: any, bytes: number[]] {
   return [Object.fromEntries(fields), fields.flatMap(([, , bytes]) => bytes)]
 }
 
-describe('the page on the wire protocol', () => {
-  test('has the names of all protocols', () => {
+describe('the wire protocol document', () => {
+  test('lists the names of all protocols', () => {
     const names = readTable(page, 'Connections').map(([, name]) => name)
     expect(names).toEqual(Object.values(protocolsOf('office')))
   })
 
-  test.for(Object.entries(today))('has all fields of %s, in their order', ([name, codec]) => {
+  test.for(Object.entries(today))('lists all fields of %s in wire order', ([name, codec]) => {
     const [fields, bytes] = sampleOf(name)
     const value = name === 'LastingItems' ? fields.items : fields
     const decoded = codec.decode(Uint8Array.from(bytes))

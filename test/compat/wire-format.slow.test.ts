@@ -58,7 +58,7 @@ describe.for(Object.entries(samples))('%s', ([name, [first, appended]]) => {
   })
 
   test.for(releases)(
-    'is refused or read right by release %s, with each combination of absent fields',
+    'either fails to encode or is decoded correctly by release %s, whichever fields are absent',
     ([, earlier, unknown]) => {
       for (let mask = 0; mask < 2 ** fields.length; mask += 1) {
         const present = fields.filter((_, index) => (mask >> index) & 1)

@@ -90,7 +90,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     await untilAllShow('Custom:ann', 'INUSE')
   })
 
-  test('a state that a program sets overrides that of its own Asterisk', async () => {
+  test('a state set through the CLI overrides the state from the local Asterisk', async () => {
     await c.run('lampfield set Custom:door INUSE')
     await untilAllShow('Custom:door', 'INUSE')
     await c.run('lampfield unset Custom:door')
@@ -151,7 +151,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
     expect(changes.map((each) => each())).toEqual([[], [], []])
   })
 
-  test('the state of the endpoint of the node is not shared', async () => {
+  test("the state of the daemon's own SIP endpoint is not replicated", async () => {
     // Restart Asterisk, because it reports the state of all its endpoints at startup.
     await b.killAsterisk()
     await b.startAsterisk()

@@ -191,8 +191,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
 
     test.each([
       ['the other server', 200, 101],
-      ['the other server, whose route is by IAX2', 200, 120],
-      ['the own server', 110, 101],
+      ['the other server, over an IAX2 trunk', 200, 120],
+      ['the same server', 110, 101],
     ])('** answers a call that rings on %s', async (_, picker, callee) => {
       const lamp = await phone(picker).watch(String(callee))
       await expect.poll(lamp).toBe('terminated')
@@ -229,7 +229,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await pickUpCallFor('102')
     })
 
-    test('a custom **55 in a later context keeps its steps, and the setup says what that costs', async () => {
+    test('a custom **55 in an included context keeps working, and the setup notes the drawback', async () => {
       const custom = '/etc/asterisk/extensions_custom.conf'
       const before = await b.run(`cat ${custom}`)
       const door = `exten => **55,1,NoOp()\n${' same => n,NoOp()\n'.repeat(2)} same => n,Answer()\n same => n,Wait(5)\n`
@@ -292,7 +292,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await expect.poll(() => phone(49).calls).toEqual(['110'])
     })
 
-    test('a pickup takes the next trunk when one is disabled', async () => {
+    test('a pickup uses the next trunk when one is disabled', async () => {
       await disableTrunks(b, [3])
       await pickUpCallFor('101')
       expect(await b.console('core show channels concise')).toContain('IAX2/sister')
@@ -324,7 +324,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       expect(phone(49).callerId).toBe('101')
     })
 
-    test('of two people who pick up one call across a slow link, one gets it', async () => {
+    test('when two people pick up the same call across a slow link, exactly one gets it', async () => {
       const call = await ring('102')
       // Freeze Asterisk, so that the first pickup is still in flight when the second one starts.
       await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
@@ -381,7 +381,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         expect(await call).toBe(200)
       })
 
-      test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
+      test('a pickup that finds no call tries each trunk once, and does not loop', async () => {
         await disableTrunks(c, [3, 4])
 
         const trunks = await pickUpUnknownUser('555')
@@ -401,7 +401,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       })
     })
 
-    test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {
+    test('the commands suggested by check clear the lamp and AstDB key of a deleted extension', async () => {
       await b.console('database put DND 110 YES')
       await b.console('devstate change Custom:DND110 BUSY')
       const commands = async (): Promise<string | undefined> =>
@@ -507,16 +507,16 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         await a.console('queue reload all')
       })
 
-      test('does not ring her while she pauses', expectFollowsPauses)
+      test('does not ring the agent while she is paused', expectFollowsPauses)
 
-      test('follows her after a new setup, and after "Apply Config"', async () => {
+      test('still tracks the agent after a new setup, and after "Apply Config"', async () => {
         await a.run('lampfield asterisk setup')
         await expectFollowsPauses()
         await a.run('touch /etc/asterisk/queues.conf; asterisk -rx "core reload"')
         await expectFollowsPauses()
       })
 
-      test('rings her while either node is down', async () => {
+      test('rings the agent while either node is down', async () => {
         for (const server of [a, b]) {
           await server.run('systemctl stop')
           await until(async () => (await a.device('PJSIP/200')) === 'INVALID')
@@ -526,7 +526,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         }
       })
 
-      test('--undo lists her as a member that becomes invalid', async () => {
+      test('--undo lists the agent as a member that becomes invalid', async () => {
         expect(await a.run('lampfield asterisk setup --undo')).toMatch(
           /In the queue 400, the member Ann .*hint:200@lampfield.* will be invalid/,
         )

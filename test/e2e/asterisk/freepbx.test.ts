@@ -169,7 +169,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       await untilLampIs(a!, '201', 'Idle')
     })
 
-    test('the MWI lamp goes off on all servers when the message is heard on one', async () => {
+    test('the MWI lamp goes off on all servers when the message is played on one', async () => {
       const untilMwiIs = (state: string): Promise<void> =>
         until(async () => {
           const states = await Promise.all(
@@ -303,7 +303,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       await untilLampIs(a!, '200', 'Idle')
     })
 
-    describe('--undo, after the other server has ended the night mode of this one', () => {
+    describe('--undo, after the other server has turned off the night mode that this one set', () => {
       let output = ''
 
       beforeAll(async () => {

@@ -61,7 +61,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
     await usePublication()
   })
 
-  test('move to Lampfield and back, and no lamp stays on', async () => {
+  test('migrate to Lampfield and back without a stuck lamp', async () => {
     await expectShared('BUSY')
     expect(await dryRun(writer)).toMatch(
       /The plan[^]*warning: .*SIP publication: \[other\] at \/etc\/asterisk\/old.conf:21/,
@@ -122,7 +122,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
 })
 
 describe.runIf(canRun)('a server with XMPP', () => {
-  test('gets a warning, and no refusal, while it distributes events', async (t) => {
+  test('can be set up, with a warning, while XMPP distributes events', async (t) => {
     const xmppConf = (value: string): string => `[general]
 [pbx]
 type = client
@@ -149,7 +149,7 @@ distribute_events = ${value}
 })
 
 describe.runIf(canRun)('servers with res_corosync', () => {
-  test('move to Lampfield and back, with a warning while both run', async (t) => {
+  test('migrate to Lampfield and back, with a warning while both run', async (t) => {
     t.skip(!hasCorosync(), corosyncRequirement)
     const servers = await startPbxServers(t, [plainAsterisk, plainAsterisk])
     const [writer, reader] = servers as [PbxServer, PbxServer]

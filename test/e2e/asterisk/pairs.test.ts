@@ -103,7 +103,7 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
   })
 })
 
-describe.runIf(canRun)('an active pair with FreePBX', () => {
+describe.runIf(canRun)('an active/active pair with FreePBX', () => {
   const lifetime = fileLifetime()
   /**
    * A dialplan with FreePBX's feature codes for do-not-disturb and call forwarding, and an

@@ -107,7 +107,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await untilBothShow('Custom:night', 'RINGING')
     })
 
-    test('calls that a node has missed do not ring again', async () => {
+    test('calls that happened while the node was down are not replayed', async () => {
       await b.run('systemctl stop lampfield')
       await until(async () => (await a.device('Custom:last')) === 'UNKNOWN')
       for (let call = 0; call < 100; call++) {
@@ -142,7 +142,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await untilBothShow('MWI:100@default', 'NOT_INUSE')
     })
 
-    test('hearing a message on shared storage clears the MWI lamp', async () => {
+    test('playing a message on shared storage clears the MWI lamp', async () => {
       await b.run(
         `sed -i 's/^mailbox_storage = separate/mailbox_storage = shared/' /etc/lampfield/lampfield.conf; systemctl restart lampfield`,
       )

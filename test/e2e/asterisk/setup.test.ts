@@ -315,7 +315,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await expectStatesReplicate()
   })
 
-  test('lists the hints whose spelling does not follow other servers', async () => {
+  test('lists the hints whose spelling keeps them from showing remote states', async () => {
     const hints = ['pjsip/T2_101', 'custom:door', 'PJSIP/T2_102', 'Custom:gate']
     const lines = hints.map((hint, index) => `exten => ${index},hint,${hint}\n`)
     await resetServer({ 'extensions.conf': `[keys]\n${lines.join('')}` })
@@ -395,7 +395,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await expectStatesReplicate()
   })
 
-  test('does not write a file of root through a link or include of the user asterisk', async () => {
+  test('does not write to a root-owned file through a symlink or include that the asterisk user controls', async () => {
     await resetServer({})
     const asAsterisk = (command: string): Promise<string> =>
       server.run(
@@ -428,7 +428,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     )
   })
 
-  test('works with a read-only pjsip.conf once that has the include', async (t) => {
+  test('works with a read-only pjsip.conf that already has the include', async (t) => {
     await resetServer({
       '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
     })

@@ -31,7 +31,7 @@ const officeTemplate = (own: number, other: number): PbxTemplate => ({
   },
 })
 
-describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on two servers', () => {
   const lifetime = fileLifetime()
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
 

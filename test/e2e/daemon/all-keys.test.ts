@@ -66,7 +66,7 @@ describe('a node whose peer is frozen', () => {
     return { ...daemon, client, address: (await client.node()).addresses[0]! }
   }
 
-  test('says what a deletion waits for, and drops it after Ctrl-C', async (t) => {
+  test('says what a deletion waits for, and cancels it on Ctrl-C', async (t) => {
     const peer = await start(t, mkdtempSync(join(directory, 'peer-')))
     peer.process.kill('SIGSTOP')
     const data = mkdtempSync(join(directory, 'data-'))

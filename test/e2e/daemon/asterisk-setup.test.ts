@@ -246,7 +246,7 @@ const corosyncConfig = (...events: readonly string[]): string =>
     .map((event) => `=== ==> Subscribing to Event Type: ${event}\n`)
     .join('')
 
-describe('asterisk setup beside res_corosync', () => {
+describe('asterisk setup while res_corosync is loaded', () => {
   test.each(['device_state', 'mwi'])('warns if the module shares %s', async (event) => {
     const { warnings } = await dryRunWith({ 'console/corosync show config': corosyncConfig(event) })
     expect(warnings).toMatch(/^warning: .*"noload => res_corosync.so".*"Move each server".*step 1/)
@@ -269,7 +269,7 @@ describe('asterisk setup beside res_corosync', () => {
   })
 })
 
-describe('status beside res_corosync', () => {
+describe('status while res_corosync is loaded', () => {
   test('reports maintenance until the module is disabled', async () => {
     const sipPort = await freePort()
     const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
@@ -303,7 +303,7 @@ describe('status beside res_corosync', () => {
   })
 })
 
-describe('asterisk setup beside XMPP', () => {
+describe('asterisk setup while XMPP distributes events', () => {
   const running = 'res_xmpp.so  Asterisk XMPP Interface  0  Running  core\n'
 
   test.each([
@@ -334,7 +334,7 @@ describe('asterisk setup beside XMPP', () => {
   })
 })
 
-describe('asterisk setup beside SIP publication', () => {
+describe('asterisk setup while SIP publication is configured', () => {
   const outboundSection = (name: string, event: string, lines = ''): string =>
     `[${name}]\ntype=outbound-publish\nevent=${event}\n${lines}\n`
   const inboundSection = (name: string, lines: string): string =>

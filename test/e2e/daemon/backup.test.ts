@@ -167,7 +167,7 @@ describe("the manual's page on backup", () => {
   )
 
   test.runIf(hasPrerequisites('root', 'ip', 'unshare', 'mount'))(
-    'is right that only a merged data directory brings deletions to a new cluster',
+    'correctly says that deletions reach a new cluster only through a merged data directory',
     async (t) => {
       const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
       const [production, testSystem] = machines as [Machine, Machine]

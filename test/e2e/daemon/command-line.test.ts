@@ -238,7 +238,7 @@ describe('the daemon', () => {
     )
   })
 
-  test('runs although its HTTP port is in use', async () => {
+  test('runs even if its HTTP port is in use', async () => {
     const port = createServer().listen(0, '127.0.0.1')
     await once(port, 'listening')
     const http = `127.0.0.1:${(port.address() as AddressInfo).port}`
@@ -248,7 +248,7 @@ describe('the daemon', () => {
     port.close()
   })
 
-  test('runs and stops although the disk of its log is full', async () => {
+  test('runs and stops even if the disk with its log is full', async () => {
     const node = await startNode(join(directory, 'full'), [], '/dev/full')
     expect((await cli(['members', '--data-dir', join(directory, 'full')])).code).toBe(0)
     expect(await node.stop()).toBe(0)

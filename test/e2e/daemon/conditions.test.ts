@@ -292,7 +292,7 @@ const triggers: Partial<Record<ConditionKind, ConditionTrigger>> = {
 }
 
 describe('invariant 21: all surfaces of a daemon', () => {
-  test('are tested here, but for conditions that need a tunnel or a real Asterisk', () => {
+  test('are tested with every condition, except those that need a tunnel or a real Asterisk', () => {
     expect(Object.keys(conditionKinds).filter((kind) => !(kind in triggers))).toEqual([
       'stalled',
       'setup',
@@ -301,7 +301,7 @@ describe('invariant 21: all surfaces of a daemon', () => {
   })
 
   test.concurrent.for(Object.entries(triggers))(
-    'report %s and its end',
+    'report the condition %s, and report when it clears',
     async ([kind, trigger], t) => {
       const { expect } = t
       const daemon = new Daemon(t)

@@ -82,7 +82,7 @@ ${demo}`)
     ).toBe('')
   })
 
-  test('start two nodes that share a state and serve the page', () => {
+  test('start two nodes that share a state and serve the web UI', () => {
     const output = runIsolated(`${example('README.md', 'lampfield start')}
 curl -fsS http://127.0.0.1:8090/`)
 
@@ -189,7 +189,7 @@ cat /mnt/log`)
     expect(output).toMatch(/^1\n2\n[^]*1\n$/)
   })
 
-  test('run the example of virtual time', () => {
+  test('run the example that tests in virtual time', () => {
     writeFileSync(join(scratchDirectory, 'online.test.ts'), example('library.md', 'VirtualCluster'))
     expect(runIsolated('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
   })

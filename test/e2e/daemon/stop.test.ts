@@ -50,7 +50,7 @@ function createServer(t: TestContext, hook = '') {
 }
 
 describe('a stop', () => {
-  test('for a restart keeps the lamps on, and cuts off a slow hook', async (t) => {
+  test('for a restart keeps the lamps on, and aborts a slow hook', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
     await other.start()
     const server = createServer(t, 'sleep 9')
@@ -64,7 +64,7 @@ describe('a stop', () => {
     await expect.poll(first.log).toContain('Custom:door: it was killed because the node stopped')
   })
 
-  test('for a restart repeats the hook that it has cut off', async (t) => {
+  test('for a restart runs the aborted hook again afterwards', async (t) => {
     const server = createServer(t, 'mkdir first && sleep 9; touch finished-$4')
     const first = await server.start()
     await server.triggerHook()
@@ -74,7 +74,7 @@ describe('a stop', () => {
     await until(() => existsSync(join(server.data, 'finished-INUSE')))
   })
 
-  test('for a restart reports a state that went back while its hook was cut off', async (t) => {
+  test('for a restart reports a state that reverted after its hook was aborted', async (t) => {
     const server = createServer(t, 'touch from-$3-to-$4; mkdir first && sleep 9')
     const first = await server.start()
     await server.triggerHook()
@@ -100,7 +100,7 @@ describe('a stop', () => {
     expect(existsSync(join(server.data, 'finished'))).toBe(true)
   })
 
-  test('cuts off a slow hook', async (t) => {
+  test('aborts a slow hook', async (t) => {
     const server = createServer(t, 'sleep 20')
     const daemon = await server.start()
     await server.triggerHook()
@@ -132,7 +132,7 @@ describe('a stop', () => {
     expect(exitCode).toBe(0)
   })
 
-  test('logs the HTTP request that it cuts off', async (t) => {
+  test('logs an HTTP request that it aborts', async (t) => {
     const server = createServer(t)
     const daemon = await server.start()
     const upload = await server.beginUpload()
@@ -143,7 +143,7 @@ describe('a stop', () => {
 })
 
 describe('a reload', () => {
-  test('ends the event streams of a replaced token, and no others', async (t) => {
+  test('closes the event streams of a replaced token, and no others', async (t) => {
     const server = createServer(t)
     const replacedFile = join(server.data, 'token')
     const keptFile = join(server.data, 'read-token')

@@ -135,7 +135,7 @@ describe('no error escapes into the application', () => {
     expect(await server.run(hasJoined, 1)).toBe(true)
   })
 
-  test('when other programs have the ports of both discovery and the node', async (t) => {
+  test('when both the mDNS port and the listening port are in use', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     const server = await NodeProcess.start(t, { host, mdns: true })
     await server.run(async ({ node }) => {
@@ -297,13 +297,13 @@ describe('no handle outlives the stop', () => {
     expect(await server.run(handlesAfterStop)).toEqual([])
   })
 
-  test('of a node that has just sent its first query', async (t) => {
+  test('of a node that has just sent its first mDNS query', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     const server = await NodeProcess.start(t, { host, mdns: true })
     expect(await server.run(handlesAfterStop)).toEqual([])
   })
 
-  test('of a node that is given values while it stops', async (t) => {
+  test('of a node that is written to while it stops', async (t) => {
     const server = await NodeProcess.start(t, { mdns: false })
     await server.run(async ({ node }) => {
       const stopped = node.stop()
@@ -390,7 +390,7 @@ describe('the lookup of peer names', () => {
     await expect.poll(() => server.run(hasJoined, 2)).toBe(true)
   })
 
-  test('starts one process in each turn of the event loop, for 200 names', async (t) => {
+  test('spawns at most one process per turn of the event loop, for 200 names', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
     writeEtcFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
@@ -417,7 +417,7 @@ describe('the lookup of peer names', () => {
 })
 
 describe('a node whose cable is pulled', () => {
-  test('reports that among the possible causes', async (t) => {
+  test('suggests checking the cable', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     // Take the switch port down, which leaves the host's interface with an address but no carrier.
     ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)

@@ -19,7 +19,7 @@ const hasAll = ({ node }: ProcessContext, count: number, state: string): boolean
   node.get('device_state', `PJSIP/phone-${count - 1}`) === state
 
 describe('a cluster with 100,000 entries', () => {
-  test('works in short turns of the event loop', async (t) => {
+  test('never blocks the event loop for long', async (t) => {
     const servers = await startCluster(t, [{}, {}])
     const [author, copy] = servers as [NodeProcess, NodeProcess]
     const expectShortTurns = async (phase: string): Promise<void> => {

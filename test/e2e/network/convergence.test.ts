@@ -127,7 +127,7 @@ describe('the convergence of real nodes', () => {
     }
   })
 
-  test('a branch joins, although another one behind NAT has a standby pair', async (t) => {
+  test('a branch joins while another branch behind NAT runs a standby pair', async (t) => {
     const cluster = new FirewalledCluster(t, (from, to) => to === 'office' || from[0] === to[0])
     const office = await cluster.start('office', [])
     const entityId = '02:00:00:00:00:77'

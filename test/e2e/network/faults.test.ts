@@ -132,7 +132,7 @@ describe('real nodes under faults', () => {
 
   // The test timeout is below 40 s, after which the stream and socket timeouts would end the wait
   // anyway.
-  test('stop although a peer never answers their goodbye', { timeout: 30_000 }, async (t) => {
+  test('stop even if a peer never responds to their goodbye', { timeout: 30_000 }, async (t) => {
     const [leaving, frozen] = (await startCluster(t, [{}, {}])) as [NodeProcess, NodeProcess]
     frozen.signal('SIGSTOP')
     await leaving.run(({ node }) => node.stop())

@@ -187,7 +187,7 @@ describe('an isolated server', () => {
     expect(await servers[0]!.run(runCheck)).toMatchObject({ agreed: false, alarms: [] })
   })
 
-  test('fails check with the cause, unless no other server was heard', async (t) => {
+  test('fails check with the cause, unless no other server was discovered', async (t) => {
     if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
     const program = await bundle('src/cli/main.ts')
     const keyFile = join(directory, 'key')

@@ -250,7 +250,7 @@ describe('servers on real networks', () => {
     })
   })
 
-  test('leave announcements to one of them, through which a new server finds all', async (t) => {
+  test('let one node send the mDNS announcements, and a new server still finds them all', async (t) => {
     const { hosts } = new Lan(t, 5)
     for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
     const servers = await Promise.all(

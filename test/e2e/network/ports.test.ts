@@ -33,9 +33,9 @@ async function startAndListPorts(program: string, host: string, ...flags: readon
   }
 }
 
-describe('the listening ports', () => {
+describe('the number of listening ports', () => {
   test.runIf(hasPrerequisites('root', 'ip'))(
-    'are one for a new data directory, across restarts',
+    'is one for a new data directory, across restarts',
     async (t) => {
       const [host] = new Lan(t, 1).hosts as [string]
       for (let start = 0; start < 2; start++) {
@@ -47,7 +47,7 @@ describe('the listening ports', () => {
   )
 
   test.runIf(hasPrerequisites('root', 'ip'))(
-    'stay two for a data directory of 0.5.0, until one is closed as the manual says',
+    'stays two for a data directory of 0.5.0, until one is closed as the manual describes',
     async (t) => {
       const [host] = new Lan(t, 1).hosts as [string]
       const before = await startAndListPorts(await bundleRevision('999e915'), host)

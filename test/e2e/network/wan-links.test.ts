@@ -123,7 +123,7 @@ async function startListener(t: TestContext, host: string, code: string): Promis
 describe
   .runIf(hasPrerequisites('root', 'ip', 'nft', 'perl'))
   .concurrent('sites on WAN links', () => {
-    test('keep their states in outages of up to 10 s, but not in a lasting one', async (t) => {
+    test('keep their states in outages of up to 10 s, but not in a long one', async (t) => {
       const { links, servers } = await startSites(t, { nat: true }, { nat: true })
       for (const ms of [4000, 10_000]) {
         links[0]!.isOut = true

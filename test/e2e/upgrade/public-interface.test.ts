@@ -101,11 +101,11 @@ async function httpInterfaceOf(program: string, t: TestContext): Promise<string[
 }
 
 describe('the public interface of earlier releases', () => {
-  test('keeps each command and flag', async () => {
+  test('still has every command and flag', async () => {
     expectNoneRemoved(await Promise.all(programs.map((program) => commandsOf(program))), 60)
   })
 
-  test('keeps each setting', async () => {
+  test('still has every setting', async () => {
     const settingsOf = (sample: string): string[] =>
       sample
         .split(/^;? ?(?=\[\w+\]$)/m)
@@ -120,14 +120,14 @@ describe('the public interface of earlier releases', () => {
     )
   })
 
-  test('keeps each route, parameter, field and metric', async (t) => {
+  test('still has every route, parameter, field and metric', async (t) => {
     expectNoneRemoved(
       await Promise.all(programs.map((program) => httpInterfaceOf(program, t))),
       200,
     )
   })
 
-  test('keeps each export of the library, with its methods', async () => {
+  test('still has every export of the library, with its methods', async () => {
     const exportsOf = async (source: string): Promise<string[]> => {
       const exported = {
         ...(await import(join(source, 'index.ts'))),

@@ -58,7 +58,7 @@ const visibleTexts = (page: Page, selector: string): Promise<string[]> =>
     document.querySelectorAll('${selector}').forEach((element) => observer.observe(element))
   })`)
 
-describe('the page of an office with 150 phones', () => {
+describe('the web UI of an office with 150 phones', () => {
   test('shows all lamps with their numbers in the dense view', async () => {
     const page = await openPage()
     await button(page, 'Dense').click()

@@ -153,7 +153,7 @@ const plainApache = [
 
 describe('a reverse proxy', () => {
   test.for([...documentedProxies, plainApache])(
-    'the page works behind %s',
+    'the web UI works behind %s',
     async ([name, start]) => {
       const page = await browser.newPage({
         ignoreHTTPSErrors: true,
@@ -213,7 +213,7 @@ describe('a reverse proxy', () => {
     )
   })
 
-  test('Apache redirects to the page if the trailing slash is missing', async () => {
+  test('Apache redirects to the web UI if the trailing slash is missing', async () => {
     const url = await startApache(apacheExample)
     const page = await browser.newPage({ ignoreHTTPSErrors: true })
     onTestFinished(() => page.close())

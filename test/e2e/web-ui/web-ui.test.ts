@@ -63,8 +63,8 @@ async function visit(page: Page, url: string): Promise<Page> {
 
 const lampSelector = (device: string): string => `.lamp[data-device="${device}"]`
 
-describe('the page', () => {
-  test('works in a browser that refuses its storage', async () => {
+describe('the web UI', () => {
+  test('works in a browser that blocks local storage', async () => {
     await using page = await browser.newPage()
     await page.addInitScript(
       "Object.defineProperty(window, 'localStorage', { get() { throw new Error('denied') } })",
@@ -75,7 +75,7 @@ describe('the page', () => {
     await page.locator('html[data-theme=light]').waitFor()
   })
 
-  test('shows and explains a state that was set on the page of another server', async () => {
+  test('shows and explains a state that was set in the web UI of another server', async () => {
     const [here, there] = [await openPage(alpha.url), await openPage(beta.url)]
     await here.getByLabel('Device', { exact: true }).fill('Custom:door')
     await here.getByLabel('State', { exact: true }).selectOption('Ringing')
