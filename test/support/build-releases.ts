@@ -1,4 +1,4 @@
-/** Installs and builds the earlier releases before the tests that need them. */
+/** Installs and builds all earlier releases ahead of time, for the tests that run them. */
 import { bundleRevision } from './bundle.ts'
 import { revisions } from './releases.ts'
 

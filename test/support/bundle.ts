@@ -1,3 +1,7 @@
+/**
+ * Builds and caches the bundles and packages that tests run, from the current or an earlier
+ * revision.
+ */
 import { execFile, execFileSync } from 'node:child_process'
 import {
   existsSync,
@@ -17,8 +21,11 @@ const root = join(import.meta.dirname, '../..')
 const cacheDirectory = join(root, 'node_modules', '.cache')
 
 /**
- * Like the released program, it loads only the parts that a command needs. Suites run side by side
- * and build the same programs, so a file appears whole or not at all, and after its parts.
+ * Bundles a source file for Node.js with code splitting, so that, as in a release, a command loads
+ * only the chunks it needs.
+ *
+ * Parallel test suites build the same files, so each file is written atomically, and the entry
+ * point is written after its chunks.
  */
 async function buildForNode(
   source: string,
@@ -62,8 +69,8 @@ async function buildForNode(
 }
 
 /**
- * Whether the build of a file began after the last change of these folders and of the packages. A
- * folder changes when a file leaves it.
+ * Returns whether `file` was built after the last change to the given folders and to the
+ * dependencies. Directories are checked too, so that deleting a source file counts as a change.
  */
 function isUpToDate(file: string, ...folders: readonly string[]): boolean {
   const pathsIn = (folder: string): string[] =>
@@ -81,24 +88,26 @@ function isUpToDate(file: string, ...folders: readonly string[]): boolean {
 }
 
 /**
- * Builds a program of this repository with its libraries, so that it starts in a third of the time.
- * Returns its path.
+ * Bundles a source file with its dependencies, and returns the path of the result. A bundle starts
+ * in a third of the time that the sources need.
  */
 export async function bundle(source: string): Promise<string> {
-  // From here it finds the package and classic-level.
+  // Write below node_modules, from where the bundle can resolve this package and classic-level.
   const outfile = join(cacheDirectory, `lampfield-${source.replaceAll('/', '-')}.mjs`)
   return isUpToDate(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
 }
 
-/** Builds a program with sources that these plugins change. The next build of this name replaces it. */
+/**
+ * Bundles a source file with esbuild plugins that modify the code, and returns the path. The next
+ * build with the same `name` overwrites it.
+ */
 export function bundleVariant(source: string, name: string, plugins: Plugin[]): Promise<string> {
   const outfile = join(cacheDirectory, `lampfield-${name}-${source.replaceAll('/', '-')}.mjs`)
   return buildForNode(join(root, source), outfile, plugins)
 }
 
 /**
- * Builds the Debian package. Returns the name of the file, which is in the directory of this
- * repository.
+ * Builds the Debian package unless it is up to date. Returns its file name in the repository root.
  */
 export async function buildDebianPackage(): Promise<string> {
   const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
@@ -114,9 +123,8 @@ export async function buildDebianPackage(): Promise<string> {
 }
 
 /**
- * Builds the program of an earlier revision from the git history, or another of its sources, with
- * the libraries that it had. It does so once, until `node_modules` is removed. Returns the path of
- * the file.
+ * Bundles the CLI, or another source file, of an earlier git revision with that revision's
+ * dependencies. Returns the path of the bundle, which stays cached until `node_modules` is removed.
  */
 export async function bundleRevision(revision: string, source = 'cli/main'): Promise<string> {
   const directory = join(cacheDirectory, `lampfield-${revision}`)
@@ -146,7 +154,7 @@ function unpackRevision(revision: string, directory: string): void {
   }
   run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"')
   run('cd "$2" && npm ci --omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund')
-  // Another suite can have been quicker.
+  // A parallel test suite may have unpacked the same revision in the meantime.
   if (existsSync(directory)) rmSync(temporaryDirectory, { recursive: true })
   else renameSync(temporaryDirectory, directory)
 }

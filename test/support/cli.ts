@@ -1,3 +1,4 @@
+/** Helpers that run the CLI in the test process, and the daemon in a child process. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { openSync } from 'node:fs'
@@ -13,7 +14,9 @@ export interface CliResult {
   readonly err: string
 }
 
-/** Runs a command line in this process. With `isTTY`, a person types the input. */
+/**
+ * Runs a CLI command in this process. Set `isTTY` to make `input` look as if typed at a terminal.
+ */
 export async function cli(
   args: readonly string[],
   input = '',
@@ -32,13 +35,13 @@ export async function cli(
 export interface DaemonProcess {
   readonly process: ChildProcess
   readonly log: () => string
-  /** Sends a signal, and resolves with the exit code. */
+  /** Sends a signal (SIGTERM by default), and resolves with the daemon's exit code. */
   readonly stop: (signal?: NodeJS.Signals) => Promise<number | null>
 }
 
 /**
- * Runs `lampfield start` on loopback in a process of its own, and resolves when the node answers.
- * `output` is a file in place of `log`, and `host` a network namespace.
+ * Runs `lampfield start` on loopback in a child process, and resolves once its API responds.
+ * `output` redirects its standard output to a file, and `host` names a network namespace to run in.
  */
 export async function startNode(
   dataDirectory: string,

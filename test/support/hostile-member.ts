@@ -1,6 +1,6 @@
 /**
- * What a hostile member of the cluster can try. It has the cluster key, and the keys of the others
- * it has not.
+ * Simulates a malicious member, which has the cluster key but not the signing keys of other
+ * members.
  */
 import { Message, SyncRequest, SyncResponse } from '../../src/cluster/feed/messages.ts'
 import { emptyHash, extendHashChain, Segment } from '../../src/cluster/feed/segment.ts'
@@ -24,8 +24,7 @@ const emptyMessage: Message = {
 }
 
 /**
- * Publishes a change of a device in the name of another server, after all that this one really
- * published.
+ * Gossips a forged device state in the victim's name, as the next update of the victim's real feed.
  */
 export async function forgeUpdate(
   attacker: VirtualServer,
@@ -51,7 +50,8 @@ export async function forgeUpdate(
   for await (const part of network.request(victim.network.peer, request)) {
     const message = isFirst ? emptyMessage : Message.decode(part)
     isFirst = false
-    // A feed with a compaction behind it would need more work.
+    // Use only the victim's feed, and only if it was never compacted, which this helper does not
+    // support.
     if (message.peer !== victim.network.peer || message.start > 0) continue
     head = message
     for (const update of message.updates) segment.apply(update)
@@ -73,11 +73,14 @@ export async function forgeUpdate(
   )
 }
 
-/** The same request, whose response can be read and measured. */
+/**
+ * Returns a sync request with compression turned off, so that tests can read and measure the
+ * response.
+ */
 export const withoutCompression = (request: Uint8Array): Uint8Array =>
   SyncRequest.encode({ ...SyncRequest.decode(request), deflate: false })
 
-/** From now on the server changes the values of the others when it passes them on. */
+/** Makes a server tamper with the values of other members in all its sync responses from now on. */
 export function corruptRelayedUpdates({ network }: VirtualServer): void {
   const { handlers, peer } = network
   const { onRequest } = handlers!
@@ -97,7 +100,7 @@ export function corruptRelayedUpdates({ network }: VirtualServer): void {
   }
 }
 
-/** The text keeps its length, so the update stays well-formed. */
+/** Replaces values in a Yjs update with others of the same length, so that it stays well-formed. */
 function corruptUpdate(update: Uint8Array): Uint8Array {
   const text = Buffer.from(update).toString('latin1')
   return Buffer.from(

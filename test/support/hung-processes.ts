@@ -1,8 +1,13 @@
-/** Notes which processes still run when a test times out, because its error does not say. */
+/**
+ * Lists the child processes that are still running when a test times out, which the error omits.
+ */
 import { spawnSync } from 'node:child_process'
 import { beforeEach } from 'vitest'
 
-/** The deepest descendants of this process and where they wait, the newest branch first. */
+/**
+ * Returns a `ps` line, with the kernel wait channel, for each leaf of this process's tree, newest
+ * first.
+ */
 function runningProcesses(): string[] {
   const columns = 'pid,ppid,etime,time,stat,wchan:24,args'
   const ps = spawnSync('ps', ['-ewwo', columns, '--sort=-start_time'], { encoding: 'utf8' })
@@ -26,7 +31,7 @@ beforeEach(({ task, signal }) => {
   signal.addEventListener('abort', () => {
     const processes = runningProcesses()
     for (const line of processes) process.stderr.write(`Still running: ${line}\n`)
-    // `.ci/run` repeats them in its last lines.
+    // Store the list in the test result, so that `.ci/run` can repeat it in its final summary.
     Object.assign(task.meta, { processes })
   })
 })

@@ -1,17 +1,17 @@
-/** Hosts for tests: network namespaces on one Ethernet switch. */
+/** Builds test networks from Linux network namespaces, each of which acts as one host. */
 import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { hasPrerequisites } from './machine.ts'
 
-/** What ends with a test, or with all tests of a file. */
+/** A scope in which to register cleanups: either one test, or all tests of a file. */
 export interface Lifetime {
   onTestFinished(cleanup: () => void | Promise<void>): void
   skip?(): void
 }
 
 /**
- * Hosts on one Ethernet switch: 10.77.0.1, 10.77.0.2 ... with no other address or route. They are
- * removed with their lifetime.
+ * A set of hosts on one Ethernet switch. By default they have the addresses 10.77.0.1, 10.77.0.2
+ * and so on, and no other address or route. The hosts are removed when `lifetime` finishes.
  */
 export class Lan {
   readonly #switch: string = `lampfield-${randomUUID()}`
@@ -37,7 +37,7 @@ export class Lan {
         `-n ${this.#switch} link add port${index} up master switch type veth peer name eth0 netns ${host}`,
       )
       const address = addressOf(index + 1)
-      // A new IPv6 address is usable at once.
+      // `nodad` skips duplicate address detection, so that an IPv6 address is usable immediately.
       ip(`-n ${host} address add ${address} dev eth0${address.includes(':') ? ' nodad' : ''}`)
       ip(`-n ${host} link set lo up`)
       ip(`-n ${host} link set eth0 up`)
@@ -45,7 +45,8 @@ export class Lan {
   }
 
   /**
-   * Plugs a card of another namespace into the switch, as number 254 and the gateway of all hosts.
+   * Connects the namespace `router` to the switch as host 254, and makes it the default gateway of
+   * all hosts.
    */
   addGateway(router: string, interfaceName: string): void {
     const address = this.#addressOf(254)
@@ -65,7 +66,7 @@ export class Lan {
     this.#setSwitchPort(host, 'master switch')
   }
 
-  /** Cuts the connections among these hosts. Each of them still reaches all others. */
+  /** Blocks all traffic among the given hosts. Each of them can still reach the remaining hosts. */
   isolateFromEachOther(hosts: readonly string[]): void {
     for (const host of hosts) this.#setSwitchPort(host, 'type bridge_slave isolated on')
   }
@@ -75,7 +76,7 @@ export class Lan {
   }
 }
 
-/** Connects IPv4 networks by a router, which passes no multicast. */
+/** Connects IPv4 LANs through a router, which does not forward multicast. */
 export function connectByRouter(lifetime: Lifetime, lans: readonly Lan[]): void {
   const router = `lampfield-${randomUUID()}`
   ip(`netns add ${router}`)
@@ -91,14 +92,17 @@ export function connectByRouter(lifetime: Lifetime, lans: readonly Lan[]): void 
   for (const [index, lan] of lans.entries()) lan.addGateway(router, `eth${index}`)
 }
 
-/** Docker gives its bridge the same address on every host. */
+/** Adds a `docker0` interface with Docker's default address, which is the same on every host. */
 export function addDockerBridge(host: string): void {
   ip(`-n ${host} link add docker0 up type veth peer name container`)
   ip(`-n ${host} link set container up`)
   ip(`-n ${host} address add 172.17.0.1/16 dev docker0`)
 }
 
-/** A container with the network that Docker gives it for "-p 4001:4001". It needs `nft`. */
+/**
+ * Creates a namespace behind NAT on a host, with the network of `docker run -p 4001:4001`. Requires
+ * `nft`.
+ */
 export function createContainer(lifetime: Lifetime, host: string): string {
   const container = `${host}-container`
   ip(`netns add ${container}`)
@@ -122,7 +126,7 @@ export function createContainer(lifetime: Lifetime, host: string): string {
   return container
 }
 
-/** Runs `ip` of iproute2. */
+/** Runs an `ip` command from iproute2. */
 export function ip(command: string): void {
   execFileSync('ip', command.split(' '), { stdio: ['ignore', 'ignore', 'pipe'] })
 }

@@ -1,4 +1,6 @@
-/** What tests use of this machine. */
+/**
+ * Helpers for resources of the test machine: temporary directories, installed commands and ports.
+ */
 import { spawnSync } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { createSocket } from 'node:dgram'
@@ -8,7 +10,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll } from 'vitest'
 
-/** An empty directory, which is removed after the tests of this file. */
+/** Creates an empty directory, which is removed after all tests of the calling file. */
 export function makeTempDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), 'lampfield-test-'))
   afterAll(() => rmSync(directory, { recursive: true, force: true }))
@@ -16,8 +18,9 @@ export function makeTempDirectory(): string {
 }
 
 /**
- * Whether tests can use these commands, and `root` for the rights of root. Otherwise it prints what
- * is missing, so that skipped tests have a reason. In CI everything must be there, so it throws.
+ * Returns whether all the given commands are installed. The name `root` checks for root privileges
+ * instead. Anything missing is printed, to explain why tests are skipped. In CI it throws instead,
+ * because no test may be skipped there.
  */
 export function hasPrerequisites(...needed: readonly string[]): boolean {
   const isAvailable = (name: string): boolean =>
@@ -32,8 +35,8 @@ export function hasPrerequisites(...needed: readonly string[]): boolean {
 let lastPort = randomInt(10_000, 23_000)
 
 /**
- * A UDP port of 127.0.0.1. Linux gives it to no program that asks for any port, so it stays free
- * while its server restarts.
+ * Returns an unused UDP port on 127.0.0.1. The port is below Linux's ephemeral range, so that no
+ * other socket is assigned to it while its server restarts.
  */
 export async function freePort(): Promise<number> {
   const port = (lastPort += 1)

@@ -1,13 +1,14 @@
 /**
- * The Markdown files of this repository, and the examples in them, for the tests that run these
- * examples.
+ * Reads code blocks and tables from the repository's Markdown files, so that tests can run them.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 export const root = join(import.meta.dirname, '../..')
 
-/** The files with this ending in a folder and below it, from the root. */
+/**
+ * Lists the files below a folder that end in `suffix`, as paths relative to the repository root.
+ */
 export const filesIn = (folder: string, suffix: string): string[] =>
   readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith(suffix) && !name.startsWith('node_modules/'))
@@ -15,11 +16,11 @@ export const filesIn = (folder: string, suffix: string): string[] =>
 
 export const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 
-/** `README.md`, or a page of the manual such as `install.md`. */
+/** Returns the repository path of `README.md`, or of a manual page such as `install.md`. */
 export const pagePathOf = (page: string): string =>
   page === 'README.md' ? page : join('src/manual', page)
 
-/** The fenced blocks of a file, without the indentation of a list. */
+/** Returns the fenced code blocks of a Markdown file, with any list indentation removed. */
 export function codeBlocksOf(path: string): { language: string; text: string }[] {
   return [...read(path).matchAll(/^( *)```(\w*)\n([^]*?)^\1```/gm)].map(
     ([, indent, language, text]) => ({
@@ -30,9 +31,10 @@ export function codeBlocksOf(path: string): { language: string; text: string }[]
 }
 
 /**
- * The first block of a page that contains these words. Write both arguments as plain strings in
- * single quotation marks: `unit/manual/manual.test.ts` looks for such calls, and fails for a block
- * that no test takes.
+ * Returns the first code block of a page that contains `needle`.
+ *
+ * Pass both arguments as single-quoted string literals. `unit/manual/manual.test.ts` searches the
+ * tests for these calls, and fails if a code block is not used by any test.
  */
 export function example(page: string, needle: string): string {
   const block = codeBlocksOf(pagePathOf(page)).find(({ text }) => text.includes(needle))
@@ -40,7 +42,10 @@ export function example(page: string, needle: string): string {
   return block.text
 }
 
-/** The rows of the first table below a heading, without its header and without backticks. */
+/**
+ * Returns the rows of the first table below a heading, without the header row and without
+ * backticks.
+ */
 export function readTable(path: string, heading: string): string[][] {
   const [, section = ''] = read(path).split(`# ${heading}\n`)
   const [table] = /(^\|.*\n)+/m.exec(section) ?? []

@@ -1,6 +1,6 @@
 /**
- * The discovery of many nodes in one process, as if all were connected with each other. Its
- * argument is their number. It prints a line when all have started.
+ * A script that runs the mDNS discovery of many nodes in one process, as if they were all connected
+ * to each other. Its argument is the number of nodes. It prints a line once all have started.
  */
 import '../../src/cluster/network/workarounds/compat-node-20.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -42,7 +42,7 @@ for (let index = 0; index < count; index += 1) {
   })
   await supplement.start()
 
-  // This process handles each packet once for each node.
+  // Space out the starts, because this one process has to handle every packet once per node.
   await sleep(2 * count)
 }
 process.stdout.write('started\n')

@@ -1,6 +1,6 @@
 /**
- * fast-check with a fixed seed, and the arbitraries that several tests share. A failure prints the
- * seed and the shrunk input. `SEED` chooses other inputs.
+ * Configures fast-check with a fixed seed, and provides the arbitraries that several property tests
+ * share. A failure prints the seed and the shrunk input. Set `SEED` to try other inputs.
  */
 import * as fc from 'fast-check'
 
@@ -8,19 +8,19 @@ fc.configureGlobal({ seed: Number(process.env['SEED'] ?? 1) })
 
 export { fc }
 
-/** Any well-formed Unicode. */
+/** Any well-formed Unicode string. */
 export const anyString = fc.oneof(fc.string(), fc.string({ unit: 'binary' }))
 
-/** Without control characters, as keys and values are. */
+/** A string without control characters, as keys and values require. */
 export const printable = fc.oneof(fc.string(), fc.string({ unit: 'grapheme' }))
 
-/** A value that JSON preserves, so never -0. */
+/** A value that survives a JSON round trip unchanged, which excludes -0. */
 export const json = fc.json({ maxDepth: 2 }).map((text): unknown => JSON.parse(text))
 
 export const optional = <T>(arbitrary: fc.Arbitrary<T>): fc.Arbitrary<T | undefined> =>
   fc.option(arbitrary, { nil: undefined })
 
-/** What has a meaning in one of our formats, or in JavaScript. */
+/** A character or token with a special meaning in one of Lampfield's formats, or in JavaScript. */
 const specialToken = fc.constantFrom(
   ...'\0\t\n\r "\'\\/:;,.=#%&*?@+-|()[]{}<>\ufeff\u2028é😀',
   '',
@@ -39,7 +39,9 @@ const specialToken = fc.constantFrom(
   'toString',
 )
 
-/** Edits work on strings with one character for each byte, so they can break an encoding too. */
+/**
+ * Converts data to a string with one character per byte, so that edits can also break its encoding.
+ */
 const bytesAsString = (data: string | Uint8Array): string => Buffer.from(data).toString('latin1')
 
 const edit = fc.record({
@@ -72,7 +74,7 @@ function applyEdit(
 
 export type ValueOf<Arbitrary> = Arbitrary extends fc.Arbitrary<infer Value> ? Value : never
 
-/** One of these samples after one to three small edits. */
+/** Generates a copy of one of the samples, corrupted by one to three small random edits. */
 export const damagedSample = (...samples: readonly (string | Uint8Array)[]): fc.Arbitrary<Buffer> =>
   fc
     .tuple(
@@ -81,7 +83,7 @@ export const damagedSample = (...samples: readonly (string | Uint8Array)[]): fc.
     )
     .map(([sample, edits]) => Buffer.from(edits.reduce(applyEdit, sample), 'latin1'))
 
-/** Input that follows no format in particular. */
+/** Arbitrary input that follows no particular format. */
 export const arbitraryBytes: fc.Arbitrary<Buffer> = fc
   .oneof(
     fc.uint8Array({ size: 'medium' }),

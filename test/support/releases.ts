@@ -1,4 +1,4 @@
-/** The library of earlier releases, for servers of a virtual cluster. */
+/** The git revisions of earlier releases, and a loader for their libraries. */
 import type { createNode } from 'lampfield'
 import { bundleRevision } from './bundle.ts'
 
@@ -13,7 +13,7 @@ export const revisions = {
 } as const
 export type Release = keyof typeof revisions
 
-/** Give it to a virtual server as `release`. */
+/** Loads `createNode` from an earlier release, for use as the `release` of a virtual server. */
 export async function libraryOf(release: Release): Promise<typeof createNode> {
   return (
     (await import(await bundleRevision(revisions[release], 'index'))) as typeof import('lampfield')

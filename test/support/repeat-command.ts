@@ -1,4 +1,4 @@
-/** Prints the command that repeats a failed test. */
+/** Prints the command that reruns a failed test. */
 import { beforeEach } from 'vitest'
 
 beforeEach(({ task, onTestFailed }) => {
@@ -6,11 +6,12 @@ beforeEach(({ task, onTestFailed }) => {
     const { projectName, name } = task.file
     const script = projectName === 'quick' ? 'test' : `run test:${projectName}`
     const command = `npm ${script} -- ${name}`
-    // The name becomes a regular expression between the quotes of a shell.
+    // Replace special characters, because the name is used as a regular expression inside shell
+    // quotes.
     const pattern = task.name.replaceAll(/[$'()*+?[\\\]^{|}]|^-/g, '.')
     process.stderr.write(`Repeat it with: ${command} -t '${pattern}'\n`)
 
-    // End-to-end tests often share their servers, so one can depend on what an earlier one did.
+    // End-to-end tests often share their servers, so a test may depend on those before it.
     if (name.startsWith('test/e2e/')) {
       process.stderr.write(`If it needs the tests before it: ${command}\n`)
     }

@@ -7,7 +7,7 @@ import { ApiServer, type ApiServerOptions } from '../../src/api/server.ts'
 import { createNode, type Node } from '../../src/index.ts'
 import { parseHint } from '../../src/model/hint.ts'
 
-/** A real node on loopback, with its control interface. */
+/** A real node on loopback, together with its HTTP API server and a client for it. */
 export class NodeWithApi implements AsyncDisposable {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'lampfield-control-'))
   readonly client: ApiClient = new ApiClient(this.directory)

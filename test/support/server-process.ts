@@ -1,13 +1,13 @@
 /**
- * A node in a process of its own, which runs the functions that a test sends: see `Server` in
- * bridged-server.ts.
+ * The child process behind `NodeProcess` in servers.ts. It runs a node, and evaluates the functions
+ * that the test sends over IPC.
  */
 import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 import { runInThisContext } from 'node:vm'
 import { createNode, type Node, type NodeEvents, type NodeOptions } from '../../src/index.ts'
 
-/** What such a function finds. */
+/** The first argument of each function that a test runs in the child process. */
 export interface ProcessContext {
   readonly node: Node
   readonly events: readonly {
@@ -17,11 +17,11 @@ export interface ProcessContext {
   }[]
   readonly warnings: readonly string[]
   /**
-   * From now on it counts the work of each turn of the event loop, as lookups and writes in maps:
-   * every entry passes through some.
+   * Starts measuring the work done in each turn of the event loop. Work is counted as `Map` reads
+   * and writes, because processing any entry involves some of those.
    */
   countWork(): void
-  /** The work of the longest turn since the last call, and that of all. */
+  /** Returns the work of the longest turn and of all turns since the last call, and resets both. */
   takeWork(): { readonly longest: number; readonly total: number }
 }
 
@@ -29,7 +29,7 @@ export interface Task {
   readonly id: number
   readonly source: string
   readonly args: readonly unknown[]
-  /** Repeats the function until it returns true. */
+  /** If true, the function is called repeatedly until it returns true. */
   readonly isCondition: boolean
 }
 

@@ -1,7 +1,4 @@
-/**
- * Servers for tests: real nodes in processes of their own, on loopback or on hosts that are network
- * namespaces.
- */
+/** Runs real nodes in child processes for tests, either on loopback or in network namespaces. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { availableParallelism, loadavg } from 'node:os'
 import { expect, type TestContext } from 'vitest'
@@ -16,7 +13,7 @@ interface PendingCall {
   reject(reason: Error): void
 }
 
-/** A node in a process of its own, which ends with the test. */
+/** A node in a child process, which is killed when the test finishes. */
 export class NodeProcess {
   readonly #process: ChildProcess
   readonly #pendingCalls = new Map<number, PendingCall>()
@@ -53,14 +50,17 @@ export class NodeProcess {
     test.onTestFinished(() => this.signal('SIGKILL'))
   }
 
-  /** Resolves when the node runs. */
+  /** Spawns the process, and resolves once its node has started. */
   static async start(test: TestContext, options: NodeProcessOptions = {}): Promise<NodeProcess> {
     const server = new NodeProcess(test, options)
     await new Promise((resolve, reject) => server.#pendingCalls.set(0, { resolve, reject }))
     return server
   }
 
-  /** Runs a function in the process. It can use only its arguments. */
+  /**
+   * Runs a function in the child process. The function is sent as source text, so it can use only
+   * its arguments and no variables from the surrounding scope.
+   */
   run<Args extends unknown[], Result>(
     task: (context: ProcessContext, ...args: Args) => Result,
     ...args: Args
@@ -68,7 +68,10 @@ export class NodeProcess {
     return this.#call({ source: String(task), args, isCondition: false })
   }
 
-  /** Resolves when such a function returns true. */
+  /**
+   * Polls a function in the child process until it returns true. As with `run`, it cannot be a
+   * closure.
+   */
   async until<Args extends unknown[]>(
     condition: (context: ProcessContext, ...args: Args) => boolean | Promise<boolean>,
     ...args: Args
@@ -87,7 +90,10 @@ export class NodeProcess {
   }
 }
 
-/** Starts a server for each of these options. All of them know the address of the first one. */
+/**
+ * Starts one node per element of `options`, with the first as the seed, and waits until all have
+ * joined.
+ */
 export async function startCluster(
   test: TestContext,
   options: readonly NodeProcessOptions[],
@@ -104,7 +110,10 @@ export async function startCluster(
   return servers
 }
 
-/** Whether a node has all entries of this many live servers, with its own. */
+/**
+ * Returns whether the node has the complete state of exactly `count` live servers, including
+ * itself.
+ */
 export const hasJoined = ({ node }: ProcessContext, count: number): boolean =>
   node
     .members()
@@ -112,8 +121,8 @@ export const hasJoined = ({ node }: ProcessContext, count: number): boolean =>
     .length === count
 
 /**
- * Expects that the work ends in time, and prints how long it took. If the machine has other work
- * too, the limit is up to four times as long.
+ * Asserts that `work` finishes within `limitMs`, and prints how long it took. The limit grows with
+ * the machine's load average, up to four times.
  */
 export async function expectWithin(
   limitMs: number,
@@ -130,8 +139,8 @@ export async function expectWithin(
 }
 
 export interface NodeProcessOptions extends NodeOptions {
-  /** From `Lan`. Default: this machine, on loopback. */
+  /** The network namespace to run in, from `Lan.hosts`. By default the node runs on loopback. */
   readonly host?: string
-  /** The options of Node.js. */
+  /** Command-line flags for Node.js itself. */
   readonly nodeFlags?: readonly string[]
 }

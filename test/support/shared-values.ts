@@ -1,4 +1,7 @@
-/** Arbitrary shared values, rich in what CSV, JSON and spreadsheets treat specially. */
+/**
+ * Arbitraries for shared keys and values, biased towards text that is special in CSV, JSON or
+ * spreadsheets.
+ */
 import { fc } from './properties.ts'
 
 const fragment = fc.constantFrom(

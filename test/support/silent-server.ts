@@ -3,12 +3,15 @@ import { expect } from 'vitest'
 import { waitUntilAllAlive, waitUntil } from './virtual-wait.ts'
 
 /**
- * What each idle node received in release 0.2, in bytes a second, measured as here. 200 servers
- * were too slow to measure: this is the value of 100.
+ * The bytes per second that an idle node received in release 0.2, by cluster size. 200 servers were
+ * too slow to measure, so that entry repeats the value for 100.
  */
 const baselineBytesPerSecond = { 10: 716, 32: 720, 100: 820, 200: 820 }
 
-/** Returns the cluster, whose first server is off. */
+/**
+ * Asserts that an idle cluster's traffic stays close to the baseline, and that a server which loses
+ * power is dropped within 3 s. Returns the cluster, with its first server still off.
+ */
 export async function expectDropWithLittleTraffic(
   count: keyof typeof baselineBytesPerSecond,
 ): Promise<VirtualCluster> {

@@ -1,8 +1,8 @@
-/** Faults of the syncs of a virtual server. */
+/** Injects faults into the sync responses that a virtual server receives. */
 import type { VirtualServer } from 'lampfield/testing'
 import { withoutCompression } from './hostile-member.ts'
 
-/** The response that the server is reading breaks off after this many more parts, once. */
+/** Makes one sync fail midway, after the server has received `partCount` more response parts. */
 export function interruptSync(
   { network }: VirtualServer,
   partCount: number,
@@ -23,7 +23,7 @@ export function interruptSync(
   }
 }
 
-/** From now on the server reads other parts in place of those of each response. */
+/** Passes the parts of every later sync response through `change` before the server reads them. */
 export function changeResponses(
   { network }: VirtualServer,
   change: (parts: Uint8Array[]) => readonly Uint8Array[],
@@ -43,7 +43,10 @@ export function failSyncs(server: VirtualServer): void {
   })
 }
 
-/** The server learns what its neighbours have, and gets none of it. */
+/**
+ * Truncates sync responses to their header, so the server learns what its peers have but gets no
+ * data.
+ */
 export function keepOnlyHeaders(server: VirtualServer): void {
   changeResponses(server, (parts) => parts.slice(0, 1))
 }

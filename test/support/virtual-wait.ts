@@ -1,9 +1,12 @@
-/** Waits in virtual time. One that fails says which server lacks what. */
+/**
+ * Helpers that wait for a condition in virtual time. On a timeout, they list how the servers
+ * differ.
+ */
 import assert from 'node:assert/strict'
 import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
 
-/** A failure lists this many differences. */
+/** The maximum number of differences listed in a failure message. */
 const maxDifferences = 12
 
 export async function waitUntil(
@@ -40,7 +43,7 @@ function* missingMembers(node: Node, nodes: readonly Node[]): Generator<string> 
   }
 }
 
-/** Compares a node with the first one. */
+/** Yields a line for each key on which a node differs from the first node of the cluster. */
 function* differingValues(node: Node, [first = node]: readonly Node[]): Generator<string> {
   const [ours, theirs] = [stateOf(node), stateOf(first)]
   for (const id of new Set([...ours.keys(), ...theirs.keys()])) {

@@ -2,8 +2,9 @@ export const sleep = (ms: number): Promise<void> =>
   new Promise((resolve) => setTimeout(resolve, ms))
 
 /**
- * Waits until the condition holds. One that starts a program gets at most a third of the time, and
- * leaves the rest to what it waits for.
+ * Polls until the condition holds, and throws after `limitMs`. The delay between polls is twice the
+ * duration of the last one (at most 500 ms), so that an expensive condition, such as one that
+ * spawns a process, leaves most of the CPU to the system under test.
  */
 export async function until(
   condition: () => boolean | Promise<boolean>,
@@ -18,7 +19,7 @@ export async function until(
   }
 }
 
-/** Checks that the condition holds all the time. */
+/** Polls the condition for `ms` milliseconds, and throws as soon as it is false. */
 export async function expectThroughout(ms: number, condition: () => boolean): Promise<void> {
   for (const endMs = performance.now() + ms; performance.now() < endMs; await sleep(10)) {
     if (!condition()) {

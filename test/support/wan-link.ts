@@ -1,6 +1,6 @@
 /**
- * Lines between sites, for tests and for the bench: IP packets pass through this process, and the
- * kernel's TCP runs over them.
+ * Emulates WAN links for tests and benchmarks. IP packets are routed through this process, which
+ * delays or drops them, so that the kernel's real TCP runs over the link.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
@@ -10,19 +10,19 @@ import { ip, type Lifetime } from './lan.ts'
 
 export interface WanLinkOptions {
   readonly roundTripMs?: number
-  /** In each direction. */
+  /** The bandwidth in each direction. */
   readonly kbitPerSecond?: number
-  /** A packet that would wait longer is dropped. */
+  /** The size of the link's queue. A packet that would wait longer than this is dropped. */
   readonly bufferMs?: number
-  /** Larger packets are dropped without a word. */
+  /** The maximum packet size. Larger packets are dropped silently, without an ICMP error. */
   readonly mtu?: number
-  /** The router hides the branch behind its own address. It needs `nft`. */
+  /** Puts the branch behind NAT, so that it cannot accept incoming connections. Requires `nft`. */
   readonly nat?: boolean
 }
 
 /**
- * Copies packets between the TUN device `$ARGV[0]` and its standard streams. Node.js has no ioctl,
- * and every Debian has Perl.
+ * Copies packets between the TUN device `$ARGV[0]` and stdio. It is written in Perl, because
+ * Node.js has no ioctl and every Debian system has Perl.
  */
 const tunRelayScript = `
 open(my $tun, '+<', '/dev/net/tun') or die $!;
@@ -41,7 +41,7 @@ while (select(my $ready = $both, undef, undef, undef)) {
 const inHost = (host: string, ...command: string[]): void =>
   void execFileSync('ip', ['netns', 'exec', host, ...command])
 
-/** Makes the last host of a `Lan` the router of the others. */
+/** Makes the last host of a `Lan` the default router of the others, and returns that host. */
 export function addRouter(hosts: readonly string[]): string {
   const router = hosts.at(-1)!
   inHost(router, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
@@ -53,16 +53,16 @@ export function addRouter(hosts: readonly string[]): string {
 
 let linkCount = 0
 
-/** A branch with one host, behind a line to the router of the head office. */
+/** A branch office with one host, connected to the head office's router by an emulated WAN link. */
 export class WanLink {
   readonly host: string = `lampfield-${randomUUID()}`
   readonly #number = (linkCount += 1)
   readonly address: string = `10.78.${this.#number}.2`
-  /** No packet passes. */
+  /** Set this to simulate an outage, during which all packets are dropped. */
   isOut = false
-  /** It is added to the round trip. */
+  /** Extra delay that is added to the round-trip time. */
   delayMs = 0
-  /** What the line has carried, with the headers of IP and TCP. */
+  /** The bytes carried in each direction, including IP and TCP headers. */
   readonly bytes = { up: 0, down: 0 }
 
   private constructor(readonly options: WanLinkOptions) {}
@@ -86,7 +86,8 @@ export class WanLink {
     ip(`-n ${host} link set lo up`)
     ip(`-n ${host} address add ${address}/32 dev ${device}`)
     for (const namespace of [host, router]) ip(`-n ${namespace} link set ${device} up`)
-    // The default of Linux, which fills every buffer. Some machines have another one.
+    // Select CUBIC, Linux's default congestion control, which fills every buffer. The test machine
+    // may be configured with a different one.
     ip(`-n ${host} route add default dev ${device} congctl cubic`)
     ip(`-n ${router} route add ${address} dev ${device}`)
     const masqueradeChain = `chain out { type nat hook postrouting priority 100; iifname ${device} masquerade; };`
@@ -100,8 +101,8 @@ export class WanLink {
   }
 
   /**
-   * Fills the upload with a TCP connection to a host of the head office, as a backup does. Returns
-   * what ends it.
+   * Saturates the branch's upload with a TCP stream to a host in the head office, as a backup
+   * would. Returns a function that stops the stream.
    */
   async saturateUpload(lifetime: Lifetime, host: string, address: string): Promise<() => void> {
     const run = (namespace: string, code: string) =>

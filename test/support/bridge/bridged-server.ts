@@ -14,8 +14,8 @@ import { ScriptedAsterisk } from './scripted-asterisk.ts'
 const latestDevices = ['Custom:night*']
 
 /**
- * A server: an Asterisk and a node with its bridge. The node can be stopped, killed and started
- * again.
+ * A test server on loopback, consisting of a scripted Asterisk and a real node with its bridge. The
+ * node can be stopped and started again.
  */
 export class BridgedServer {
   readonly asterisk: ScriptedAsterisk
@@ -77,14 +77,17 @@ export class BridgedServer {
     bridge.start()
   }
 
-  /** A planned restart leaves everything as it is for some seconds. */
+  /**
+   * Stops the bridge and the node. With `returns`, this is a planned restart, during which Asterisk
+   * and the other servers keep their states for a few seconds.
+   */
   async stopNode({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
     await this.bridge.stop({ returns })
     await this.node.stop({ returnMs: returns ? 5000 : 0 })
   }
 }
 
-/** Starts servers that know each other. They are stopped when the test ends. */
+/** Starts a cluster of bridged servers, which are stopped when the test finishes. */
 export async function startServers(
   test: TestContext,
   count: number,
@@ -105,7 +108,7 @@ export async function startServers(
       rmSync(server.directory, { recursive: true })
     })
   }
-  // Gossipsub needs a moment after nodes have connected.
+  // Wait until all nodes are connected, and then give gossipsub a moment to set up its streams.
   for (const { node } of servers) {
     await until(() => node.members().filter(({ connected }) => connected).length === count)
   }

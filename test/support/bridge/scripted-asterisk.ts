@@ -1,6 +1,6 @@
 /**
- * An Asterisk for tests, which does what the real one was seen to do with
- * res_pjsip_publish_asterisk and the dialplan of the setup.
+ * A fake Asterisk for tests. It reproduces the observed behaviour of res_pjsip_publish_asterisk,
+ * and of the dialplan that `lampfield asterisk setup` installs.
  */
 import { systemUdp, type Udp, type UdpSocket } from '../../../src/asterisk/sip/udp.ts'
 import { systemClock, type Cancel, type Clock } from '../../../src/cluster/environment.ts'
@@ -12,7 +12,10 @@ type EventPackage = (typeof eventPackages)[number]
 type Body = Readonly<Record<string, unknown>>
 type HeaderReader = (name: string) => string | undefined
 
-/** One outbound-publish: a request at a time, and all others wait, without a limit. */
+/**
+ * The state of one `outbound-publish` section. Asterisk sends one request at a time, and queues the
+ * rest without a limit.
+ */
 interface OutboundPublication {
   readonly queue: Body[]
   sending?: { readonly branch: string; cancel: Cancel } | undefined
@@ -26,84 +29,97 @@ export interface Counts {
 
 export interface ScriptedAsteriskOptions {
   /**
-   * 16 reports a state that is set again, and 22 does not. A hint of 22 (from 22.11 on) does not
-   * ask a device that is UNKNOWN.
+   * The Asterisk version to imitate. Version 16 publishes a state that is set to the same value
+   * again, while 22 does not. From 22.11 on, a hint does not query the channel driver for an
+   * UNKNOWN device.
    */
   readonly version?: 16 | 22
-  /** Several servers can have the same one. */
+  /** The voicemail spool. Pass the same map to several servers to simulate shared storage. */
   readonly spool?: Map<string, Counts>
   readonly port?: number
   readonly udp?: Udp
   readonly clock?: Clock
 }
 
-/** Timers T1, T2 and F of RFC 3261. */
+/** The SIP retransmission timers T1 and T2, and the transaction timeout F, from RFC 3261. */
 const timers = { firstMs: 500, longestMs: 4000, giveUpMs: 32_000 }
 
 /**
- * The families of FreePBX that the dialplan of the setup knows, with the state of the lamp when the
- * key is deleted.
+ * For each FreePBX feature that the setup's dialplan supports: its AstDB family, and the device
+ * state of its BLF lamp when the feature is off.
  */
 const families = { dnd: ['DND', 'UNAVAILABLE'], forwarding: ['CF', 'NOT_INUSE'] } as const
 
-/** Asterisk saves its database within this time. */
+/**
+ * The delay before Asterisk saves a database change to disk. A crash before then loses the change.
+ */
 const saveDelayMs = 1000
 
 const isCustom = (device: string): boolean => device.startsWith('Custom:')
 
 /**
- * Tags are numbers from one counter that begins at 0. It reads nothing while it starts, not even
- * answers. `refresh` is answered with all own states, behind all that waits. The last report of a
- * mailbox replaces all others.
+ * Imitates these quirks of Asterisk:
+ * - SIP entity tags come from a single counter that restarts at 0.
+ * - While booting, Asterisk ignores all incoming messages, even responses.
+ * - A `refresh` request queues all local states behind the reports that are already waiting.
+ * - The latest report for a mailbox replaces all earlier ones, whichever server sent them.
  */
 export class ScriptedAsterisk {
   readonly eid: string
-  /** Own device states. While it does not run: those that it will start with. */
+  /** The local device states. While Asterisk is down, these are the states it will start with. */
   readonly ownStates = new Map<string, DeviceState>()
-  /** Own mailboxes, as in the voicemail spool. */
+  /** The message counts of the local mailboxes, as stored in the voicemail spool. */
   readonly spool: Map<string, Counts>
-  /** Asterisk's database, by `family/key`. */
+  /** The Asterisk database (AstDB), keyed by `family/key`. */
   readonly database = new Map<string, string>()
-  /** States of other servers, by `eid device`. */
+  /** Device states received from other servers, keyed by `<entity ID> <device>`. */
   readonly remoteStates = new Map<string, DeviceState>()
   readonly mailboxes = new Map<string, Counts & { readonly eid: string }>()
   /**
-   * All states and mailboxes that it was told, in order, as text. The marks of the node are left
-   * out, since no phone shows them.
+   * A log of all device and mailbox states that the bridge has sent, in order. The bridge's marker
+   * mailboxes are omitted, because no phone shows them.
    */
   readonly receivedStates: string[] = []
-  /** The method of each request. With a password, all but CANCEL are a line in the security log. */
+  /**
+   * The SIP method of each request received. If a password is set, a real Asterisk writes a line to
+   * its security log for each of them except CANCEL.
+   */
   readonly requests: string[] = []
-  /** How often it was asked for all states of each package. */
+  /** The number of `refresh` requests received, for each event package. */
   readonly refreshes = { 'asterisk-devicestate': 0, 'asterisk-mwi': 0 }
   /**
-   * Answers each PUBLISH with this status, and reports nothing when it starts, as an Asterisk
-   * without the configuration does.
+   * If set, requests get this SIP status and nothing is published at startup, as with an Asterisk
+   * that is not configured for Lampfield.
    */
   status: number | undefined
-  /** As `@device_state_filter` and `@mailbox_state_filter`. */
+  /**
+   * Limits what is published, like `@device_state_filter` and `@mailbox_state_filter` in
+   * pjsip.conf.
+   */
   filter = /./
-  /** Whether the setup has run with the setting `follow`. */
+  /** Whether the dialplan has the extensions that the setup adds for the `follow` setting. */
   hasFollowDialplan = true
-  /** The switches of this setting. */
+  /** The features in the `follow` setting, whose AstDB keys the dialplan reads in a batch. */
   followedFeatures: readonly (keyof typeof families)[] = []
   /**
-   * The dialplan of release 0.4.1 knows the night switches up to 9, and sets lamps only when it
-   * writes their key.
+   * Imitates the dialplan of release 0.4.1, which supports day/night switches only up to 9, and
+   * sets a BLF lamp only when it writes the lamp's AstDB key.
    */
   hasOldDialplan = false
-  /** A database that another program has locked loses each write. */
+  /** Simulates another process locking AstDB, so that every write is lost. */
   isLocked = false
-  /** An overloaded Asterisk ignores UDP. */
+  /** Simulates overload, during which Asterisk ignores all incoming datagrams. */
   isOverloaded = false
-  /**
-   * The `Custom:` states in its database: those that it has set itself, and not those that it was
-   * told.
-   */
+  /** The `Custom:` states saved in AstDB. Only locally set states are saved, not received ones. */
   readonly #storedCustomStates = new Map<string, DeviceState>()
-  /** Takes back the changes of the database that are not saved yet, the last one first. */
+  /**
+   * Undo functions for the database changes that are not saved yet, newest first. A crash runs
+   * them.
+   */
   #unsavedUndos: (() => void)[] = []
-  /** By the `Via` header of the request. */
+  /**
+   * The responses already sent, keyed by the request's `Via` header, for retransmitted requests.
+   */
   readonly #cachedResponses = new Map<string, string>()
   readonly #tags = new Map<string, EventPackage>()
   readonly #outbound = new Map<EventPackage, OutboundPublication>()
@@ -140,7 +156,7 @@ export class ScriptedAsterisk {
     return this.#isBooted
   }
 
-  /** Reports that the node has not answered. */
+  /** The number of queued or in-flight reports that the bridge has not acknowledged yet. */
   get backlog(): number {
     return [...this.#outbound.values()].reduce(
       (sum, { queue, sending }) => sum + queue.length + Number(sending !== undefined),
@@ -148,7 +164,10 @@ export class ScriptedAsterisk {
     )
   }
 
-  /** Starts the process. It publishes at once, and reads after `bootMs`. */
+  /**
+   * Starts Asterisk. It publishes its states immediately, but ignores incoming messages for
+   * `bootMs`.
+   */
   async start(bootMs = 0): Promise<void> {
     this.#port ||= await freePort()
     const address = { host: '127.0.0.1', port: this.#port }
@@ -163,7 +182,7 @@ export class ScriptedAsterisk {
     }
     this.#cancelBoot = this.#clock.after(bootMs, () => (this.#isBooted = true))
     if (this.status !== undefined) return
-    // In the order of its modules.
+    // Publish in the order in which a real Asterisk loads its modules.
     for (const [device, state] of this.ownStates) {
       if (!isCustom(device)) this.#publishDevice(device, state)
     }
@@ -172,7 +191,7 @@ export class ScriptedAsterisk {
     this.reloadVoicemail()
   }
 
-  /** Ends the process. Only its spool remains, and its database as it was saved. */
+  /** Simulates a crash. Only the voicemail spool and the saved part of the database survive. */
   kill(): void {
     this.#socket?.close()
     this.#socket = undefined
@@ -194,24 +213,24 @@ export class ScriptedAsterisk {
     for (const [device, state] of this.#storedCustomStates) this.ownStates.set(device, state)
   }
 
-  /** A day passes in which the node does not use its publications. */
+  /** Expires the bridge's publications, as happens when the bridge has not used them for a day. */
   expirePublications(): void {
     this.#tags.clear()
   }
 
-  /** `core reload` */
+  /** Simulates `core reload`, after which Asterisk asks its peer to send all states again. */
   reload(): void {
     for (const name of eventPackages) this.#publish(name, { type: 'refresh' })
   }
 
-  /** `voicemail reload` */
+  /** Simulates `voicemail reload`, which publishes every mailbox in the spool. */
   reloadVoicemail(): void {
     for (const [mailbox, counts] of this.spool) this.#publishMailbox(mailbox, counts)
   }
 
   /**
-   * `pollmailboxes=yes` from Asterisk 17 on: it reports each mailbox whose spool differs from what
-   * it shows.
+   * Simulates one mailbox poll (`pollmailboxes=yes`) of Asterisk 17 or later, which publishes each
+   * mailbox whose spool differs from the counts currently shown.
    */
   poll(): void {
     for (const [mailbox, counts] of this.spool) {
@@ -222,22 +241,22 @@ export class ScriptedAsterisk {
     }
   }
 
-  /** `devstate change`, or a phone. */
+  /** Changes a local device state, as `devstate change` or a phone would. */
   set(device: string, state: DeviceState): void {
     if (isCustom(device)) this.#storedCustomStates.set(device, state)
     this.#setOwn(device, state)
   }
 
   /**
-   * A feature code of FreePBX writes the key, and then sets the lamp. Its user panel does so in the
-   * other order.
+   * Simulates a FreePBX feature code, which writes the AstDB key and then sets the BLF lamp.
+   * FreePBX's user panel uses the opposite order.
    */
   setSwitch(kind: keyof typeof families, number: string, value: string): void {
     this.setKey(kind, number, value)
     this.setLamp(kind, number, value !== '')
   }
 
-  /** An empty value switches off. */
+  /** Writes a feature's AstDB key. An empty value deletes the key, which turns the feature off. */
   setKey(kind: keyof typeof families, number: string, value: string): void {
     if (!this.isLocked) {
       this.#write(this.database, `${families[kind][0]}/${number}`, value || undefined)
@@ -251,18 +270,18 @@ export class ScriptedAsterisk {
     this.#setOwn(lamp, state)
   }
 
-  /** An event that Asterisk does not keep. */
+  /** Publishes a device state marked as not cachable, which Asterisk does not remember. */
   publishUncached(device: string, state: DeviceState): void {
     this.#publish('asterisk-devicestate', { type: 'devicestate', device, state, cachable: 0 })
   }
 
-  /** A message arrives, or is read or deleted. */
+  /** Changes the counts of a local mailbox, as when a message is left, played or deleted. */
   setMailbox(mailbox: string, newMessages: number, old = 0): void {
     this.spool.set(mailbox, { old, new: newMessages })
     this.#publishMailbox(mailbox, { old, new: newMessages })
   }
 
-  /** The combined state of a device. */
+  /** Returns the state of a device, combined from the local state and those of other servers. */
   device(device: string): DeviceState {
     const others = [...this.remoteStates]
       .filter(([name]) => name.endsWith(` ${device}`))
@@ -271,7 +290,8 @@ export class ScriptedAsterisk {
   }
 
   /**
-   * What a hint shows for a phone that this server does not have. Its channel driver says INVALID.
+   * Returns what a hint shows for a phone that is not configured on this server, and for which the
+   * channel driver therefore reports INVALID.
    */
   hint(phone: string): DeviceState {
     const state = this.device(phone)
@@ -279,12 +299,12 @@ export class ScriptedAsterisk {
     return state === 'INVALID' ? 'UNAVAILABLE' : state
   }
 
-  /** Whether the lamp of a mailbox is on. */
+  /** Returns whether the MWI lamp of a mailbox is on. */
   hasMessageWaiting(mailbox: string): boolean {
     return (this.mailboxes.get(mailbox)?.new ?? 0) > 0
   }
 
-  /** Changes the database, which is saved a moment later. */
+  /** Changes a database table. A crash within `saveDelayMs` reverts the change. */
   #write<Value>(table: Map<string, Value>, key: string, value: Value | undefined): void {
     const put = (next: Value | undefined): void =>
       void (next === undefined ? table.delete(key) : table.set(key, next))
@@ -353,7 +373,7 @@ export class ScriptedAsterisk {
         )
         return
       }
-      // This message is lost.
+      // The transaction has timed out. Asterisk drops this report and continues with the next one.
       outbound.sending = undefined
       this.#sendNext(name, outbound)
     }
@@ -377,7 +397,7 @@ export class ScriptedAsterisk {
     if (!this.#isBooted || this.isOverloaded) return
     if (text.startsWith('SIP/2.0')) return this.#onResponse(text)
     const header: HeaderReader = (name) => new RegExp(`^${name}: *(.*)\r$`, 'im').exec(text)?.[1]
-    // A repeated request gets the same answer and has no other effect.
+    // A retransmitted request gets the cached response and has no other effect.
     const request = header('Via')
     if (request === undefined) return
     const cachedResponse = this.#cachedResponses.get(request)
@@ -414,7 +434,10 @@ export class ScriptedAsterisk {
     }
   }
 
-  /** The dialplan for messages of the node. */
+  /**
+   * Handles a SIP MESSAGE from the bridge as the setup's dialplan would, and returns the SIP
+   * status.
+   */
   #runDialplan(extension: string, body: string): number {
     if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension)) {
       this.database.set(`DAYNIGHT/C${extension}`, body)
@@ -465,7 +488,10 @@ export class ScriptedAsterisk {
     return [200, next]
   }
 
-  /** Asterisk takes a state with its own entity ID for its own, and publishes it again. */
+  /**
+   * Applies a PUBLISH body from the bridge. Asterisk treats a state that carries its own entity ID
+   * as a local change, and publishes it back.
+   */
   #applyPublishedBody(name: EventPackage, body: any): void {
     const isOwn = body.eid === this.eid
     if (body.type === 'refresh') {

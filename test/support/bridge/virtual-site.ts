@@ -1,6 +1,6 @@
 /**
- * A PBX server in virtual time: a scripted Asterisk, a node with its bridge, their loopback and
- * their disk.
+ * A PBX server in virtual time: a scripted Asterisk and a node with its bridge, together with a
+ * simulated loopback network and disk.
  */
 import { Bridge } from '../../../src/asterisk/bridge.ts'
 import type { Udp } from '../../../src/asterisk/sip/udp.ts'
@@ -22,30 +22,38 @@ export class VirtualSite {
   readonly errors: string[] = []
   readonly warnings: string[] = []
   readonly infos: string[] = []
-  /** A full disk refuses new files, and has some room in the last block of the others. */
+  /**
+   * Simulates a full disk: new files cannot be written, but existing ones can fill their last
+   * block.
+   */
   isDiskFull = false
-  /** Undefined while the node does not run. */
+  /** The running bridge, or undefined while the node is down. */
   bridge: Bridge | undefined
-  /** Gets each datagram, each write to the cluster and each write to a file of the bridge. */
+  /**
+   * Called for every side effect of the bridge: each datagram, cluster write and file operation.
+   */
   onEffect: ((effect: string) => void) | undefined
-  /** Gets each line of the bridge's debug log. */
+  /** Called with each line of the bridge's debug log. */
   onDebug: ((line: string) => void) | undefined
-  /** The files of the bridge, by name. */
+  /** The contents of the bridge's files, by name. */
   readonly disk = new Map<string, string>()
   readonly #settings: AsteriskSettings
   readonly #receiversByPort = new Map<number, (data: Buffer, from: Address) => void>()
-  /** The process of the node. */
+  /**
+   * Represents the current daemon process. Once it is killed, its timers, sends and writes do
+   * nothing.
+   */
   #process = { isAlive: true }
   #deliveredMs = 0
 
-  /** The node of the server must have been stopped. */
+  /** The server's node must be stopped. `startNode` starts it again, together with a bridge. */
   constructor(
     server: VirtualServer,
     settings: Partial<AsteriskSettings> = {},
     options: ScriptedAsteriskOptions = {},
   ) {
     this.server = server
-    // The node logs the problems of its bridge.
+    // The bridge's problems are logged by the node, so collect them from the node's log too.
     const collectInto = (lines: string[]) => (text: string) => {
       if (text.startsWith('asterisk: ')) lines.push(text)
     }
@@ -76,7 +84,7 @@ export class VirtualSite {
     return this.server.node
   }
 
-  /** `onStart` sees the node before Asterisk has reported anything to it. */
+  /** Starts the node and its bridge. `onStart` runs before Asterisk has reported anything. */
   async startNode(onStart?: (node: Node) => void): Promise<void> {
     const process = (this.#process = { isAlive: true })
     let bridge: Bridge
@@ -143,7 +151,9 @@ export class VirtualSite {
     }
   }
 
-  /** Datagrams take a moment, and keep their order. */
+  /**
+   * Creates a simulated UDP loopback, which delivers datagrams in order after a short random delay.
+   */
   #createUdp(process: { isAlive: boolean }): Udp {
     const { clock, random } = this.server.cluster
     return {

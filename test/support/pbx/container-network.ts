@@ -1,6 +1,6 @@
 /**
- * What an engine for containers does, imitated with namespaces: a network with a name server, and a
- * new system for each container.
+ * Imitates a container engine with namespaces: a network with a DNS server, and a fresh system for
+ * each container.
  */
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -13,8 +13,8 @@ import { read, root } from '../manual-pages.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from './server.ts'
 
 /**
- * Answers from a file with the addresses of each name. Kubernetes knows a name only with the search
- * domain, and Docker also without.
+ * A DNS server that answers from a JSON file of addresses by name. Like Kubernetes, it resolves a
+ * name only with the search domain, unless it imitates Docker, which also resolves the bare name.
  */
 const nameServerScript = `const packet = require('dns-packet')
 const socket = dgram.createSocket('udp4').on('message', (data, { address, port }) => {
@@ -28,11 +28,11 @@ const socket = dgram.createSocket('udp4').on('message', (data, { address, port }
 })
 socket.bind(53)`
 
-/** How the program runs in a container of the image. */
+/** The arguments, environment and user with which `lampfield` runs in a container. */
 export interface ProcessOptions {
   readonly args: readonly string[]
   readonly env: Readonly<Record<string, string>>
-  /** Default: the user of the image. */
+  /** Defaults to the user of the container image. */
   readonly user?: { readonly uid: number; readonly gid: number }
   readonly group?: number
 }
@@ -40,7 +40,7 @@ export interface ProcessOptions {
 export interface Container {
   readonly system: PbxServer
   readonly address: string
-  /** Its name leaves the name server, and all its processes are killed. */
+  /** Removes the container from DNS, and kills all of its processes. */
   remove(): Promise<void>
 }
 
@@ -50,7 +50,7 @@ export class ContainerNetwork {
   readonly #namesFile = join(mkdtempSync(join(tmpdir(), 'lampfield-names-')), 'names.json')
   #count = 0
 
-  /** With room for this many containers at a time. */
+  /** `capacity` is the maximum number of containers that can exist at the same time. */
   constructor(
     readonly lifetime: Lifetime,
     capacity: number,
@@ -73,7 +73,9 @@ export class ContainerNetwork {
     })
   }
 
-  /** A system with a new address and MAC address behind this name. */
+  /**
+   * Creates a container with new IP and MAC addresses, and adds it to the DNS records of `name`.
+   */
   async create(name: string, template: PbxTemplate, hasAsterisk: boolean): Promise<Container> {
     const [host, number] = [this.#freeHosts.shift()!, (this.#count += 1)]
     const address = `10.77.0.${10 + (number % 240)}`
@@ -120,12 +122,14 @@ const imageEnv: Record<string, string> = Object.fromEntries(
     value,
   ]),
 )
-/** The first number that Debian gives to the user of a package. */
+/**
+ * The user of the container image. These are the first IDs that Debian assigns to a system user.
+ */
 export const imageUser = { uid: 100, gid: 101 }
 
 /**
- * Starts the program of a container. `exec` runs a command as the same user, with the same
- * variables.
+ * Starts `lampfield` in a container. The returned `exec` runs a CLI command as the same user and
+ * with the same environment.
  */
 export function startProcess(
   { system }: Container,
@@ -145,7 +149,7 @@ export function startProcess(
   const exit = once(child, 'exit')
   return {
     log: () => log,
-    /** Resolves with the output, and with "exit 1" after it if the command fails. */
+    /** Runs a CLI command and returns its output, followed by `exit N` if it fails. */
     exec: (command: string) => system.run(`${lampfield} ${command} 2>&1 || echo "exit $?"`),
     async terminate(): Promise<void> {
       await system.run('kill $(cat /run/pid)')

@@ -1,16 +1,19 @@
-/** Asterisk's res_corosync on test servers, with a corosync daemon on each of them. */
+/** Sets up Asterisk's res_corosync on test servers, with a corosync daemon on each of them. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { until } from '../wait.ts'
 import type { PbxServer } from './server.ts'
 
-/** Debian's Asterisk lacks the module, so this is why tests and the bench usually leave it out. */
+/**
+ * The reason given when res_corosync tests and benchmarks are skipped. That is the usual case,
+ * because Debian's Asterisk lacks the module.
+ */
 export const corosyncRequirement =
   'it needs a system with res_corosync.so and corosync in ASTERISK_ROOT'
 
 const libraryDirectories = ['lib', 'lib64', 'lib/x86_64-linux-gnu', 'lib/aarch64-linux-gnu']
 
-/** Whether the system in `ASTERISK_ROOT` has both the module and the daemon. */
+/** Returns whether the system in `ASTERISK_ROOT` has both res_corosync and the corosync daemon. */
 export function hasCorosync(): boolean {
   const root = process.env['ASTERISK_ROOT']
   if (root === undefined) return false
@@ -22,8 +25,9 @@ export function hasCorosync(): boolean {
 }
 
 /**
- * Makes the servers of one `Lan`, in the order of its hosts, share device and mailbox states
- * through corosync. It starts or restarts each Asterisk, and resolves when all know each other.
+ * Makes servers share device and mailbox states through corosync. `servers` must be in the order of
+ * the hosts of their `Lan`. Restarts each Asterisk, and resolves once all have seen each other
+ * join.
  */
 export async function startCorosync(servers: readonly PbxServer[]): Promise<void> {
   await Promise.all(servers.map((server) => startDaemon(server, servers)))
@@ -33,8 +37,9 @@ export async function startCorosync(servers: readonly PbxServer[]): Promise<void
     await server.killAsterisk()
   }
 
-  // The module announces its entity ID only once, and clears the states of a departed server only
-  // if it has received that announcement. So the Asterisks start in turn, in a complete cluster.
+  // Start the Asterisks one at a time, after the corosync cluster is complete. The module announces
+  // its entity ID only once, and clears a departed server's states only if it received that
+  // announcement.
   for (const server of servers) await server.startAsterisk()
   for (const server of servers) {
     await until(async () => {
@@ -44,9 +49,10 @@ export async function startCorosync(servers: readonly PbxServer[]): Promise<void
   }
 }
 
-/** Resolves when the daemon has all servers as members. */
+/** Starts corosync on a server, and waits until all servers have joined its membership. */
 async function startDaemon(server: PbxServer, servers: readonly PbxServer[]): Promise<void> {
-  // A server shares /dev with this machine, where a killed daemon would leave its shared memory.
+  // Mount a private /dev/shm. The server shares /dev with the test machine, where a killed corosync
+  // would leave its shared memory behind.
   await server.run('mount -t tmpfs tmpfs /dev/shm')
   await server.write('/etc/corosync/authkey', 'test'.repeat(64))
   await server.write('/etc/corosync/corosync.conf', daemonConfiguration(servers))
@@ -65,7 +71,10 @@ publish_event = mwi
 subscribe_event = mwi
 `
 
-/** The default timeouts, with encryption. Real-time priority would affect the whole machine. */
+/**
+ * Builds a corosync.conf with default timeouts and encryption. Real-time scheduling is turned off,
+ * because it would affect the whole test machine.
+ */
 const daemonConfiguration = (servers: readonly PbxServer[]): string => `totem {
   version: 2
   cluster_name: asterisk

@@ -1,4 +1,4 @@
-/** New Debian systems without Node.js, which systemd runs in namespaces. */
+/** Boots fresh Debian systems, with systemd and without Node.js, in Linux namespaces. */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
@@ -20,8 +20,8 @@ import { until } from '../wait.ts'
 const execFileAsync = promisify(execFile)
 
 /**
- * Enters a control group of this name. Two systems in one group would end the processes of each
- * other.
+ * Runs a command in a new cgroup named `$1`. Two systemd instances in the same cgroup would kill
+ * each other's processes.
  */
 const enterCgroupScript = `set -e
 mount -t cgroup2 cgroup2 /mnt
@@ -31,11 +31,13 @@ umount /mnt
 shift
 exec "$@"`
 
-/** Removes the group, with those that systemd made in it. */
+/** Removes the cgroup named `$1`, including the child groups that systemd created. */
 const removeCgroupScript = `mount -t cgroup2 cgroup2 /mnt
 while [ -d "/mnt/$1" ]; do find "/mnt/$1" -depth -type d -exec rmdir {} + || sleep 0.1; done`
 
-/** Makes a directory the root of new namespaces, and starts its systemd. */
+/**
+ * Makes the directory `$1` the root file system of the new namespaces, and starts systemd there.
+ */
 const bootScript = `set -e
 mount --bind "$1" "$1" && cd "$1"
 mount -t proc proc proc
@@ -47,7 +49,7 @@ exec env -i container=test /lib/systemd/systemd`
 
 const env = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', DEBIAN_FRONTEND: 'noninteractive' }
 
-/** Such a system. It ends with the test. */
+/** A booted Debian system, which is shut down when the test finishes. */
 export class DebianSystem {
   readonly #nsenterArgs: readonly string[]
 
@@ -95,12 +97,12 @@ export class DebianSystem {
     return debian
   }
 
-  /** Resolves with the output of a shell command, and rejects if it fails. */
+  /** Runs a shell command in the system and returns its output. Rejects if the command fails. */
   async run(command: string): Promise<string> {
     return (await execFileAsync('nsenter', [...this.#nsenterArgs, command], { env })).stdout.trim()
   }
 
-  /** Whether a shell command succeeds, with this text in its output. */
+  /** Returns whether a shell command succeeds and prints the given text. */
   outputIncludes(command: string, text: string): Promise<boolean> {
     return this.run(command).then(
       (output) => output.includes(text),
@@ -109,8 +111,7 @@ export class DebianSystem {
   }
 
   /**
-   * Starts a shell command that runs until the system ends. Returns a function for its output so
-   * far.
+   * Starts a shell command in the background, and returns a function that gets its output so far.
    */
   spawn(command: string): () => string {
     const child = spawn('nsenter', [...this.#nsenterArgs, command], {
@@ -123,7 +124,9 @@ export class DebianSystem {
   }
 }
 
-/** Unpacked systems are kept here between runs, because this takes minutes. */
+/**
+ * The directory in which Debian root file systems are cached, because creating one takes minutes.
+ */
 const cacheDirectory =
   process.env['LAMPFIELD_TEST_CACHE'] ??
   join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
@@ -142,8 +145,8 @@ const rootOf = (suite: string, packages: readonly string[]): string =>
   join(cacheDirectory, [suite, ...withSystemd(packages)].join('+'))
 
 /**
- * The directory of a new Debian with systemd and these packages. It is never changed, so all tests
- * share it.
+ * Returns the path of a Debian root file system with systemd and the given packages, and creates it
+ * on first use. All tests share the directory, so they must not modify it.
  */
 export async function debianRoot(suite: string, packages: readonly string[] = []): Promise<string> {
   const [allPackages, root] = [withSystemd(packages), rootOf(suite, packages)]
@@ -173,6 +176,6 @@ export async function debianRoot(suite: string, packages: readonly string[] = []
 const pbxPackages = ['asterisk', 'iproute2']
 export const debianWithAsterisk = (suite: string): Promise<string> => debianRoot(suite, pbxPackages)
 
-/** Whether servers with Asterisk can start without a download. */
+/** Returns whether a root file system with Asterisk is available without a download. */
 export const hasAsterisk = (suite: string): boolean =>
   existsSync(process.env['ASTERISK_ROOT'] ?? rootOf(suite, pbxPackages))

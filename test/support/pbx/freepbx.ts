@@ -1,42 +1,45 @@
+/** Imitates the configuration files, dialplan and firewall of a FreePBX server. */
 import { contactOf } from './phone.ts'
 import type { PbxTemplate, PbxServer } from './server.ts'
 
 export interface FreepbxOptions {
   readonly extensions: readonly number[]
-  /** Numbers that a trunk carries to other servers, as a pattern of the dialplan. */
+  /** A dialplan pattern for the numbers that a simulated outbound route sends to other servers. */
   readonly route?: string
-  /** The port of pjsip. */
+  /** The SIP port on which PJSIP listens. */
   readonly port?: number
   /**
-   * The extensions, and the carrier 49, that have a `Phone`. Default: Asterisk itself answers for
-   * all.
+   * The numbers that are served by a test `Phone`, where 49 is the carrier. For all other numbers,
+   * Asterisk answers the call itself.
    */
   readonly phones?: readonly number[]
-  /** Further devices of users: `{ 100: [99100] }`. */
+  /** Additional devices of each user, for example `{ 100: [99100] }`. */
   readonly devices?: Readonly<Record<number, readonly number[]>>
   /**
-   * The address of the server at the other end of the trunks 3 (pjsip) and 4 (IAX2). Trunk 1 is the
-   * carrier.
+   * The address of the server behind trunk 3 (PJSIP) and trunk 4 (IAX2). Trunk 1 is the carrier.
    */
   readonly sister?: string
-  /** The address of a further server, at the other end of trunk 2 (pjsip). */
+  /** The address of another server, which is reached through trunk 2 (PJSIP). */
   readonly branch?: string
-  /** Outbound routes that dial, with the numbers of their trunks: `{ _2XX: [3, 1] }`. */
+  /**
+   * Outbound routes, as dial patterns with the trunks to try in order, for example `{ _2XX: [3, 1]
+   * }`.
+   */
   readonly routes?: Readonly<Record<string, readonly number[]>>
-  /** The trunk that a route has as its destination on congestion: `{ _2XX: 1 }`. */
+  /** The trunk that each route uses as its destination on congestion, for example `{ _2XX: 1 }`. */
   readonly congestionTrunks?: Readonly<Record<string, number>>
-  /** The members of the ring group, whose option "Enable Call Pickup" is off. */
+  /** The members of the ring group, which has FreePBX's option "Enable Call Pickup" turned off. */
   readonly ringGroupMembers?: readonly number[]
-  /** The number of the ring group. Default: 600. */
+  /** The extension number of the ring group. Defaults to 600. */
   readonly group?: number
-  /** The setting "Use bad-number Context". */
+  /** The value of FreePBX's setting "Use bad-number Context". */
   readonly hasBadNumberContext?: boolean
 }
 
 /**
- * Asterisk as FreePBX lays it out: files that it generates at each "Apply Config", files that are
- * left to the administrator, and devices for its switches. Its web page, its sounds and most of its
- * applications are left out.
+ * Returns an Asterisk configuration with FreePBX's layout: the files that "Apply Config"
+ * regenerates, the custom files left to the administrator, and the devices of its switches.
+ * FreePBX's GUI, its sounds and most of its applications are not included.
  */
 export const freepbx = (options: FreepbxOptions): PbxTemplate => ({
   suite: 'bullseye',
@@ -46,7 +49,7 @@ export const freepbx = (options: FreepbxOptions): PbxTemplate => ({
   },
 })
 
-/** Stands for systemd, and does what the unit of the package says. */
+/** A `systemctl` stub that starts and stops the daemon as the package's systemd unit specifies. */
 const systemctlScript = `#!/bin/sh
 value() {
   sed -n "s/^$1=//p" /usr/lib/systemd/system/lampfield.service
@@ -70,8 +73,8 @@ case $1 in
 esac 2>/dev/null`
 
 /**
- * Installs the Debian package, instead of the program of this repository. `file` is in its
- * directory.
+ * Replaces the test bundle on a server with the Debian package, and starts the daemon. `file` is
+ * relative to the repository root.
  */
 export async function installPackage(server: PbxServer, file: string): Promise<void> {
   await server.run(
@@ -82,8 +85,8 @@ export async function installPackage(server: PbxServer, file: string): Promise<v
 }
 
 /**
- * The firewall of FreePBX, for `nft`. Multicast passes from anywhere, and connections only from
- * trusted networks: those in "Connectivity > Firewall > Networks".
+ * Returns `nft` rules that imitate the FreePBX firewall. Multicast is accepted from anywhere, but
+ * connections only from the trusted networks in "Connectivity > Firewall > Networks".
  */
 export const firewallRules = (trusted?: string): string => `add table inet freepbx
 delete table inet freepbx
@@ -99,11 +102,13 @@ table inet freepbx {
   }
 }`
 
-/** FreePBX does this at each start. */
+/** Resets the owner and mode of Asterisk's configuration files, as FreePBX does at every start. */
 export const resetPermissionsCommand =
   'chown -R asterisk: /etc/asterisk; chmod 664 /etc/asterisk/*.conf'
 
-/** FreePBX creates these files empty, and never writes into them. */
+/**
+ * The files for the administrator's own configuration, which FreePBX creates empty and never edits.
+ */
 const customFiles = [
   'extensions_custom.conf',
   'extensions_override_freepbx.conf',
@@ -114,13 +119,16 @@ const customFiles = [
   'queues_post_custom.conf',
 ]
 
-/** AMPUSER stays empty for a caller whose phone belongs to another server. */
+/**
+ * A dialplan step that sets AMPUSER to the caller, or to nothing if the phone belongs to another
+ * server.
+ */
 const identifyUser =
   'Set(AMPUSER=${IF(${DB_EXISTS(DEVICE/${CALLERID(num)}/dial)}?${CALLERID(num)})})'
 
 /**
- * A member of a ring group has an extension of its own for pickup, which also takes the calls of
- * the group.
+ * Builds the separate pickup extension that FreePBX generates for each member of a ring group,
+ * which also picks up calls to the group.
  */
 const memberPickup = (
   group: number,
@@ -132,8 +140,9 @@ const memberPickup = (
 `
 
 /**
- * Only members may pick up the ring group. FreePBX checks that in 10 steps, and only then sets
- * PICKUP_EXTEN. Its `Pickup()` names no context, so the call must still be in from-internal.
+ * Builds the pickup extension of a ring group, which only members may use. FreePBX checks
+ * membership in 10 steps before it sets PICKUP_EXTEN. Its `Pickup()` names no context, so the call
+ * must still be in from-internal.
  */
 const groupPickup = (
   group: number,
@@ -153,7 +162,7 @@ const groupPickup = (
  same => n,Hangup()
 `
 
-/** What "Apply Config" writes anew. */
+/** Returns the files that FreePBX regenerates on "Apply Config", by name. */
 export function generatedFiles(options: FreepbxOptions): Record<string, string> {
   const {
     extensions,
@@ -193,9 +202,9 @@ user_agent=FPBX-16.0.33(16.28.0)
 #include pjsip_custom_post.conf
 `,
     'pjsip.transports.conf': `[0.0.0.0-udp]\ntype=transport\nprotocol=udp\nbind=0.0.0.0:${port}\n`,
-    // Each phone is this Asterisk itself, which answers as [handset]. [carrier] is a trunk.
-    // [100-default] and [100-device] report the messages of mailbox 100 in place of FreePBX's
-    // voicemail, which publishes them under both names.
+    // By default a phone's contact points back at this Asterisk, which answers through [handset].
+    // [carrier] is a trunk. Endpoints such as [100-default] and [100-device] accept message counts
+    // for mailbox 100, standing in for FreePBX's voicemail, which publishes under both names.
     'pjsip.endpoint.conf': `${forEachExtension(
       (extension) => `[${extension}]
 type=endpoint
@@ -259,8 +268,8 @@ include => from-internal-additional
 exten => _X.,1,Answer()
  same => n,Wait(60)
 `,
-    // Each generated context includes one of the administrator first. Conferences stand before the
-    // extensions, parking slots after them.
+    // As in FreePBX, each generated context first includes a `-custom` context for the
+    // administrator. Conferences are included before the extensions, and parking slots after them.
     'extensions_additional.conf': `[globals]
 OUT_1=PJSIP
 OUT_1_SUFFIX=@carrier

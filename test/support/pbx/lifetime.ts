@@ -1,7 +1,10 @@
 import { afterAll } from 'vitest'
 import type { Lifetime } from '../lan.ts'
 
-/** Ends with all tests of a file. Call it outside of tests and hooks. */
+/**
+ * Returns a `Lifetime` whose cleanups run after all tests of the file. Call it outside tests and
+ * hooks.
+ */
 export function fileLifetime(): Lifetime {
   const cleanups: (() => void | Promise<void>)[] = []
   afterAll(async () => {

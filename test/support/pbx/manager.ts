@@ -1,19 +1,19 @@
 import type { ChildProcess } from 'node:child_process'
 import { until } from '../wait.ts'
 
-/** A message of Asterisk's manager interface, by header. */
+/** A message of the Asterisk Manager Interface (AMI), as a map from header to value. */
 export type AmiMessage = Readonly<Record<string, string>>
 
 /**
- * A connection with the manager interface: the quickest way to set and read states, and to see each
- * value that phones see.
+ * A client for the Asterisk Manager Interface (AMI). It is the fastest way to set and read states,
+ * and to observe every state change that phones would see.
  */
 export class AmiClient {
   readonly #process: ChildProcess
   readonly #pendingActions = new Map<string, (message: AmiMessage) => void>()
-  /** All events since the connection began. */
+  /** All events received since the client connected. */
   readonly events: AmiMessage[] = []
-  /** Called with each event as it is read. */
+  /** Called with each event as soon as it is received. */
   onEvent: (event: AmiMessage) => void = () => {}
   #lastId = 0
   #unparsed = ''
@@ -24,7 +24,7 @@ export class AmiClient {
     process.stdin!.on('error', () => {})
   }
 
-  /** `process` copies its input to Asterisk, and Asterisk's output to its own. */
+  /** Logs in through `process`, whose standard input and output must be relayed to the AMI port. */
   static async connect(process: ChildProcess): Promise<AmiClient> {
     const manager = new AmiClient(process)
     await manager.action('Login', { Username: 'test', Secret: 'test' })
@@ -52,9 +52,10 @@ export class AmiClient {
   }
 
   /**
-   * Resolves with a function that returns the states that phones have shown for a device since
-   * then. An event can come after `DEVICE_STATE()` has its value, so the watch begins after the
-   * event of the state that is `shown` now.
+   * Starts watching a device, and returns a function that lists its state changes since then.
+   *
+   * An event can arrive after `DEVICE_STATE()` already returns the new value. Pass the current
+   * state as `shown` to wait for its event first, so that it is not counted as a change.
    */
   async watch(device: string, shown?: string): Promise<() => string[]> {
     const states = (): string[] =>

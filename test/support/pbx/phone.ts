@@ -1,4 +1,6 @@
-/** A SIP phone on a server of the tests. It dials, rings and watches lamps, and sends no sound. */
+/**
+ * A minimal SIP phone for tests. It can dial, ring and subscribe to BLF lamps, but sends no audio.
+ */
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -8,10 +10,13 @@ import type { PbxServer } from './server.ts'
 const host = '127.0.0.9'
 const portOf = (number: number): number => 30_000 + (number % 30_000)
 
-/** Where Asterisk reaches the phone with this number. */
+/** Returns the SIP URI at which Asterisk reaches the phone with the given number. */
 export const contactOf = (number: number): string => `sip:${number}@${host}:${portOf(number)}`
 
-/** Runs on the server, and copies between its socket and lines of JSON. */
+/**
+ * A script that runs on the server, and relays between the phone's UDP socket and JSON lines on
+ * stdio.
+ */
 const udpRelayScript = (
   port: number,
 ): string => `const socket = require('dgram').createSocket('udp4')
@@ -29,11 +34,11 @@ export class Phone {
   readonly #number: number
   readonly #send: (message: string) => void
   readonly #received: string[] = []
-  /** The INVITE of each call that rings, by Call-ID. */
+  /** The INVITE of each call that is currently ringing, by Call-ID. */
   readonly #ringing = new Map<string, string>()
-  /** The dialled number of each call that came in, by Call-ID. */
+  /** The dialled number of each incoming call, by Call-ID. */
   readonly #calls = new Map<string, string>()
-  /** The response that answered its last call. */
+  /** The success response to this phone's last answered outgoing call. */
   #lastCallResponse = ''
 
   private constructor(number: number, send: (message: string) => void) {
@@ -56,23 +61,25 @@ export class Phone {
     return this.#ringing.size > 0
   }
 
-  /** The dialled number of each call that came in. */
+  /** The dialled numbers of all incoming calls so far. */
   get calls(): string[] {
     return [...this.#calls.values()]
   }
 
-  /** The caller ID of the last call that came in. */
+  /** The caller ID of the last incoming call. */
   get callerId(): string | undefined {
     const invite = this.#received.findLast((message) => message.startsWith('INVITE'))
     return userOf(headerOf(invite ?? '', 'From'))
   }
 
-  /** The number that its display shows for the other party of its last call. */
+  /** The number that the phone would display for the other party of its last outgoing call. */
   get connectedNumber(): string | undefined {
     return userOf(headerOf(this.#lastCallResponse, 'P-Asserted-Identity'))
   }
 
-  /** Resolves with the final status, such as 200 when the call is answered. */
+  /**
+   * Calls a number, and resolves with the final SIP status, such as 200 if the call is answered.
+   */
   async dial(number: string): Promise<number> {
     const invite = this.#request('INVITE', number, ['Content-Type: application/sdp'], sdp)
     const response = await this.#waitForResponse(invite)
@@ -91,7 +98,7 @@ export class Phone {
     return status
   }
 
-  /** Transfers the other party of its last call to a number, without announcing it. */
+  /** Blind-transfers the other party of the last outgoing call to a number. */
   async transfer(number: string): Promise<void> {
     const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${randomUUID()}`
     const dialog = ['From', 'To', 'Call-ID'].map(
@@ -106,8 +113,8 @@ export class Phone {
   }
 
   /**
-   * Puts a number on a key. The result tells what its lamp shows: `terminated` (dark), `early`
-   * (blinks) or `confirmed` (lit).
+   * Subscribes to a number as a BLF key does. Returns a function that gets the current lamp state:
+   * `terminated` (off), `early` (blinking) or `confirmed` (lit).
    */
   async watch(number: string): Promise<() => string | undefined> {
     const subscribe = this.#request('SUBSCRIBE', number, [
@@ -191,7 +198,9 @@ export class Phone {
   }
 }
 
-/** Ends all calls of these servers, and waits until these phones are silent. */
+/**
+ * Hangs up all calls on the given servers, and waits until the given phones have stopped ringing.
+ */
 export async function hangUpAll(
   servers: readonly PbxServer[],
   phones: readonly Phone[],

@@ -1,8 +1,9 @@
+/** Configuration and helpers for test servers that run plain Asterisk, without FreePBX. */
 import type { PbxTemplate } from './server.ts'
 
 /**
- * To a voicemail server on the same machine. Which of all sections for an address Asterisk takes
- * depends on their names.
+ * Trunks to a voicemail server on the same machine. There are many, because when several `identify`
+ * sections match an address, their names determine which one Asterisk picks.
  */
 const trunkNames = [
   '0trunk',
@@ -18,8 +19,8 @@ const trunkNames = [
 ]
 
 /**
- * Asterisk as Debian configures it, with some phones, a queue and trunks. Another release of Debian
- * has another version of Asterisk.
+ * Debian's default Asterisk configuration, plus some phones, queues and trunks. Set
+ * `ASTERISK_SUITE` to another Debian release to test another version of Asterisk.
  */
 export const plainAsterisk: PbxTemplate = {
   suite: process.env['ASTERISK_SUITE'] ?? 'bullseye',
@@ -48,8 +49,8 @@ exten => _!,1,Wait(30)
 exten => _!,1,Answer()
  same => n,Wait(30)
 `,
-    // A queue rings a member again only when its state has changed in the meantime. So each call of
-    // a test has a queue of its own.
+    // Each test call gets its own queue, because a queue rings a member again only after the
+    // member's state has changed.
     'queues.conf': ['first', 'second', 'third']
       .map(
         (queue) => `[${queue}]
@@ -64,8 +65,9 @@ member => Local/bob-${queue}@phones/n,0,Bob,Custom:bob
 }
 
 /**
- * Reports messages of the mailbox that each of these endpoints has, all at once. Default: those of
- * 100@default, as the voicemail server does.
+ * Returns a shell command that reports message counts to Asterisk with SIP NOTIFY, for the
+ * mailboxes of all the given endpoints at once. By default it acts as the voicemail server of
+ * 100@default.
  */
 export const notifyMailboxCommand = (
   newMessages: number,
@@ -87,7 +89,7 @@ export const notifyMailboxCommand = (
     socket.send(text, 5060, '127.0.0.1')
   }"`
 
-/** The sections of pjsip.conf with which Asterisk shares states directly with another server. */
+/** Returns the pjsip.conf sections that make Asterisk share states directly with another server. */
 export const sipPublicationConfig = (peerAddress: string): string => `[other]
 type = endpoint
 identify_by = ip

@@ -1,6 +1,6 @@
 /**
- * Servers with a real Asterisk from Debian and the program of this repository, each on a host of
- * its own.
+ * Test servers that run Debian's real Asterisk and the current Lampfield build, each in its own
+ * namespaces.
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
@@ -16,17 +16,17 @@ import { AmiClient } from './manager.ts'
 const execFileAsync = promisify(execFile)
 const repository = join(import.meta.dirname, '../../..')
 
-/** What a server is made of. */
+/** The Debian release and Asterisk configuration from which a test server is built. */
 export interface PbxTemplate {
-  /** A release of Debian that has Asterisk. */
+  /** The codename of a Debian release that includes Asterisk, such as `bullseye`. */
   readonly suite: string
-  /** Files of /etc/asterisk, by name. All others are Debian's. */
+  /** Files to write to /etc/asterisk, by name. All other files keep Debian's defaults. */
   readonly files: Readonly<Record<string, string>>
 }
 
 /**
- * Makes a directory the root of new namespaces. What changes there is in memory, and gone with
- * them.
+ * Makes a directory the root file system of the new namespaces. Changes go to an in-memory overlay,
+ * and disappear with the namespaces.
  */
 const boot = `set -e
 root=$1 repository=$2 node=$3
@@ -46,7 +46,9 @@ echo ready
 sleep infinity &
 wait`
 
-/** Stands for systemd, and does with the node what its unit says. */
+/**
+ * A `systemctl` stub that starts and stops the daemon with the same signals as the systemd unit.
+ */
 const systemctl = `#!/bin/sh
 end() {
   pid=$(cat /run/lampfield.pid) && kill -"$1" "$pid" && while kill -0 "$pid"; do sleep 0.02; done
@@ -70,10 +72,12 @@ read = all
 write = all
 `
 
-/** One such server. It ends with its lifetime. */
+/**
+ * A test server with Asterisk and Lampfield installed. It is killed when its `Lifetime` finishes.
+ */
 export class PbxServer {
   readonly name: string
-  /** The first process of its namespaces, for `nsenter --all --target`. */
+  /** The ID of the first process in the server's namespaces, for `nsenter --all --target`. */
   readonly pid: string
   #manager: AmiClient | undefined
 
@@ -82,7 +86,7 @@ export class PbxServer {
     this.pid = pid
   }
 
-  /** Starts the system, without Asterisk. */
+  /** Boots the server without starting Asterisk. */
   static async boot(
     lifetime: Lifetime,
     host: string,
@@ -111,7 +115,8 @@ export class PbxServer {
         await once(namespaceProcess, 'exit')
       }
     })
-    // Before that, a command would run on this machine.
+    // Wait until the boot script has switched the root. A command sent earlier would run on the
+    // test machine's own file system.
     const failed = once(namespaceProcess, 'exit').then(() =>
       Promise.reject(new Error(`the system of ${name} did not start`)),
     )
@@ -123,7 +128,7 @@ export class PbxServer {
     return new PbxServer(name, pid.trim())
   }
 
-  /** Resolves with the output of a shell command, and rejects if it fails. */
+  /** Runs a shell command on the server and returns its output. Rejects if the command fails. */
   async run(command: string): Promise<string> {
     const { stdout } = await execFileAsync(
       'nsenter',
@@ -133,7 +138,7 @@ export class PbxServer {
     return stdout.trim()
   }
 
-  /** Starts a program that runs until the server ends. */
+  /** Starts a background process on the server, which is killed with the server at the latest. */
   spawn(command: readonly string[]): ChildProcess {
     return spawn('nsenter', ['--all', '--target', this.pid, ...command], {
       stdio: ['pipe', 'pipe', 'ignore'],
@@ -147,9 +152,9 @@ export class PbxServer {
     await once(child, 'exit')
   }
 
-  /** Resolves when Asterisk is ready. */
+  /** Starts Asterisk, waits until it has fully booted, and connects to its manager interface. */
   async startAsterisk(): Promise<void> {
-    // It would block when the pipe of its console is full.
+    // Drain the console output, because Asterisk would block once the pipe is full.
     this.spawn(['asterisk', '-f', '-U', 'asterisk', '-G', 'asterisk']).stdout!.resume()
     await until(() =>
       this.run('asterisk -rx "core waitfullybooted"').then(
@@ -162,24 +167,30 @@ export class PbxServer {
     )
   }
 
-  /** Ends the process of Asterisk at once. A new one does not start beside it. */
+  /**
+   * Kills Asterisk with SIGKILL and waits until it is gone, because a new one would not start until
+   * then.
+   */
   async killAsterisk(): Promise<void> {
     await this.run(
       'kill -9 $(cat /run/asterisk/asterisk.pid); while asterisk -rx "core show version"; do sleep 0.02; done >/dev/null 2>&1',
     )
   }
 
-  /** The manager interface of Asterisk. */
+  /** The connection to the Asterisk Manager Interface, which `startAsterisk` opens. */
   get manager(): AmiClient {
     return this.#manager!
   }
 
-  /** The output of a command of Asterisk's console. */
+  /** Runs an Asterisk console command and returns its output. */
   console(command: string): Promise<string> {
     return this.manager.command(command)
   }
 
-  /** `DEVICE_STATE()`: what hints and queues of this server see. */
+  /**
+   * Returns `DEVICE_STATE()` for a device, which is the state that this server's hints and queues
+   * see.
+   */
   device(name: string): Promise<string> {
     return this.manager.get(`DEVICE_STATE(${name})`)
   }
@@ -188,8 +199,8 @@ export class PbxServer {
 const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root' }
 
 /**
- * Starts a server of each kind on one network. Asterisk runs on them, and Lampfield is installed
- * but does not run.
+ * Starts one server per template on a shared LAN. Asterisk is started unless `startsAsterisk` is
+ * false. Lampfield is installed, but not started.
  */
 export async function startPbxServers(
   lifetime: Lifetime,
@@ -209,8 +220,8 @@ export async function startPbxServers(
       await server.run(
         `hostname ${name}; mkdir -p /run/asterisk /etc/lampfield; chown asterisk: /run/asterisk`,
       )
-      // As Debian's installer writes it. Asterisk looks up its own name at the start, and would
-      // wait half a minute for a name server.
+      // Write /etc/hosts as Debian's installer does. Asterisk resolves its own host name at
+      // startup, and would otherwise wait half a minute for DNS.
       await server.write('/etc/hosts', `127.0.0.1 localhost\n127.0.1.1 ${name}\n`)
       await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${program} "$@"\n`)
       await server.write('/usr/local/bin/systemctl', systemctl)
