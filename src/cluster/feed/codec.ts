@@ -1,11 +1,14 @@
-/** The building blocks of the wire format, and the rule by which a message can grow. */
+/**
+ * Building blocks for the binary wire format: field types, structs, and messages that later
+ * releases can extend without breaking older nodes.
+ */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import * as decoding from 'lib0/decoding'
 import * as encoding from 'lib0/encoding'
 import { LampfieldError } from '../../model/error.ts'
 import { maxPartBytes } from '../network/network.ts'
 
-/** Writes and reads a value. One declaration serves both directions, so that they cannot differ. */
+/** Encoder and decoder for one type of value. Declaring both together keeps them consistent. */
 export interface Field<T> {
   write(encoder: encoding.Encoder, value: T): void
   read(decoder: decoding.Decoder): T
@@ -13,7 +16,7 @@ export interface Field<T> {
 
 export interface Codec<T> {
   encode(value: T): Uint8Array
-  /** Throws an `UndecodableError`. */
+  /** Decodes a message, and throws an `UndecodableError` if the data is malformed. */
   decode(data: Uint8Array): T
 }
 
@@ -27,7 +30,10 @@ export class UndecodableError extends LampfieldError {
   }
 }
 
-/** Runs a decoder on the data of another node, which can be anything. */
+/**
+ * Runs a decoder on data from another node. Any exception becomes an `UndecodableError`, so that
+ * callers can distinguish malformed input from a bug.
+ */
 export function decodeUntrusted<T>(decode: () => T): T {
   try {
     return decode()
@@ -51,7 +57,8 @@ export const list = <T>(item: Field<T>): Field<T[]> => ({
     encoding.writeVarUint(encoder, values.length)
     for (const value of values) item.write(encoder, value)
   },
-  // A false length ends with an error at the end of the data, before it takes memory.
+  // The array grows item by item instead of being preallocated, so a bogus length fails at the end
+  // of the data without allocating much memory.
   read(decoder) {
     const values: T[] = []
     for (let remaining = decoding.readVarUint(decoder); remaining > 0; remaining -= 1) {
@@ -80,11 +87,12 @@ export const codec = <T>(field: Field<T>): Codec<T> => ({
 })
 
 /**
- * A message to which later releases have appended fields. It is no `Field`, since it ends only
- * where the data ends.
+ * Creates the codec for a message to which later releases have appended optional fields. The result
+ * cannot be nested like a `Field`, because such a message ends only where the data ends.
  *
- * An appended field has no presence mark, so a reader would take the next one for it. The encoder
- * therefore throws if a field is present and an earlier one is absent.
+ * Appended fields have no presence marker, so a decoder would mistake the field after an omitted
+ * one for the omitted field. The encoder therefore throws if a field is present while an earlier
+ * one is absent.
  */
 export function extensibleCodec<TRequired extends Fields, TAppended extends Fields>(
   requiredFields: TRequired,

@@ -1,9 +1,12 @@
-/** Entries and retired ranges as JSON arrays, which is their form on the wire and on disk. */
+/** Converts entries and dot ranges to and from the JSON arrays used on the wire and on disk. */
 import { tombstoneWriter } from '../../model/crdt/registers.ts'
 import type { DotRange } from '../../model/crdt/causal-context.ts'
 import { maxTtlMs, type WriteMetadata, type WrittenEntry } from '../../model/crdt/version.ts'
 
-/** Each release ignores the fields that it does not know. 0 stands for none and for false. */
+/**
+ * The write metadata of a lasting entry, as the trailing elements of its JSON array. Older releases
+ * ignore elements that they do not know. A `ttlMs` of 0 means no expiry, and `isBound` is 0 or 1.
+ */
 export type WriteMetadataTuple = readonly [
   writer?: string,
   serial?: number,
@@ -20,7 +23,7 @@ export function toEntryTuple({ value, time, metadata }: WrittenEntry): EntryTupl
   return metadata === undefined ? [value, time] : [value, time, ...toWriteMetadataTuple(metadata)]
 }
 
-/** The shortest form. */
+/** Encodes write metadata as an array, omitting trailing elements that have their default value. */
 export function toWriteMetadataTuple(metadata: WriteMetadata | undefined): WriteMetadataTuple {
   if (metadata === undefined) return []
 
@@ -37,7 +40,8 @@ export const toDotRangeTuple = ({ writer, first, last }: DotRange): DotRangeTupl
   last,
 ]
 
-// Other nodes wrote what the following functions read, so it can be anything.
+// The functions below parse data written by other nodes. They validate it, and return undefined if
+// it is malformed.
 
 export function parseEntry(json: string | undefined): WrittenEntry | undefined {
   if (!json) return undefined

@@ -1,45 +1,54 @@
 /**
- * This node's copy of the feed of another node.
+ * This node's copy of another node's feed, verified against the author's signed heads.
  *
- * A feed has one order, unless a snapshot of its machine forks it:
+ * A feed has a single writer, so its updates have a single order. The exception is a fork, caused
+ * by restoring the author's machine from a snapshot:
  *
- * 1. A snapshot of A is taken, with its memory, when its feed has 10 updates.
+ * 1. A's machine is snapshotted, including its memory, when its feed has 10 updates.
  * 2. A publishes updates 11 and 12, and this node applies them.
- * 3. A is restored, and publishes another update 11 and 12 with the same key.
- * 4. The hash in A's next head does not match, so the copy is corrupt and is fetched whole.
- * 5. C still has the fork of step 2, and offers it. Its heartbeat is too old, so it is refused.
+ * 3. A is restored, and publishes different updates 11 and 12, signed with the same key.
+ * 4. The hash in A's next head does not match, so this node marks its copy as corrupt and fetches
+ *    the whole feed again.
+ * 5. C still has the fork from step 2 and offers it. This node rejects that fork, because its
+ *    heartbeat number is too old.
  */
 import { Feed } from './feed.ts'
 import type { Head, Message, SignedHead } from './messages.ts'
 import { maxBacklog } from './outbox.ts'
 import { extendHashChain, emptyHash, channelKeyIdOf, Segment, type ChannelKey } from './segment.ts'
 
-/** How a message arrived. */
+/** Whether a message arrived through gossip or in a sync response. */
 export type DeliveryPath = 'gossip' | 'sync'
 
-/** What has become of a message. It is skipped if it is old, or does not follow on from the copy. */
+/**
+ * The outcome of applying a message to a feed copy. A message is `skipped` if it is outdated, or if
+ * updates are missing between the copy and the message.
+ */
 export type ApplyResult = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
 
-/** Work in steps. A step can have changed the entries of some keys. */
+/**
+ * Work that can pause between steps. Each step yields the keys whose entries it changed, if any.
+ */
 type Steps<Result> = Generator<readonly ChannelKey[] | void, Result>
 
-/** How far the author says that its feed has grown. */
+/** The latest state of a feed that its author has announced. The local copy may still be behind. */
 type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
 
 type CopyState =
   | { readonly kind: 'sound' }
-  /** The copy is being extended to this length, and takes no other message meanwhile. */
+  /** A message is being applied that extends the copy to `length`. Other messages must wait. */
   | { readonly kind: 'receiving'; readonly length: number }
   /**
-   * The copy differs from a signed head, and must be fetched again. Either of the two can be from
-   * before the author's return to a snapshot. So the new copy must have at least the heartbeat that
-   * the author had announced by then.
+   * The copy does not match a signed head, and must be fetched again. Either the copy or that head
+   * may be from an abandoned fork (the author was restored from a snapshot). The replacement must
+   * therefore have at least `minHeartbeat`, the heartbeat number that the author had announced when
+   * the mismatch was found.
    */
   | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
 const soundState: CopyState = { kind: 'sound' }
 
-/** The segments of a feed while updates are added to them. */
+/** The segments to which the updates of a message will be appended. */
 interface Segments {
   readonly oldSegment: Segment | undefined
   readonly currentSegment: Segment
@@ -47,19 +56,27 @@ interface Segments {
 
 export class FeedCopy extends Feed {
   entryCount = 0
-  /** Invariant: an ignored copy has no head and no updates, and is not active. */
+  /**
+   * Whether this node discards the feed's updates, because the author exceeds the entry limit.
+   *
+   * Invariant: an ignored copy has no head and no updates, and is not active.
+   */
   isIgnored = false
-  /** From the newest head that was evidence of its author's life. */
+  /**
+   * The feed's state according to the newest head that was accepted as evidence that the author is
+   * alive.
+   */
   announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
   /**
-   * The newest heartbeat in the copies that others passed on. A machine that was restored from a
-   * snapshot must continue after it.
+   * The highest heartbeat number in any copy of this feed that a third node has relayed. An author
+   * that was restored from a snapshot must continue above this number.
    */
   newestRelayedHeartbeat = 0
   /**
-   * Invariant: a sound copy has exactly the updates that `head` covers, and none without a head.
+   * Invariant: in the state `sound`, the copy has exactly the updates that `head` covers, and no
+   * updates if there is no head.
    *
-   * Invariant: it is `receiving` only during a call of `receive`.
+   * Invariant: the state is `receiving` only during a call of `receive`.
    */
   #state: CopyState = soundState
 
@@ -77,7 +94,8 @@ export class FeedCopy extends Feed {
     if (this.isReceiving || length < announced.length) return false
     if (head === undefined || head.heartbeat >= announced.heartbeat) return true
 
-    // A machine that was restored from a snapshot publishes other updates under the same numbers.
+    // Compare the hash as well as the length, because an author that was restored from a snapshot
+    // publishes different updates under the same numbers.
     return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
   }
 
@@ -86,7 +104,7 @@ export class FeedCopy extends Feed {
     this.entryCount = entries
   }
 
-  /** An empty copy that takes its place while its author has too many entries. */
+  /** Returns an empty copy that replaces this one while the author exceeds the entry limit. */
   toIgnored(): FeedCopy {
     const ignoredCopy = new FeedCopy(this.peer)
     ignoredCopy.isIgnored = true
@@ -97,9 +115,11 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Extends the copy if the updates follow on from it, and together have the hash in the head. It
-   * pauses between short steps, because a message can contain a whole feed. It yields each key when
-   * it has a new value, in order.
+   * Applies a message if its updates continue this copy without a gap, and the result matches the
+   * hash in the message's head.
+   *
+   * The generator works in short steps, because one message can contain a whole feed. It yields the
+   * changed keys in the order of their updates.
    */
   *receive({ first, updates, ...head }: Message, via: DeliveryPath): Steps<ApplyResult> {
     const state = this.#state
@@ -109,7 +129,8 @@ export class FeedCopy extends Feed {
     const isWholeFeed = first === head.oldStart
     const isReplaced =
       isWholeFeed && (state.kind === 'corrupt' || this.currentSegment.length < first)
-    // A whole feed can have entries that lost long ago, and only a sync brings their winners.
+    // Only a sync may replace the whole copy. A feed can contain lasting entries that were
+    // superseded long ago, and unlike gossip, a sync delivers the newer versions first.
     if (isReplaced && via === 'gossip') return 'skipped'
 
     const base: Segments = isReplaced
@@ -134,7 +155,7 @@ export class FeedCopy extends Feed {
     }
   }
 
-  /** Do not call it while a call of `receive` is paused. */
+  /** Describes each violated invariant, for tests. Must not be called while `receive` is paused. */
   override *invariantViolations(): Generator<string> {
     yield* super.invariantViolations()
 
@@ -148,16 +169,20 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Of a backlog, only the last value of each key is yielded. Returns false when an update is
-   * malformed. Only a faulty node signs such a one.
+   * Appends verified updates to the copy, and yields the keys that they change. For a long backlog,
+   * each key is yielded only once, at the end, so that readers skip the intermediate values.
+   *
+   * Returns false if an update is malformed, which means that a faulty author has signed it.
    */
   *#appendUpdates(
     head: SignedHead,
     newUpdates: readonly Uint8Array[],
     { isBacklog }: { readonly isBacklog: boolean },
   ): Steps<boolean> {
-    // The hash can cover nothing of this copy. If the author's machine was restored from a
-    // snapshot, it then neither copies nor withdraws these keys.
+    // If the head's segments start at or after the end of this copy, its hash verifies none of our
+    // existing entries. They may be from an abandoned fork (the author was restored from a
+    // snapshot), which the author neither copies nor withdraws. Remember their keys, in order to
+    // report the ones that disappear.
     const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
     const backlog = new Map<string, ChannelKey>()
@@ -178,7 +203,7 @@ export class FeedCopy extends Feed {
     return true
   }
 
-  /** Returns the keys that an update has changed, or undefined if it is malformed. */
+  /** Applies one Yjs update. Returns the keys that it changed, or undefined if it is malformed. */
   #applyUpdate(head: Head, update: Uint8Array): readonly ChannelKey[] | undefined {
     if (isSegmentBoundary(head, this.currentSegment)) {
       this.oldSegment = this.currentSegment
@@ -191,14 +216,19 @@ export class FeedCopy extends Feed {
       return applied?.keys
     }
 
-    // The author copies entries during a compaction, which changes nothing. A key that returns to
-    // its old text does, and is not new in the segment then.
+    // During a compaction the author copies unchanged entries into the new segment, and these
+    // copies must not be reported as changes. A key that really changes back to its old value is
+    // still reported: it already exists in the new segment, so it takes the return above.
     return applied.keys.filter(
       ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )
   }
 
-  /** Builds a new copy, and shows it when it is complete. Otherwise its keys would flicker. */
+  /**
+   * Replaces the whole copy with the given updates, and yields the keys that differ afterwards. The
+   * new segments are swapped in only when they are complete, because keys would otherwise disappear
+   * and reappear. Returns false if an update is malformed.
+   */
   *#replaceSegments(
     head: SignedHead,
     emptySegment: Segment,
@@ -247,13 +277,18 @@ export class FeedCopy extends Feed {
 
 const isCompacting = (head: Head): boolean => head.start !== head.oldStart
 
-/** Whether the author began a new segment after this one. */
+/**
+ * Whether, according to the head, the given segment is full and the next update starts a new one.
+ */
 const isSegmentBoundary = (
   head: Head,
   { start, length }: { start: number; length: number },
 ): boolean => start < length && (length === head.start || length === head.oldStart)
 
-/** Checks all updates before the first one is applied, so that a forged update is never applied. */
+/**
+ * Checks that appending the updates would produce the length and hash in the signed head. This runs
+ * before the first update is applied, so that a forged update never takes effect.
+ */
 function* matchesHash(
   head: Head,
   { oldSegment, currentSegment }: Segments,

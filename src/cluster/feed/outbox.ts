@@ -1,10 +1,13 @@
-/** The changes of this node that wait for a commit. */
+/** Queues this node's changes until a commit writes them to its feed. */
 import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 
-/** A longer backlog of overwritten values or missing updates is reduced to its last values. */
+/**
+ * The longest backlog whose intermediate values are preserved. With more overwrites in the outbox,
+ * or more updates in a sync, readers see only the latest value of each key.
+ */
 export const maxBacklog = 64
 
-/** How much a commit can still write. */
+/** Tracks how many more changes and characters one commit may write. */
 export class CommitBudget {
   #remainingChanges: number
   #remainingCharacters: number
@@ -26,14 +29,20 @@ export class CommitBudget {
 
 interface PendingChange extends KeyChange {
   json: string
-  /** No transaction has a key twice, so that readers see every value. */
+  /**
+   * The Yjs transaction that will carry this change. A transaction never has two changes of one
+   * key, so that readers see every value.
+   */
   readonly transaction: number
 }
 
 export class Outbox {
-  /** In their order. */
+  /** The uncommitted changes, oldest first. */
   readonly #pendingChanges: PendingChange[] = []
-  /** The last change by channel and key. One map would have to join both names for each look-up. */
+  /**
+   * The latest pending change, by channel and then by key. Nested maps avoid building a combined
+   * string for each lookup.
+   */
   readonly #latestByChannel = new Map<string, Map<string, PendingChange>>()
   #currentTransaction = 0
   #overwrittenCount = 0
@@ -42,12 +51,12 @@ export class Outbox {
     return this.#pendingChanges.length
   }
 
-  /** Undefined if no change of the key waits. */
+  /** Returns the JSON of a key's latest pending change, or undefined if there is none. */
   jsonOf(channel: string, key: string): string | undefined {
     return this.#latestByChannel.get(channel)?.get(key)?.json
   }
 
-  /** The keys that get an entry. */
+  /** Returns the keys whose latest pending change sets an entry, rather than withdrawing it. */
   keys(): ChannelKey[] {
     const latest = [...this.#latestByChannel.values()].flatMap((changes) => [...changes.values()])
     return latest.filter(({ json }) => json !== withdrawnMarker)
@@ -63,6 +72,7 @@ export class Outbox {
     const previous = latest.get(key)
     if (previous !== undefined) {
       this.#overwrittenCount += 1
+      // Keys are changing faster than commits can publish them, so drop the intermediate value.
       if (this.#overwrittenCount > maxBacklog) {
         previous.json = json
         return
@@ -75,14 +85,20 @@ export class Outbox {
     this.#pendingChanges.push(change)
   }
 
-  /** Like `add`, but overwrites a waiting change of the key, so that no reader sees its value. */
+  /**
+   * Like `add`, but overwrites a pending change of the key, so that no reader sees the earlier
+   * value.
+   */
   replace(channel: string, key: string, json: string): void {
     const pending = this.#latestByChannel.get(channel)?.get(key)
     if (pending === undefined) this.add(channel, key, json)
     else pending.json = json
   }
 
-  /** Takes as many changes as the budget allows, by transaction. */
+  /**
+   * Removes as many of the oldest changes as the budget allows, and returns them grouped by
+   * transaction.
+   */
   takeTransactions(budget: CommitBudget): KeyChange[][] {
     const transactions = new Map<number, KeyChange[]>()
     let count = 0

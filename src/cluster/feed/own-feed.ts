@@ -1,4 +1,6 @@
-/** The feed of this node: it commits changes, compacts itself, and signs its heads. */
+/**
+ * The feed that this node writes. It commits local changes, compacts itself, and signs its heads.
+ */
 import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
 import { toEntryTuple, parseEntry } from './entry.ts'
@@ -14,20 +16,26 @@ import {
   type ChannelKey,
 } from './segment.ts'
 
-/** What a head tells beside the state of the feed. */
+/**
+ * The fields of a head that concern failure detection and forwarding, rather than the feed's
+ * content.
+ */
 export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
 
 /**
- * A commit writes this many changes at most, and stops after this many characters. The next commit
- * writes the others, so that no step takes long and no update is large. A value has up to 4096
- * characters, which take up to 12 kB.
+ * The most changes and characters that one commit writes. The rest waits for the next commit, so
+ * that no commit blocks for long and no update is large. The last change can overshoot the
+ * character limit by one value, which has up to 4096 characters (12 kB).
  */
 export const commitLimits = { changes: 2000, characters: 64 * 1024 }
 
-/** How many entries a commit copies at least during a compaction, with and without changes. */
+/**
+ * How many entries a commit copies from the old segment during a compaction. A commit with changes
+ * copies `busy` entries plus one per change, and a commit without changes copies `idle` entries.
+ */
 const copiesPerCommit = { busy: 32, idle: 1000 }
 
-/** The head of a node that has not joined yet. */
+/** Liveness fields for the commits that a node makes before it has started its network. */
 const notJoinedLiveness: LivenessFields = {
   nextMs: 0,
   connections: 0,
@@ -38,25 +46,32 @@ const notJoinedLiveness: LivenessFields = {
 export class OwnFeed extends Feed {
   readonly isComplete = true
   readonly isIgnored = false
-  /** Invariant: it is the sum of `#entryCounts`. Other nodes apply their limit of entries to it. */
+  /**
+   * The number of live entries in this feed. Other nodes check it against their entry limit.
+   *
+   * Invariant: `entryCount` is the sum of `#entryCounts`.
+   */
   entryCount = 0
   /**
-   * The heartbeat after which it continued when its machine was restored from a snapshot.
+   * The heartbeat number that other nodes had seen when this node noticed that its machine was
+   * restored from a snapshot, or 0 if that never happened.
    *
-   * Invariant: the heartbeat of `head` is not lower, or other nodes would skip the next message.
+   * Invariant: `head.heartbeat` is not lower, because other nodes would skip the next message.
    */
   continuedAfterHeartbeat = 0
   /**
-   * Invariant: for each channel, it is the number of keys that have a value, committed or not.
-   * Tombstones and the description are not counted.
+   * The number of entries in each channel.
+   *
+   * Invariant: each count is the number of keys that have a value, committed or not. Tombstones and
+   * the node's description are excluded.
    */
   readonly #entryCounts = new Map<string, number>()
   readonly #outbox = new Outbox()
   /**
-   * The keys that still have to be copied from the old segment.
+   * Iterates over the keys that the running compaction has yet to copy from the old segment.
    *
-   * Invariant: it is defined exactly while `old` is. Without it a compaction would never end, and
-   * after a compaction it would keep the old segment in memory.
+   * Invariant: the iterator is defined exactly while `oldSegment` is. A compaction could not finish
+   * without it, and afterwards it would keep the old segment in memory.
    */
   #uncopiedKeys: Iterator<ChannelKey> | undefined
 
@@ -64,7 +79,6 @@ export class OwnFeed extends Feed {
     super(identity.peerId)
   }
 
-  /** How many changes wait for a commit. */
   get pendingChangeCount(): number {
     return this.#outbox.size
   }
@@ -93,7 +107,10 @@ export class OwnFeed extends Feed {
     }
   }
 
-  /** Sets an entry, or withdraws it. Other nodes see that after the next commit. */
+  /**
+   * Sets an entry, or withdraws it if `entry` is undefined. Other nodes see the change after the
+   * next commit.
+   */
   set(channel: string, key: string, entry: WrittenEntry | undefined): void {
     const json = entry === undefined ? withdrawnMarker : JSON.stringify(toEntryTuple(entry))
     const hadEntry = this.hasValue(channel, key)
@@ -104,14 +121,18 @@ export class OwnFeed extends Feed {
       this.entryCount += countDelta
     }
 
-    // Other nodes announce a member as soon as they read its first description, so that one must
-    // contain everything that the application has set before the start.
+    // Publish only the latest version of the node's first description. Other nodes announce a
+    // member as soon as they read a description, so it must include everything that the application
+    // set before the start.
     const isFirstDescription = channel === descriptionKey.channel && this.length === 0
     if (isFirstDescription) this.#outbox.replace(channel, key, json)
     else this.#outbox.add(channel, key, json)
   }
 
-  /** Writes waiting changes, and returns the message that publishes them. */
+  /**
+   * Writes pending changes to the feed, up to `commitLimits`, and advances a running compaction.
+   * Returns the message that publishes the new updates.
+   */
   commit(liveness: LivenessFields = notJoinedLiveness): Message {
     const first = this.length
     const transactions = this.#outbox.takeTransactions(new CommitBudget(commitLimits))
@@ -129,7 +150,10 @@ export class OwnFeed extends Feed {
     return { ...this.signHead(liveness), first, updates }
   }
 
-  /** Returns a heartbeat. Each head is signed, so that any copy can be passed on at any time. */
+  /**
+   * Signs a new head, and returns it as a message without updates (a heartbeat). Every head is
+   * signed, so that other nodes can relay their copy of this feed at any time.
+   */
   signHead({ nextMs, connections, suspects, goodbye }: LivenessFields): Message {
     const { start, length } = this.currentSegment
     const head: Head = {
@@ -147,14 +171,15 @@ export class OwnFeed extends Feed {
     }
     const signature = this.identity.sign(Head.encode(head))
 
-    // Node.js 20 is slow to add fields after a spread.
+    // The spread comes last, because Node.js 20 is slow to add properties after a spread.
     this.head = { signature, ...head }
     return { first: length, updates: [], ...this.head }
   }
 
   /**
-   * Other nodes have a newer state of this feed: the machine was restored from a snapshot. The feed
-   * continues after theirs, with all entries in a new segment, which replaces what they have.
+   * Recovers after this machine was restored from a snapshot, when other nodes have seen a later
+   * state of this feed. The heartbeat number skips past theirs. If their copy is also longer, all
+   * entries are rewritten into a new segment that starts beyond its end, and so replaces it.
    */
   continueAfter(heartbeat: number, length: number): void {
     this.continuedAfterHeartbeat = heartbeat
@@ -217,11 +242,14 @@ export class OwnFeed extends Feed {
 
   #dropOldSegment(): void {
     this.oldSegment = undefined
-    // A generator keeps its object in memory, also after its last value.
+    // Release the iterator too, because even a finished generator keeps its segment in memory.
     this.#uncopiedKeys = undefined
   }
 
-  /** Takes up to `count` entries out of the old segment, and drops it after the last one. */
+  /**
+   * Reads up to `count` more entries from the old segment, and returns those that the current
+   * segment does not have yet. Drops the old segment after its last entry.
+   */
   #takeEntriesToCopy(count: number): KeyChange[] {
     const { oldSegment } = this
     const uncopiedKeys = this.#uncopiedKeys
@@ -245,9 +273,13 @@ export class OwnFeed extends Feed {
   }
 }
 
-/** A tombstone does not count against the limit of entries, since deleting must never exceed it. */
+/**
+ * Whether an entry's JSON is a value, rather than a withdrawal or a tombstone. Tombstones do not
+ * count towards the entry limit, because a deletion must never exceed the limit.
+ */
 function isLiveValue(json: string): boolean {
-  // After the value null, the only string in an own entry is the writer of its stamp.
+  // A tombstone is the value null with write metadata. The metadata's writer ID is the only string
+  // that can follow a null value, so finding a quote is enough and avoids parsing.
   const isTombstone = json.startsWith('[null,') && json.includes('"')
   return json !== withdrawnMarker && !isTombstone
 }

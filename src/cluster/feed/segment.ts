@@ -1,6 +1,6 @@
 /**
- * A segment is a part of a feed: a Yjs document with a map for each channel, and the updates that
- * created it. Only this file uses Yjs.
+ * A segment is one stretch of a feed: a Yjs document with a map for each channel, together with the
+ * updates that built it. This is the only file that uses Yjs.
  */
 import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
@@ -15,17 +15,20 @@ export interface ChannelKey {
 
 export const channelKeyIdOf = ({ channel, key }: ChannelKey): string => `${channel}\0${key}`
 
-/** The new JSON text of a key. */
+/** A write to one key: the new entry as JSON, or `withdrawnMarker`. */
 export interface KeyChange extends ChannelKey {
   readonly json: string
 }
 
-/** The text of a withdrawn key. It hides the value that an older segment can still hold. */
+/**
+ * Stored in place of the JSON of a withdrawn key. Deleting the key instead would expose a value
+ * that the old segment may still hold.
+ */
 export const withdrawnMarker = ''
 
 /**
- * Updates are stored in blocks of at least this size, so that reading the newest ones does not
- * touch the older ones.
+ * Updates are stored in blocks of at least this size, so that reading the newest updates does not
+ * require decoding all older ones.
  */
 const minBlockBytes = 65_536
 
@@ -35,29 +38,38 @@ export const emptyHash: Uint8Array = new Uint8Array(32)
 export const extendHashChain = (hash: Uint8Array, update: Uint8Array): Uint8Array =>
   digest('sha256', Buffer.concat([hash, update]), 'buffer')
 
-/** What an update has written. */
+/** The keys that a Yjs update has changed in a segment. */
 interface AppliedUpdate {
   readonly keys: readonly ChannelKey[]
-  /** Whether the segment had none of these keys before. */
+  /** Whether the update only added keys to the segment, without overwriting or deleting any. */
   readonly areKeysNew: boolean
 }
 
-/** The keys that were written in one channel, in order, and the number of the update of each. */
+/**
+ * The write log of one channel, as parallel arrays: update number `updateNumbers[i]` wrote
+ * `keys[i]`.
+ */
 interface ChannelWrites {
   readonly keys: string[]
   readonly updateNumbers: number[]
 }
 
 export class Segment {
-  /** Covers all its updates. */
+  /** Hash chain over all updates in this segment. */
   hash: Uint8Array = emptyHash
-  // Yjs would make a random ID for each document.
+  // Pass a fixed GUID, because Yjs would otherwise generate a random one for each document.
   readonly #document = new Y.Doc({ guid: 'segment' })
   readonly #maps = new Map<string, Y.Map<string>>()
-  /** The updates, but for the newest ones. `end` is the length of the feed after a block. */
+  /**
+   * The encoded updates, except for those still in `#newestUpdates`. `end` is the length of the
+   * feed after the block's last update.
+   */
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
   #newestUpdates = encoding.createEncoder()
-  /** An update of Yjs does not name a key that it overwrites, so the segment lists them. */
+  /**
+   * Which update wrote which key. This is recorded separately because an encoded Yjs update does
+   * not contain the name of a key that it overwrites.
+   */
   readonly #writesByChannel = new Map<string, ChannelWrites>()
   #updateCount = 0
   #liveCount = 0
@@ -74,19 +86,24 @@ export class Segment {
   }
 
   /**
-   * Yjs keeps a record of each overwritten value and of each withdrawn key. Compaction pays when
-   * these records outnumber the live entries.
+   * Whether compacting this segment is worthwhile. Yjs keeps a record of every overwritten value
+   * and withdrawn key, so compaction pays off once those records outnumber the live entries.
    */
   get needsCompaction(): boolean {
     return this.#writeCount > 2 * this.#liveCount + 64
   }
 
-  /** The empty segment into which the author compacts this one. */
+  /**
+   * Creates the empty segment that follows this one, into which the author copies the live entries.
+   */
   createNext(): Segment {
     return new Segment(this.length, new Withdrawals(this.withdrawals))
   }
 
-  /** The stored text of a key. Undefined for a key that this segment does not have. */
+  /**
+   * Returns the JSON stored for a key, `withdrawnMarker` if the key was withdrawn, or undefined if
+   * this segment does not have the key.
+   */
   jsonOf(channel: string, key: string): string | undefined {
     return this.#mapOf(channel).get(key)
   }
@@ -99,15 +116,16 @@ export class Segment {
     }
   }
 
-  /** The keys of a channel that the updates from the number `first` on have written. */
+  /** Returns the keys of a channel that were written by update number `first` or a later one. */
   keysSince(first: number, channel: string): string[] {
     const { keys = [], updateNumbers = [] } = this.#writesByChannel.get(channel) ?? {}
     return keys.slice(updateNumbers.findLastIndex((updateNumber) => updateNumber < first) + 1)
   }
 
-  /** Writes one or more changes in one Yjs transaction, and returns its update. */
+  /** Writes one or more changes in a single Yjs transaction, and returns the resulting update. */
   write(changes: readonly KeyChange[]): Uint8Array {
-    // Only the author writes, so its document can always have the same short ID.
+    // A feed has a single writer, so Yjs client IDs cannot collide. A small fixed ID keeps the
+    // updates short.
     this.#document.clientID = 1
 
     let update: Uint8Array = new Uint8Array()
@@ -122,7 +140,7 @@ export class Segment {
     return update
   }
 
-  /** Applies an update of the author. Returns undefined when it is malformed. */
+  /** Applies a Yjs update received from the feed's author. Returns undefined if it is malformed. */
   apply(update: Uint8Array): AppliedUpdate | undefined {
     const keys: ChannelKey[] = []
     let areKeysNew = true
@@ -143,7 +161,10 @@ export class Segment {
     return { keys, areKeysNew }
   }
 
-  /** The updates from the number `first` on, as of now. */
+  /**
+   * Yields the updates from number `first` on. Updates appended during the iteration are not
+   * included.
+   */
   *updates(first: number): Generator<Uint8Array> {
     const newest = { end: this.length, bytes: encoding.toUint8Array(this.#newestUpdates) }
     let updateNumber = this.start
@@ -177,7 +198,8 @@ export class Segment {
     if (!isLive) this.withdrawals.add(channelKeyIdOf(change))
     else if (previousJson === withdrawnMarker) this.withdrawals.delete(channelKeyIdOf(change))
 
-    // Yjs reserves much memory for each array and object that it reads. A string takes little.
+    // Store entries as JSON strings, because Yjs allocates far more memory for each array or object
+    // that it decodes.
     map.set(key, json)
   }
 
