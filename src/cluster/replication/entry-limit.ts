@@ -1,9 +1,11 @@
 /**
- * The limit of entries. Each node keeps it by refusing new keys of its own, so that no lamp is
- * lost. Others ignore a node only if that fails, because it has a higher limit or is of release
- * 0.2.
+ * Enforces the cluster-wide limit on entries (`entries_max`). Each node refuses to add new keys
+ * itself when the cluster is full, so that existing states are never lost. As a last resort, nodes
+ * ignore the feed of a member that exceeds the limit anyway, because it is configured with a higher
+ * limit or runs release 0.2.
  *
- * Lasting values outlive the feeds of their authors, so the limit also holds for the number of keys.
+ * Lasting values outlive the feeds of their authors, so the limit also applies to the number of
+ * keys in the cluster state.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -12,12 +14,16 @@ import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { LastingValues } from './lasting/lasting-values.ts'
 
-/** From this part of the limit on, a server that has its share cannot add keys. */
+/**
+ * Once the cluster holds this fraction of the entry limit, servers that have used up their equal
+ * share of it can no longer add keys.
+ */
 export const fullRatio = 0.9
 
 /**
- * Servers below their share still add keys then, and so do both sides of a partition. Either stays
- * below this multiple of the limit.
+ * The multiple of the entry limit above which this node starts to ignore feeds. A healthy cluster
+ * can exceed the limit, because servers below their share may still add keys, and so may both sides
+ * of a partition. Either case stays below this factor.
  */
 const overdraftFactor = 2
 
@@ -39,12 +45,18 @@ export class EntryLimit {
     return this.#firstRefusedKey
   }
 
-  /** Whether all can add keys, even if dead members return. It is quicker than `fullMembers`. */
+  /**
+   * Whether every member could add keys, even if all dead members returned. This is a cheap test
+   * that lets most writes skip `fullMembers`.
+   */
   get isFarFromFull(): boolean {
     return totalEntriesOf(this.deps.memberlist.all()) < fullRatio * this.maxEntries
   }
 
-  /** The live members that cannot add keys. */
+  /**
+   * Returns the live members that cannot add keys, because the cluster is nearly full and they have
+   * used up their share.
+   */
   fullMembers(): Member[] {
     const stored = this.deps.memberlist.live().filter(({ feed }) => !feed.isIgnored)
     const fullThreshold = fullRatio * this.maxEntries
@@ -54,8 +66,8 @@ export class EntryLimit {
   }
 
   /**
-   * The channels that cannot get new lasting keys. One below its share still can, so that a large
-   * phone book does not keep a new mailbox dark.
+   * Returns the channels that cannot get new lasting keys. A channel below its equal share of the
+   * limit still can, so that a large phone book, for example, does not block a new mailbox.
    */
   fullChannels(): string[] {
     const { states, lasting } = this.deps
@@ -69,7 +81,10 @@ export class EntryLimit {
     )
   }
 
-  /** Whether a member has too many entries to be stored beside the others. The largest give way. */
+  /**
+   * Whether this node must ignore a member's feed, because it has too many entries alone or
+   * together with the smaller feeds. The largest feeds are therefore ignored first.
+   */
   isTooLarge(member: Member): boolean {
     const { entryCount } = member.feed
     if (entryCount > this.maxEntries) return true
@@ -82,8 +97,9 @@ export class EntryLimit {
   }
 
   /**
-   * Throws `limit-reached` unless this node can add an entry. A lasting key that another node has
-   * set is not new to the cluster.
+   * Throws `limit-reached` unless this node can add an entry to its feed. Overwriting a lasting key
+   * that another node has set adds no key to the cluster, so it is allowed beyond this node's
+   * share.
    */
   assertCapacity(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
     const { self } = this.deps.memberlist
@@ -93,7 +109,7 @@ export class EntryLimit {
     this.#refuse(key)
   }
 
-  /** Throws `limit-reached` unless this lasting key has a value, or can get one. */
+  /** Throws `limit-reached` if a lasting key has no value yet and its channel is full. */
   assertLastingCapacity(channel: string, key: string): void {
     if (!this.fullChannels().includes(channel)) return
     if (this.deps.lasting.valueOf(channel, key) === undefined) this.#refuse(key)

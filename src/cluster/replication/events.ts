@@ -1,27 +1,30 @@
-/** What the parts of this folder tell the engine and each other. */
+/** The events that replication components send to the engine, and the types that they share. */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import type { DeliveryPath } from '../feed/feed-copy.ts'
 import type { Evidence } from '../membership/liveness/failure-detector.ts'
 import type { Member } from '../membership/member.ts'
 
-/** How a message arrived. */
+/** How a message arrived: from which neighbour, and whether through gossip or a sync. */
 export interface Delivery extends Evidence {
   readonly via: DeliveryPath
 }
 
-/** Why a sync happens, as the debug log prints it. */
+/** The reason for a sync. It appears in the debug log, and decides how thorough the sync is. */
 export type SyncTrigger =
   | 'new connection'
   | 'joining'
   | 'periodic'
-  /** A head has shown updates that this node lacks. */
+  /** A signed head has announced updates that this node lacks. */
   | 'gap'
   | 'late heartbeat'
   | 'members differ'
   | 'clocks differ'
   | 'member gone'
   | 'lasting values differ'
-  /** The peer has found a difference in a sync of its own. This one causes no further one. */
+  /**
+   * The peer found differing lasting values when it synced with this node, so this node syncs back.
+   * A return sync never triggers another one.
+   */
   | 'return'
   | 'check'
   | 'round trip'
@@ -31,15 +34,20 @@ export type SyncTrigger =
 export type ReplicationEvent =
   | StateEvent
   | { readonly type: 'sync-wanted'; readonly peer: string; readonly trigger: SyncTrigger }
-  /** A member has published the digest of its live members. */
+  /** A member has gossiped the digest of the members that it considers live. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
-  /** A lasting key has lost its value, or has got one that is bound to a run. */
+  /**
+   * A lasting key may need clean-up: it has no visible value any more, or its value is bound to the
+   * incarnation that wrote it.
+   */
   | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
-  /** The clock of a neighbour has been set, or has begun to be used. */
+  /**
+   * A neighbour's wall clock has jumped, or a first sync has made it usable for expiry decisions.
+   */
   | { readonly type: 'clock-moved' }
-  /** A member has a new description. */
+  /** A member has published a new description of itself. */
   | { readonly type: 'described'; readonly member: Member }
-  /** The reducer has begun to use the feed of this member. */
+  /** This member's feed has become active, so its entries now contribute to the cluster state. */
   | { readonly type: 'activated'; readonly member: Member }
-  /** The reducer no longer uses some feed. */
+  /** At least one feed has become inactive, and no longer contributes to the cluster state. */
   | { readonly type: 'deactivated' }

@@ -1,6 +1,6 @@
 /**
- * Gossip: this node publishes the new updates of its feed under a signed head, through gossipsub.
- * It hands the messages of others to the receiver, and decides which of them gossipsub forwards.
+ * Publishes the new updates of this node's feed through gossipsub, each time with a signed head.
+ * Also passes incoming messages to the `Receiver`, and decides which of them gossipsub forwards.
  */
 import { sleep, type Cancel, type Clock } from '../environment.ts'
 import type { EventSink } from '../event-queue.ts'
@@ -14,26 +14,35 @@ import type { ReplicationEvent } from './events.ts'
 import { PublishRateLimiter } from './rate-limiter.ts'
 import type { Receiver } from './receiver.ts'
 
-/** A turn of the event loop that brings this many changes is part of a burst. */
+/**
+ * If one turn of the event loop adds at least this many changes, a burst of writes is assumed to be
+ * in progress, and the commit waits for another turn.
+ */
 const minBurstChanges = 100
 
 /**
- * A larger message is published without its updates. Each receiver fetches them at its own pace,
- * and across a WAN link compressed.
+ * The largest gossip message that includes its updates. The `far` limit applies if any member is
+ * across a WAN link. A larger commit is only announced, and each receiver fetches it with a sync:
+ * at its own pace, and compressed if it is far away.
  */
 const maxMessageBytes = { near: 256 * 1024, far: 16 * 1024 }
 
 /**
- * Once a backlog of changes has put this much into gossip, its remaining commits are published
- * without their updates too. Gossipsub has no back-pressure: it aborts the stream to a neighbour
- * whose 4 MB buffer is full, and all messages in that buffer are lost, including a goodbye.
+ * How many bytes of one backlog of changes are sent through gossip. The remaining commits are only
+ * announced, and receivers fetch them with a sync.
+ *
+ * Gossipsub has no back-pressure. When a neighbour's 4 MB buffer is full, it aborts the stream and
+ * loses all buffered messages, which may include this node's goodbye.
  */
 const maxBacklogBytes = 1024 * 1024
 
 type GossipPhase =
   | { readonly kind: 'preparing' }
   | { readonly kind: 'publishing' }
-  /** The last sync responses must repeat the goodbye, or they would pass for a return. */
+  /**
+   * The goodbye is remembered for the heads in later syncs. A head without it would make other
+   * nodes think that this node has returned.
+   */
   | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
 
 export interface GossipDependencies {
@@ -46,15 +55,20 @@ export interface GossipDependencies {
 }
 
 export class Gossip {
-  /** About how many bytes the messages so far have put on the WAN link of each far member. */
+  /**
+   * Estimated total bytes that this node's commits have sent over the WAN link to each far member.
+   */
   wanBytes = 0
   readonly #ownFeed: OwnFeed
   readonly #rateLimiter = new PublishRateLimiter()
   #phase: GossipPhase = { kind: 'preparing' }
   #isCommitScheduled = false
-  /** The size of the commits since the last one that left no changes waiting. */
+  /** Total size of the commits in the current backlog, that is, since the outbox was last empty. */
   #backlogBytes = 0
-  /** Another node suspects this one, and the next message refutes that. */
+  /**
+   * Whether another node suspects this node of being down, so that the next message must refute
+   * that.
+   */
   #isRefuting = false
   #cancelHeartbeat: Cancel = () => {}
 
@@ -66,7 +80,10 @@ export class Gossip {
     return this.#phase.kind === 'publishing'
   }
 
-  /** Commits what was set before the start. Other nodes would otherwise switch to a part of it. */
+  /**
+   * Commits everything that was set before the network starts. Other nodes would otherwise activate
+   * this node's feed while it has only some of those entries.
+   */
   async prepare(): Promise<void> {
     while (this.#ownFeed.hasChanges) {
       this.#ownFeed.commit()
@@ -78,7 +95,9 @@ export class Gossip {
     this.#phase = { kind: 'publishing' }
   }
 
-  /** Publishes the last changes, and tells the other nodes whether this one will be back. */
+  /**
+   * Publishes the remaining changes, and then a goodbye that says whether this node will be back.
+   */
   stop(goodbye: Goodbye): void {
     const wasPublishing = this.isPublishing
     this.commitAll()
@@ -88,7 +107,10 @@ export class Gossip {
     this.#cancelHeartbeat()
   }
 
-  /** A published message arrived. Returns whether the neighbours of this node need it from here. */
+  /**
+   * Handles an incoming gossip message. Returns whether gossipsub should forward it to this node's
+   * neighbours.
+   */
   onMessage(data: Uint8Array, from: string): boolean {
     const { memberlist, detector, receiver, events } = this.deps
     const { view, ...message } = GossipMessage.decode(data)
@@ -107,14 +129,14 @@ export class Gossip {
     return message.signature.length > 0 && memberlist.needsForwarding(message.connections)
   }
 
-  /** Signs a new head for a sync, without publishing it. */
+  /** Signs a new head for use in a sync, without publishing it through gossip. */
   signHead(): Message {
     return this.#ownFeed.signHead(this.#livenessFields())
   }
 
   /**
-   * The first changes after a pause are published at the end of the current turn. The following
-   * ones wait, and share a message.
+   * Schedules a commit. After an idle period it happens at the end of the current event loop turn.
+   * Further commits are rate-limited, so that their changes share a message.
    */
   commitSoon(): void {
     if (this.#isCommitScheduled || !this.isPublishing) return
@@ -126,7 +148,7 @@ export class Gossip {
     else clock.after(waitMs, () => this.#commitAfterBurst(0))
   }
 
-  /** Publishes the waiting changes, or a heartbeat. */
+  /** Commits and publishes the pending changes, or publishes a heartbeat if there are none. */
   commit(): void {
     const { clock } = this.deps
     this.#isCommitScheduled = false
@@ -141,12 +163,15 @@ export class Gossip {
     }
   }
 
-  /** Publishes all waiting changes at once, whatever the pace. */
+  /** Publishes all pending changes immediately, bypassing the rate limiter. */
   commitAll(): void {
     while (this.isPublishing && this.#ownFeed.hasChanges) this.commit()
   }
 
-  /** Commits when a burst has ended or fills a message. Fewer messages take less CPU time. */
+  /**
+   * Commits once a burst of writes has ended or has filled a message, because fewer messages cost
+   * less CPU time.
+   */
   #commitAfterBurst(previousCount: number): void {
     const count = this.#ownFeed.pendingChangeCount
     const isGrowing = count - previousCount >= minBurstChanges && count < commitLimits.changes
@@ -157,8 +182,8 @@ export class Gossip {
   #livenessFields(): LivenessFields {
     const { memberlist, detector } = this.deps
     const suspects = detector.suspicions()
-    // A suspicion and its refutation must reach every node, also where a connection is dead. All
-    // nodes forward the messages of an author without connections.
+    // Suspicions and refutations must reach every node, even past a broken connection. Claiming to
+    // have no connections makes every receiver forward the message.
     const isUrgent = this.#isRefuting || suspects.length > 0
     return {
       nextMs: memberlist.heartbeatMs,
@@ -169,7 +194,8 @@ export class Gossip {
   }
 
   /**
-   * Every message is also a heartbeat. A separate one follows only if nothing else is published.
+   * Publishes a message, leaving out its updates if they are too large for gossip. Every message
+   * also serves as a heartbeat, so this restarts the heartbeat timer.
    */
   #publish(message: Message): void {
     const { memberlist, detector, network, clock } = this.deps

@@ -1,35 +1,38 @@
 /**
- * The messages of other nodes that wait to be applied. Those of one member are applied in their
- * order, and do not hold up those of another.
+ * Queues incoming messages until they can be applied. Each member has a separate queue, so its
+ * messages are applied in order without delaying those of other members.
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'
 
 /**
- * Further messages of a member are dropped. A sync then fetches their updates, and reports only the
- * last value of each key.
+ * The most messages that can be queued for one member. Further messages are dropped. A sync then
+ * fetches their updates, and reports only the last value of each key.
  */
 const maxPendingMessages = 64
 
 interface MemberQueue {
-  /** The work that follows the one under way. */
+  /** The messages queued behind the one that is being applied. */
   readonly pending: Work[]
-  /** Called when all work is done. */
+  /** Callbacks to call when the queue has been drained. */
   readonly waiters: (() => void)[]
 }
 
 export class Inbox {
-  /** The queue of each member that has work under way. */
+  /** The queue of each member that currently has a message being applied. */
   readonly #queues = new Map<Member, MemberQueue>()
 
   constructor(private readonly runner: Pick<EventSink<never>, 'run'>) {}
 
-  /** Whether more messages of the member follow the one that is being applied. */
+  /** Whether more messages from the member are queued behind the one that is being applied. */
   hasMore(member: Member): boolean {
     return (this.#queues.get(member)?.pending.length ?? 0) > 0
   }
 
-  /** Returns false if too many messages of the member wait already. */
+  /**
+   * Queues the work of applying one message. Returns false, and drops the work, if the member's
+   * queue is full.
+   */
   add(member: Member, work: Work): boolean {
     const existingQueue = this.#queues.get(member)
     if (existingQueue !== undefined) {
@@ -44,7 +47,7 @@ export class Inbox {
     return true
   }
 
-  /** Resolves when no member that has work now has any left. */
+  /** Resolves when every queue that exists at the time of the call has been drained. */
   whenIdle(): Promise<unknown> {
     const queues = [...this.#queues.values()]
     return Promise.all(
@@ -52,7 +55,9 @@ export class Inbox {
     )
   }
 
-  /** Drops what has not begun, and ends all waits. */
+  /**
+   * Drops the messages that have not been started, and resolves all pending `whenIdle` promises.
+   */
   clear(): void {
     for (const { pending, waiters } of this.#queues.values()) {
       pending.length = 0

@@ -1,4 +1,7 @@
-/** Own entries that are withdrawn by themselves: after a time, or with a signal. */
+/**
+ * Tracks the entries of this node that are withdrawn automatically, after a time to live or when an
+ * `AbortSignal` fires.
+ */
 import type { Cancel, Clock } from '../environment.ts'
 import { channelKeyIdOf, type ChannelKey } from '../feed/segment.ts'
 
@@ -9,7 +12,7 @@ export interface Lifetime {
 
 interface ActiveLifetime {
   readonly key: ChannelKey
-  /** Milliseconds since 1970. */
+  /** When the time to live runs out, in milliseconds since 1970. */
   readonly expiresAt: number | undefined
   readonly cancel: Cancel
 }
@@ -17,7 +20,9 @@ interface ActiveLifetime {
 export class Lifetimes {
   readonly #activeLifetimes = new Map<string, ActiveLifetime>()
 
-  /** `onEnd` is called from a timer or a signal. */
+  /**
+   * `onEnd` is called with an entry's key when its time to live runs out or its signal is aborted.
+   */
   constructor(
     private readonly clock: Clock,
     private readonly onEnd: (key: ChannelKey) => void,
@@ -33,7 +38,10 @@ export class Lifetimes {
       : this.#activeLifetimes.get(channelKeyIdOf(key))?.expiresAt
   }
 
-  /** Replaces the lifetime of a key. An empty one has no end. */
+  /**
+   * Replaces the lifetime of a key. With neither `ttlMs` nor `signal`, the entry stays
+   * indefinitely.
+   */
   set(key: ChannelKey, { ttlMs, signal }: Lifetime): void {
     if (this.#activeLifetimes.size > 0) this.#activeLifetimes.get(channelKeyIdOf(key))?.cancel()
     if (ttlMs === undefined && signal === undefined) return

@@ -1,6 +1,6 @@
 /**
- * The entries of this node. The author gives them their time and stamp, publishes them, keeps them
- * on disk, and withdraws them when their lifetime is over.
+ * The local write path. `LocalWriter` gives each entry of this node its timestamp and write
+ * metadata, publishes and persists it, and withdraws it when its lifetime ends.
  */
 import { isLasting, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
@@ -23,7 +23,10 @@ import { Lifetimes, type Lifetime } from './lifetimes.ts'
 import type { Replica } from './replica.ts'
 import type { Acknowledgements } from './sync/acknowledgements.ts'
 
-/** A tombstone stays in the own feed for this time, which brings it to the live nodes. */
+/**
+ * How long a tombstone stays in this node's feed, which delivers it to the live nodes. After that,
+ * it exists only in the registers.
+ */
 const tombstoneInFeedMs = 60_000
 
 export interface WriteOptions extends Lifetime {
@@ -32,8 +35,9 @@ export interface WriteOptions extends Lifetime {
 }
 
 /**
- * A deletion that a user asks for also defeats earlier writes that this node has not seen yet. A
- * clean-up removes only what it has.
+ * Why a key is withdrawn. A `deletion`, requested by a user, always writes a tombstone for a
+ * lasting key, so it also overrides earlier writes that have not reached this node yet. A
+ * `clean-up` only removes a value that this node knows.
  */
 export type WithdrawalIntent = 'deletion' | 'clean-up'
 
@@ -49,18 +53,24 @@ export interface LocalWriterDependencies {
   readonly store: Pick<NodeStore, 'claimEntries' | 'persistEntry'>
 }
 
-/** The lasting keys of one channel that `tidy` still has to handle. */
+/** The lasting keys of one channel that `cleanUp` still has to examine. */
 interface CleanupKeys {
-  /** Keys that have lost their value or got a bound one since the last call of `tidy`. */
+  /**
+   * Keys that, since the last `cleanUp`, have lost their value or received one that is bound to its
+   * writer's incarnation.
+   */
   readonly unsettled: Set<string>
-  /** When each own deletion in the feed was first seen by `tidy`. */
+  /** When `cleanUp` first saw each tombstone in this node's feed. */
   readonly tombstoneSeenAt: Map<string, number>
 }
 
 export class LocalWriter {
   readonly #dotGenerator: DotGenerator
   readonly #lifetimes: Lifetimes
-  /** By channel, because a single map would have to join channel and key for each look-up. */
+  /**
+   * The keys awaiting clean-up, by channel. Grouping them avoids building a combined string of
+   * channel and key for each lookup.
+   */
   readonly #cleanupKeys = new Map<string, CleanupKeys>()
   #isStopped = false
 
@@ -70,7 +80,10 @@ export class LocalWriter {
     this.#lifetimes = new Lifetimes(settings.clock, (key) => this.#onLifetimeEnd(key))
   }
 
-  /** The value of the own entry, unless it is a deletion or has expired. */
+  /**
+   * Returns the value that this node has set for a key, or undefined if it was deleted or has
+   * expired.
+   */
   get(channel: AnyChannel, key: string): unknown {
     const { ownFeed, lasting } = this.deps
     const entry = ownFeed.get(channel.name, key)
@@ -80,22 +93,26 @@ export class LocalWriter {
 
     const visibleValue = lasting.valueOf(channel.name, key)
     if (entry !== undefined) return visibleValue && entry.value
-    // The entry has left the feed if a wrong clock has hidden its value for a while.
+    // If a wrong clock hid the value for a while, `cleanUp` has removed its entry from the feed.
+    // The register still has the value, so use that if this server wrote it.
     const isOwn =
       visibleValue?.expiry !== undefined && this.#dotGenerator.isThisServer(visibleValue.writer)
     return isOwn ? visibleValue.value : undefined
   }
 
-  /** When the own entry of a key that is not lasting expires. */
+  /** Returns when this node's entry for a non-lasting key expires, in milliseconds since 1970. */
   expiresAt(key: ChannelKey): number | undefined {
     return this.#lifetimes.expiresAt(key)
   }
 
-  /** Publishes the entries of the last run again, with their times and stamps. */
+  /**
+   * Republishes the entries that the previous incarnation persisted, with their original timestamps
+   * and write metadata.
+   */
   restore(): void {
     const { settings, store } = this.deps
     for (const { channel, publish } of settings.channels.values()) {
-      // The entries of other channels stay on disk.
+      // Entries of channels that this node no longer publishes stay on disk untouched.
       for (const persisted of publish ? store.claimEntries(channel.name) : []) {
         if (isLasting(channel, persisted.key)) this.#restoreLasting(channel, persisted)
         else this.#restoreNonLasting(channel, persisted)
@@ -109,8 +126,8 @@ export class LocalWriter {
   }
 
   /**
-   * Throws `limit-reached` if the key would be one too many. Returns the write to the disk, if the
-   * entry belongs there.
+   * Sets and publishes this node's entry for a key. Returns the pending disk write if the entry is
+   * persisted. Throws `limit-reached` if a new key would exceed the entry limit.
    */
   set(
     channel: AnyChannel,
@@ -134,7 +151,8 @@ export class LocalWriter {
     }
     const diskWrite = store.persistEntry(channel, key, kept ? entry : undefined, expiry)
 
-    // A lasting value carries its time to live, and every node ends it.
+    // A lasting value needs no expiry timer here. It carries its time to live, and every node
+    // expires it independently.
     this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
     if (isLastingKey) acks.onWrite()
     this.#publish(channel, key, entry)
@@ -142,8 +160,8 @@ export class LocalWriter {
   }
 
   /**
-   * Withdraws the own entry, or deletes a lasting key on all nodes. Resolves with whether it was
-   * set.
+   * Withdraws this node's entry or, for a lasting key, deletes the value on all nodes. Resolves
+   * with whether there was a value to remove.
    */
   async withdraw(channel: AnyChannel, key: string, intent: WithdrawalIntent): Promise<boolean> {
     const { ownFeed, replica, lasting } = this.deps
@@ -153,12 +171,14 @@ export class LocalWriter {
       return wasSet
     }
 
-    // A value that is only hidden gets a tombstone too, or a slow clock would show it again.
+    // Write a tombstone even if the value is already hidden as expired, because a slow clock could
+    // make it visible again.
     const wasVisible = replica.states.get(channel.name)?.get(key) !== undefined
     const hasValue = lasting.winnerOf(channel.name, key)?.kind === 'value'
     if (hasValue) await this.#writeTombstone(channel, key, this.#nextTime(channel, key))
     else if (intent === 'deletion' && keyErrorMessage(channel, key) === undefined) {
-      // On a full disk the result is still that there was no such key.
+      // Ignore a failed disk write (a full disk, for example), because the caller's result is still
+      // that the key did not exist.
       await this.#writeTombstone(channel, key, this.#nextTime(channel, key))?.catch(
         ignoreWriteError,
       )
@@ -166,7 +186,9 @@ export class LocalWriter {
     return wasVisible
   }
 
-  /** Deletes the lasting values that were set with a signal, as its abort would. */
+  /**
+   * Deletes the lasting values that were set with an `AbortSignal`, as if the signals had fired.
+   */
   deleteBoundValues(): void {
     for (const key of this.#lifetimes.keys()) {
       if (this.deps.lasting.canBeLasting(key)) this.#onLifetimeEnd(key)
@@ -178,8 +200,8 @@ export class LocalWriter {
   }
 
   /**
-   * Deletes the values that were bound to an earlier run, and takes the entries of deleted and
-   * expired keys out of the own feed. Call it now and then.
+   * Deletes lasting values that were bound to an earlier incarnation of this server, and removes
+   * the entries of deleted and expired keys from this node's feed. Call it periodically.
    */
   *cleanUp(): Work {
     const now = this.deps.settings.clock.now()
@@ -224,7 +246,8 @@ export class LocalWriter {
       if (winner.isBound && this.#dotGenerator.isEarlierIncarnation(winner.writer)) {
         this.#deleteWinningValue(channel, key)
       }
-      // The register keeps a hidden value, so its entry can go. A signal still needs the entry.
+      // Keep the feed entry of a visible value, and of a bound value, whose signal handler still
+      // looks it up. The entry of a hidden value can go, because the register retains that value.
       if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return
     }
 
@@ -261,7 +284,8 @@ export class LocalWriter {
     if (expiry.kind === 'with-run') return this.#deleteWinningValue(channel, key)
     if (entry.metadata !== undefined) return
 
-    // Release 0.4 kept the time to live only beside the entry.
+    // Release 0.4 stored the time to live next to the entry. Move it into write metadata, so that
+    // every node can expire the value.
     const ttl = { ms: expiry.ttlMs, expiresAt: expiry.expiresAt }
     const upgradedEntry = {
       ...entry,
@@ -280,7 +304,10 @@ export class LocalWriter {
     })
   }
 
-  /** A hybrid logical clock for each key: now, and later than all its known entries. */
+  /**
+   * Returns the timestamp for a new write, from a hybrid logical clock per key: the wall clock, but
+   * at least 1 ms later than every known entry of the key.
+   */
   #nextTime(channel: AnyChannel, key: string): number {
     const { settings, replica } = this.deps
     return Math.max(settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)
@@ -305,7 +332,10 @@ export class LocalWriter {
     }
   }
 
-  /** The deletion has the next time after the value, so it defeats no later write. */
+  /**
+   * Deletes the current value of a lasting key. The tombstone's timestamp is only 1 ms after the
+   * value's, so that it cannot override a later write.
+   */
   #deleteWinningValue(channel: AnyChannel, key: string): void {
     const winner = this.deps.lasting.winnerOf(channel.name, key)
     if (winner?.kind === 'value') {
@@ -320,7 +350,10 @@ export class LocalWriter {
     return this.#replaceEntry(channel, key, { value: null, time, metadata })
   }
 
-  /** Puts an entry without a lifetime, or none, in place of the own one. */
+  /**
+   * Replaces this node's entry for a key, or withdraws it if `entry` is undefined, and cancels the
+   * old entry's lifetime.
+   */
   #replaceEntry(
     channel: AnyChannel,
     key: string,

@@ -1,22 +1,28 @@
-/** How often a node publishes. Each message takes some 0.5 ms of CPU time on every node. */
+/**
+ * Limits how often a node publishes, like a token bucket. Each message costs about 0.5 ms of CPU
+ * time on every node in the cluster.
+ */
 
-/** A node sends one message in this time on average. */
+/** The average interval between two messages under sustained load. */
 const averageIntervalMs = 10
 
-/** After a pause it can send this many more at once, since a call changes several lamps. */
+/**
+ * How many extra messages can be sent without delay after an idle period, because one phone call
+ * changes several device states at once.
+ */
 const burstAllowance = 3
 
 /**
- * Messages with many changes show a busy server, which needs the CPU itself. So each further
- * change lengthens the interval, up to a limit.
+ * Lengthens the interval after a message for each additional change in it, up to a maximum. Many
+ * changes per message indicate a busy server, which needs the CPU for its own work.
  */
 const busyBackoff = { delayPerChangeMs: 1, maxIntervalMs: 30 }
 
 export class PublishRateLimiter {
-  /** When the messages so far would have ended at the average pace. */
+  /** The time at which the messages sent so far would have finished at the allowed average rate. */
   #busyUntil = Number.NEGATIVE_INFINITY
 
-  /** For how long the next message must wait. It need not if this is 0 or less. */
+  /** Returns how long the next message must wait. Zero or less means that it can be sent now. */
   waitMs(now: number): number {
     return this.#busyUntil - burstAllowance * averageIntervalMs - now
   }

@@ -1,15 +1,16 @@
 /**
- * Takes the signed messages of other nodes, from gossip and from syncs. Their heads go to the
- * failure detector at once, and their updates to the replica in turn.
+ * Receives the signed messages of other nodes, from gossip and from syncs. Each head goes to the
+ * failure detector immediately, and the updates are queued for the replica.
  *
- * A copy that another node passes on can be older or newer than what its author says:
+ * A relayed copy of a feed can be older or newer than what the author currently publishes:
  *
  * 1. A publishes RINGING with heartbeat 20, and C stores it.
- * 2. A's machine is restored from a snapshot with heartbeat 10, and connects with this node.
- * 3. C passes its copy on. It is the longer one, and its RINGING is no longer true.
+ * 2. A's machine is restored from a snapshot taken at heartbeat 10, and connects to this node.
+ * 3. C relays its copy. That copy is longer, but its RINGING is no longer true.
  *
- * So the head of a connected author overrules all copies. If C comes first, A's lower heartbeat
- * does not activate the copy. A learns of heartbeat 20 in its next sync, and continues after it.
+ * The head of a directly connected author therefore overrides all relayed copies. If C's copy
+ * arrives first, A's lower heartbeat does not activate it. A learns about heartbeat 20 in its next
+ * sync, and continues from there.
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import { Head, type Message } from '../feed/messages.ts'
@@ -44,12 +45,15 @@ export class Receiver {
     this.#inbox.clear()
   }
 
-  /** Resolves when the messages that have arrived so far are applied. */
+  /** Resolves when all messages received so far have been applied. */
   whenApplied(): Promise<unknown> {
     return this.#inbox.whenIdle()
   }
 
-  /** Returns whether the message is a genuine one of another node. */
+  /**
+   * Verifies a message and queues it to be applied. Returns whether it is an authentic message from
+   * another node.
+   */
   receive(message: Message, delivery: Delivery): boolean {
     const { memberlist, detector } = this.deps
     if (!this.#isAuthentic(message, delivery.from)) {
@@ -61,7 +65,8 @@ export class Receiver {
     const isFromAuthor = delivery.from === message.peer
     if (isFromAuthor) detector.onMessage(member)
 
-    // A copy that a sync passes on is evidence of life only with a date.
+    // A copy that a third node relays in a sync shows that the author is alive only if it comes
+    // with the time of that node's evidence.
     const isRelayedCopy = delivery.via === 'sync' && !isFromAuthor
     if (!isRelayedCopy) this.receiveHead(member, message, { from: delivery.from })
     else if (delivery.date !== undefined) this.receiveHead(member, message, delivery)
@@ -71,23 +76,28 @@ export class Receiver {
     return true
   }
 
-  /** Takes a genuine head as evidence of life, unless this node has better evidence. */
+  /**
+   * Records an authentic head as evidence that its author is alive, unless this node already has
+   * better evidence.
+   */
   receiveHead(member: OtherMember, head: Head, evidence: Evidence): void {
     const { detector, network } = this.deps
     const { feed, health } = member
     const isRelayed = evidence.date !== undefined
 
-    // A sync may repeat the newest heartbeat, because it can bring a later date for it.
+    // Accept a repeat of the newest heartbeat from a sync, because it may come with more recent
+    // evidence that the author is alive.
     const isNew = head.heartbeat > health.heartbeat
     const isRepeated = isRelayed && head.heartbeat === health.heartbeat
     if (!isNew && !isRepeated) return
 
-    // A head that is older than the copy must not activate it: its machine can have been restored
-    // from a snapshot.
+    // A head that is older than a relayed copy must not activate that copy, because the author may
+    // have been restored from a snapshot.
     if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
     if (isRelayed && isLiveNeighbour(member)) return
 
-    // A sync has brought what gossip has not. So this link can be the only one between two groups.
+    // A sync delivered a heartbeat that gossip missed, so this link may be the only one between two
+    // groups of nodes. Add it to the gossipsub mesh.
     if (isRelayed && isNew && detector.isHeartbeatLate(member)) network.graft?.(evidence.from)
 
     feed.recordAnnouncement(head)
@@ -96,9 +106,11 @@ export class Receiver {
 
   #isAuthentic(message: Message, neighbour: string): boolean {
     const ownFeed = this.deps.memberlist.self.feed
-    // Neighbours would take a message that this node forwards in its own name for genuine.
+    // Reject messages that claim to be from this node. If this node forwarded a forged one, its
+    // neighbours would accept it without checking the signature.
     if (message.peer === ownFeed.peer) return false
-    // The connection has already proved the key of the neighbour itself.
+    // A message delivered by its author needs no signature check, because the connection handshake
+    // has already authenticated that peer.
     if (message.peer === neighbour) return true
 
     return ownFeed.identity.verify(message.peer, Head.encode(message), message.signature)
@@ -107,13 +119,14 @@ export class Receiver {
   *#apply(member: OtherMember, message: Message, delivery: Delivery): Work {
     const { from, via } = delivery
     const { memberlist, replica, entryLimit, events } = this.deps
-    // Its successor can have replaced the member while the message waited.
+    // A newer incarnation of the server may have replaced this member while the message was queued.
     if (memberlist.find(member.peer) !== member) return
 
     if (via === 'sync' && from !== member.peer) {
       const { feed } = member
       feed.newestRelayedHeartbeat = Math.max(feed.newestRelayedHeartbeat, message.heartbeat)
-      // What others have beyond the news of the author can be from before its return to a snapshot.
+      // Ignore a relayed copy if this node is up to date with the connected author. Any extra
+      // updates in it may date from before the author was restored from a snapshot.
       if (isLiveNeighbour(member) && feed.isActive && feed.isComplete) return
       feed.entryCount = message.entries
     }
@@ -127,8 +140,9 @@ export class Receiver {
     if (result === 'malformed') this.#drop('undecodable', delivery)
     if (member.feed.isComplete || this.#inbox.hasMore(member)) return
 
-    // After a sync only the author is sure to have more. Without a connection with it, its next
-    // heartbeat leads to another sync.
+    // Updates are still missing, so request a sync. If a sync has just left the gap, only the
+    // author is sure to have more. Without a connection to the author, its next heartbeat triggers
+    // another attempt.
     if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' })
     else if (member.isConnected) {
       events.emit({ type: 'sync-wanted', peer: member.peer, trigger: 'gap' })

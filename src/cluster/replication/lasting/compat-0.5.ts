@@ -1,14 +1,15 @@
 /**
- * Release 0.5 writes a time to live without an expiry time, and drops that time from the values
- * that it passes on. These functions give such a value one.
+ * Estimates the expiry time of lasting values that lack one. Release 0.5 writes only a time to live
+ * (TTL), and strips the expiry time from the values that it relays.
  */
 import type { Ttl, WrittenEntry } from '../../../model/crdt/version.ts'
 import type { PersistedExpiry, PersistedVersion } from '../../storage/node-store.ts'
 import { clockJitterMs } from './expiry-clock.ts'
 
 /**
- * The time of the write and its time to live give the same result on all nodes. But that time can
- * be far from the moment of the write, and then the estimate is better.
+ * Returns a value's expiry time, deriving it if the author did not provide one. Write time plus TTL
+ * is preferred, because all nodes compute the same result from it. But an entry's timestamp can be
+ * far from the real moment of the write, and in that case `estimateMs` is used.
  */
 export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number {
   if (ttl.expiresAt !== undefined) return ttl.expiresAt
@@ -17,17 +18,26 @@ export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number 
   return Math.abs(derivedMs - estimateMs) <= clockJitterMs ? derivedMs : estimateMs
 }
 
-/** The estimate for an entry of a feed. Its author withdraws it when it expires, so it has not. */
+/**
+ * Estimates the expiry time of an entry that was found in a feed. The result is always in the
+ * future, because the author would have withdrawn an entry that had expired.
+ */
 export function estimateFeedExpiry(ttl: Ttl, time: number, wallMs: number): number {
   const derivedMs = time + ttl.ms
   return derivedMs > wallMs ? Math.min(derivedMs, wallMs + ttl.ms) : wallMs + ttl.ms
 }
 
-/** On disk, the time 0 stands for a value that has expired for certain. */
+/**
+ * Whether release 0.5 stored this value as definitely expired, which it marks with an expiry time
+ * of 0.
+ */
 export const hadExpired = ({ entry, localExpiresAt }: PersistedVersion): boolean =>
   localExpiresAt === 0 && entry.metadata?.ttl?.expiresAt === undefined
 
-/** The time 1 stands for a value that a wall clock had hidden, which may have been wrong. */
+/**
+ * Estimates the expiry time of a value loaded from disk. A stored time of 1 marks a value that was
+ * hidden according to a wall clock. That clock may have been wrong, so the time is derived again.
+ */
 export function estimatePersistedExpiry(
   ttl: Ttl,
   { entry, localExpiresAt }: PersistedVersion,
@@ -35,7 +45,10 @@ export function estimatePersistedExpiry(
   return localExpiresAt === 1 ? entry.time + ttl.ms : localExpiresAt
 }
 
-/** An own entry on disk has its expiry time beside it. */
+/**
+ * Returns one of this node's persisted entries with the expiry time added to its metadata. Release
+ * 0.5 stored that time only next to the entry.
+ */
 export function withExpiryTime(
   entry: WrittenEntry,
   expiry: PersistedExpiry | undefined,

@@ -1,15 +1,18 @@
-/** Gives each lasting write of this node a dot that no other write has. */
+/**
+ * Issues a dot for each lasting write of this node. A dot is a writer ID and a serial number, and
+ * identifies the write uniquely within its channel.
+ */
 import { hash } from 'node:crypto'
 import { entityDigitsOf, type Dot } from '../../../model/crdt/version.ts'
 import type { OwnFeed } from '../../feed/own-feed.ts'
 
-/** A writer of this run, with what it is derived from. */
+/** A writer ID used by this incarnation, with the feed properties from which it was derived. */
 interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfterHeartbeat'> {
   readonly id: string
 }
 
 export class DotGenerator {
-  /** The last serial number in each channel. */
+  /** The last serial number issued in each channel. */
   readonly #lastSerials = new Map<string, number>()
   readonly #writers: Writer[] = []
 
@@ -25,27 +28,37 @@ export class DotGenerator {
     return { writer: this.#currentWriterId(), serial }
   }
 
-  /** Deletions are retired by their time, so they need no serial numbers. */
+  /**
+   * Returns the dot for a tombstone. Its serial number is always 0, because tombstones are
+   * superseded by timestamp rather than by dot.
+   */
   tombstoneDot(): Dot {
     return { writer: this.#currentWriterId(), serial: 0 }
   }
 
-  /** Whether any run of this server was this writer. */
+  /** Whether a writer ID belongs to any incarnation of this server, including the current one. */
   isThisServer(writer: string): boolean {
     return writer.startsWith(this.#serverId())
   }
 
-  /** Whether an earlier run of this server was this writer. */
+  /** Whether a writer ID belongs to an earlier incarnation of this server. */
   isEarlierIncarnation(writer: string): boolean {
     return this.isThisServer(writer) && this.#writers.every(({ id }) => id !== writer)
   }
 
-  /** This ID is the same in each run of a server, and differs between the servers of a pair. */
+  /**
+   * Returns the prefix of all writer IDs of this server. It is stable across restarts, and includes
+   * a hash of the name because the two servers of a standby pair share an entity ID.
+   */
   #serverId(): string {
     return entityDigitsOf(this.ownFeed.entity) + hash('sha1', this.name, 'base64url').slice(0, 3)
   }
 
-  /** A restored disk gets a new writer, and so does a machine that notices its rollback. */
+  /**
+   * Returns the writer ID for new writes. The ID changes with each incarnation, and when this node
+   * notices that its machine was rolled back to a snapshot. So neither a restored disk nor a
+   * noticed rollback reuses a dot.
+   */
   #currentWriterId(): string {
     const { peer, entity, continuedAfterHeartbeat } = this.ownFeed
     const existing = this.#writers.find(

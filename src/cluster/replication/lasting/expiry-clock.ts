@@ -1,23 +1,34 @@
 /**
- * The clocks by which lasting values expire. The author of a value fixes one expiry time. Where
- * clocks differ, it takes that time from the latest one that it knows, and readers judge it by the
- * earliest. So no wrong clock hides a value early while a right one is in reach.
+ * Decides when lasting values expire, even if the servers' wall clocks disagree.
  *
- * The ceiling keeps a value from staying too long meanwhile. It is on the monotonic clock, and
- * never before the true end.
+ * The author of a value fixes its expiry time, using the clock that is furthest ahead among itself
+ * and its neighbours. Readers compare that time with the clock that is furthest behind. A wrong
+ * clock therefore never hides a value early, as long as a node with a correct clock is connected.
+ *
+ * To keep a wrong clock from extending a value's life indefinitely, each value also has an upper
+ * bound on the monotonic clock. That bound is never earlier than the true expiry.
  */
 import type { Expiry } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
 import { isSynced } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 
-/** Clocks that differ by less are equal, since each measurement of them gives another result. */
+/**
+ * Wall clocks that differ by less than this are treated as equal, because each measurement of the
+ * offset gives a slightly different result.
+ */
 export const clockJitterMs = 2000
 
-/** A wall clock has been set if it has moved by more against the monotonic one. */
+/**
+ * A wall clock is considered to have been adjusted when it moves by more than this relative to the
+ * monotonic clock.
+ */
 const clockStepThresholdMs = 50
 
-/** Each clock is given as its base: what it showed when the monotonic clock showed 0. */
+/**
+ * This node's wall clock, and the slowest and fastest wall clocks among it and its neighbours. Each
+ * is expressed as its base: the time that it showed when this node's monotonic clock was 0.
+ */
 interface ClockBases {
   readonly local: number
   readonly earliest: number
@@ -35,7 +46,8 @@ export class ExpiryClock {
   }
 
   /**
-   * Reads all clocks again. Returns whether one has been set, so that values end at other times.
+   * Reads all clocks again. Returns true if one of them was adjusted, in which case the caller must
+   * re-evaluate its expiring values.
    */
   update(): boolean {
     const bases = this.#measureBases()
@@ -47,18 +59,23 @@ export class ExpiryClock {
     return true
   }
 
-  /** The expiry time of a value that is set now. */
+  /**
+   * Returns the expiry time for a value written now, according to the clock that is furthest ahead.
+   */
   expiresAtFor(ttlMs: number): number {
     const { local, latest } = this.#bases
     return Math.round(this.clock.wallMs() + (latest - local) + ttlMs)
   }
 
-  /** From when on a value is hidden, on the monotonic clock. */
+  /** Returns the time on the monotonic clock from which a value is hidden as expired. */
   hiddenAt({ expiresAt, upperBoundAt }: Expiry): number {
     return Math.min(upperBoundAt, expiresAt - this.#bases.earliest)
   }
 
-  /** When a value is hidden, by this node's wall clock: the author's time, if clocks agree. */
+  /**
+   * Returns the time on this node's wall clock at which a value will be hidden. If all clocks
+   * agree, this is exactly the expiry time that the author wrote.
+   */
   wallMsOf({ expiresAt, upperBoundAt }: Expiry): number {
     const { local, earliest } = this.#bases
     const localExpiresAt = expiresAt + (local - earliest)
@@ -74,7 +91,8 @@ export class ExpiryClock {
     const local = this.clock.wallMs() - this.clock.now()
     const skewedBases = this.memberlist
       .neighbours()
-      // An earlier clock shows hidden values again, so the tombstones of its node must come first.
+      // A slow clock makes hidden values visible again. Use such a neighbour's clock only after a
+      // sync has delivered its tombstones, so that deleted values do not reappear.
       .filter((member) => isSynced(member) || (member.sync.wallClockBaseMs ?? local) > local)
       .flatMap(({ sync }) => sync.wallClockBaseMs ?? [])
       .filter((base) => Math.abs(base - local) > clockJitterMs)

@@ -1,9 +1,10 @@
 /**
- * The lasting values of a node, in all channels that it hears of. They outlive their server,
- * because every node merges them into its registers.
+ * Manages lasting values, which outlive the server that wrote them because every node merges them
+ * into last-writer-wins registers. This covers all channels that the node learns about, including
+ * those that it only relays.
  *
- * Each change of a register goes through `#commit`, which stores it, shows it and sets its timer.
- * So a caller only merges.
+ * Callers only merge versions. Every resulting change goes through `#commit`, which persists it,
+ * updates the cluster state and sets the expiry timer.
  */
 import { isLasting, isPersistent } from '../../../model/channel.ts'
 import type { ClusterState } from '../../../model/cluster-state.ts'
@@ -38,14 +39,17 @@ import {
 } from './compat-0.5.ts'
 import { ExpiryClock } from './expiry-clock.ts'
 
-/** A channel remembers this many deleted and expired keys, and forgets the older ones. */
+/** How many tombstones (deleted or expired keys) a channel keeps. Older ones are forgotten. */
 export const defaultMaxTombstones = 10_000
 
-/** Each node has at most 16 channels, and they need not be the same. */
+/**
+ * The most channels for which a node keeps registers. One node opens at most 16 channels, but also
+ * relays those of other nodes, which may be different ones.
+ */
 const maxChannels = 256
 
 export interface LastingValuesDependencies {
-  /** The cluster state of each channel of this node. */
+  /** The cluster state of each channel that this node has opened. */
   readonly states: ReadonlyMap<string, ClusterState>
   readonly memberlist: Memberlist
   readonly store: Pick<
@@ -60,7 +64,7 @@ export class LastingValues {
   readonly expiryClock: ExpiryClock
   /** The registers of each channel, including those that this node only relays. */
   readonly #registers = new Map<string, Registers>()
-  /** The timer of each key whose value expires. */
+  /** The expiry timer of each key whose value has a time to live. */
   readonly #expiryTimers = new Map<string, ChannelKey & { readonly cancel: Cancel }>()
   #isStopped = false
 
@@ -71,24 +75,32 @@ export class LastingValues {
 
   // Reads
 
-  /** By channel. Callers only read them. */
+  /** The registers of each channel, by channel name. Callers must not modify them. */
   get registers(): ReadonlyMap<string, Registers> {
     return this.#registers
   }
 
-  /** Whether the entries of a key can be lasting. Of a channel that this node lacks, all can. */
+  /**
+   * Whether a key may be lasting. For a channel that this node has not opened, it lacks the
+   * definition and must assume that any key is.
+   */
   canBeLasting({ channel, key }: ChannelKey): boolean {
     const state = this.deps.states.get(channel)
     return state === undefined || isLasting(state.channel, key)
   }
 
-  /** The version that decides a lasting key of a channel of this node. It can have expired. */
+  /**
+   * Returns the winning version of a lasting key, which may be a tombstone or an expired value.
+   * Invalid values are skipped, and the channel's reducer breaks ties. Returns undefined for a
+   * channel that this node has not opened.
+   */
   winnerOf(channel: string, key: string): Version | undefined {
     const state = this.deps.states.get(channel)
     if (state === undefined || !isLasting(state.channel, key)) return undefined
 
     const versions = this.#versionsOf({ channel, key })
-    // A bulk deletion asks several times for each key, which then has a tombstone or nothing.
+    // Fast path for a key with a tombstone or no version, which a bulk deletion looks up several
+    // times.
     if (versions.length <= 1 && versions[0]?.kind !== 'value') return versions[0]
 
     const values = versions
@@ -98,7 +110,7 @@ export class LastingValues {
     return values[0] ?? versions.find(({ kind }) => kind === 'deletion')
   }
 
-  /** The winner, if it is a value that has not expired. */
+  /** Returns the winning version of a lasting key, if it is a value that has not expired. */
   valueOf(channel: string, key: string): ValueVersion | undefined {
     const winner = this.winnerOf(channel, key)
     if (winner?.kind !== 'value') return undefined
@@ -109,26 +121,29 @@ export class LastingValues {
     return isHidden ? undefined : winner
   }
 
-  /** A new write of a key must be later than this. */
+  /**
+   * Returns the timestamp that a new write of the key must exceed. It covers the key's current
+   * versions, and tombstones that may have been forgotten.
+   */
   newestTime(key: ChannelKey): number {
     const horizon = this.#registers.get(key.channel)?.tombstoneHorizon ?? 0
     return Math.max(this.#versionsOf(key)[0]?.time ?? 0, horizon)
   }
 
-  /** Whether the own entry of a key is among its newest versions. */
+  /** Whether this node's entry for a key is still among the key's newest versions. */
   isOwnEntryNewest(key: ChannelKey, entry = this.#ownFeed.get(key.channel, key.key)): boolean {
     return this.#versionsOf(key).some((version) => matchesEntry(version, entry))
   }
 
   // Start and stop
 
-  /** Reads the disk. */
+  /** Loads the persisted versions and superseded dot ranges into the registers. */
   restore(): void {
     const { states, store } = this.deps
     for (const [channel, registers] of this.#registers) {
       if (!states.has(channel)) continue
       for (const range of store.claimDotRanges(channel)) Array.from(registers.supersedeRange(range))
-      // The disk has these ranges already.
+      // Discard the recorded changes, because these ranges are already on disk.
       registers.drainRangeMerges()
 
       for (const [key, persisted] of store.claimVersions(channel)) {
@@ -150,32 +165,39 @@ export class LastingValues {
 
   // Merges
 
-  /** Begins to relay a channel. Returns undefined for a malformed name, or one too many. */
+  /**
+   * Returns the registers of a channel, and creates them if necessary so that this node relays the
+   * channel. Returns undefined if the name is invalid, or if there are too many channels.
+   */
   openChannel(channel: string): Registers | undefined {
     const isNew = !this.#registers.has(channel) && nameErrorMessage(channel, 64) === undefined
     if (isNew && this.#registers.size < maxChannels) this.#registers.set(channel, new Registers())
     return this.#registers.get(channel)
   }
 
-  /** Returns whether the version has changed its key. */
+  /** Merges a version into the register of its key. Returns whether the register changed. */
   merge(key: ChannelKey, version: Version): boolean {
     const hasChanged = this.#addVersion(key, version)
     if (hasChanged) this.#commit(key, version.entity)
     return hasChanged
   }
 
-  /** Merges the entry that the feed of another node has of a key. */
+  /** Merges a key's entry from another node's feed into the registers. */
   mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
-    // In a channel that this node lacks, only the stamp shows that a key is lasting.
+    // Without the channel's definition, only the write metadata shows that a key is lasting.
     if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
-    // Gossip brings an entry when it is written, and a sync at any time before it expires.
+    // Gossip delivers an entry right after it was written, but a sync may deliver it at any age. In
+    // that case, now plus the time to live is only a loose upper bound for its expiry.
     this.merge(key, this.#createVersion(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
   }
 
-  /** Call it when the own feed has a new entry of a key, or has withdrawn it. */
+  /**
+   * Merges this node's entry for a key into the registers. Call it whenever the local feed sets or
+   * withdraws a lasting entry.
+   */
   mergeOwnEntry(key: ChannelKey, expiryOptions: { readonly isLoose: boolean }): void {
     const ownFeed = this.#ownFeed
     const entry = ownFeed.get(key.channel, key.key)
@@ -185,7 +207,10 @@ export class LastingValues {
     this.#commit(key, ownFeed.entity, entry)
   }
 
-  /** Yields for each key that loses a version. */
+  /**
+   * Marks a range of dots as superseded, and removes the versions that have those dots. Yields
+   * after each affected key, and returns whether there was any.
+   */
   *supersedeRange(channel: string, range: DotRange): Generator<void, boolean> {
     const registers = this.#isStopped ? undefined : this.openChannel(channel)
     let hasChanged = false
@@ -201,14 +226,20 @@ export class LastingValues {
 
   // Maintenance
 
-  /** Call it when a clock can have been set. */
+  /**
+   * Re-evaluates all expiring values if a wall clock was adjusted. Call it whenever that may have
+   * happened.
+   */
   checkClocks(): void {
     if (this.expiryClock.update()) {
       this.deps.events.run(this.#updateClusterStates([...this.#expiryTimers.values()]))
     }
   }
 
-  /** Forgets the oldest deletions above the limit. Call it now and then. */
+  /**
+   * Forgets the oldest tombstones of each channel that has more than the limit. Call it
+   * periodically.
+   */
   *pruneTombstones(maxTombstones: number = defaultMaxTombstones): Work {
     for (const [channel, registers] of this.#registers) {
       const excessRange = registers.excessTombstoneRange(maxTombstones)
@@ -240,7 +271,10 @@ export class LastingValues {
     })
   }
 
-  /** Only the wall clock tells how long this node was off, so the ceiling begins anew. */
+  /**
+   * Rebuilds a version that was loaded from disk. Only the wall clock could tell how long this node
+   * was down, so the monotonic upper bound on the expiry restarts with the full time to live.
+   */
   #restoreVersion(key: string, persisted: PersistedVersion): Version {
     const { entity, entry } = persisted
     const expiryOf = (ttl: Ttl): Expiry => {
@@ -260,13 +294,17 @@ export class LastingValues {
     if (this.#isStopped || nameErrorMessage(key) !== undefined) return false
 
     const hasChanged = this.openChannel(channel)?.add(key, version) ?? false
-    // Also a version that changes nothing can have been retired.
+    // Even a version that loses changes the causal context, because its dot is now superseded.
     this.#persistRanges(channel)
     return hasChanged
   }
 
   // Effects
 
+  /**
+   * Applies the effects of a change to a key's register: on disk, in the cluster state, and on its
+   * expiry timer.
+   */
   #commit(key: ChannelKey, by: EntityId, ownEntry = this.#ownFeed.get(key.channel, key.key)): void {
     if (this.#isStopped) return
     this.#supersedeLosingOwnEntry(key, ownEntry)
@@ -275,8 +313,12 @@ export class LastingValues {
   }
 
   /**
-   * The registers do not retire a version without a stamp that loses against another such. But an
-   * own entry stays in the feed, from where it would return once the key is deleted and forgotten.
+   * Supersedes this node's entry if it has no write metadata (it dates from release 0.4 or earlier)
+   * and has lost to a newer version.
+   *
+   * The registers skip this step when the winner has no metadata either. But the losing entry stays
+   * in this node's feed, and would come back once the key has been deleted and its tombstone
+   * forgotten.
    */
   #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
     if (entry === undefined || entry.metadata !== undefined || entry.value === null) return
@@ -288,7 +330,10 @@ export class LastingValues {
     )
   }
 
-  /** Writes the versions of a key, unless the own entry is the only one: that is there already. */
+  /**
+   * Persists the versions of a key. If the only version is this node's entry, no copy is stored,
+   * because `LocalWriter` has already persisted that entry.
+   */
   #persistVersions({ channel, key }: ChannelKey, ownEntry: WrittenEntry | undefined): void {
     const { states, store } = this.deps
     const state = states.get(channel)
@@ -336,8 +381,12 @@ export class LastingValues {
   }
 
   /**
-   * The timer of a key hides its value, and later replaces it by a tombstone. Of tied values only
-   * the winner expires. A node that lacks the channel cannot choose it, and waits for the tombstone.
+   * Sets the expiry timer of a key. Expiry has two stages: the value is hidden at its expiry time,
+   * and is replaced by a tombstone at its upper bound, when it has expired whatever the wall clocks
+   * say.
+   *
+   * Among tied values, only the winner expires. A node that has not opened the channel cannot pick
+   * the winner, and waits for another node's tombstone.
    */
   #setExpiryTimer(key: ChannelKey): void {
     const { clock } = this.deps

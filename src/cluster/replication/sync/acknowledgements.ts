@@ -1,11 +1,14 @@
 /**
- * Which lasting writes of this run the neighbours have. Gossip has no acknowledgements, but each
- * sync tells how much of the own feed the other side has.
+ * Tracks which lasting writes of this incarnation have reached other nodes. Gossip has no
+ * acknowledgements, but each sync response reports how much of this node's feed the responder has.
  */
 import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Member } from '../../membership/member.ts'
 
-/** A copy of the own feed with this length contains this many lasting writes. */
+/**
+ * A point in this node's feed: a copy with `length` updates contains at least `writeCount` lasting
+ * writes.
+ */
 export interface FeedPosition {
   readonly length: number
   readonly writeCount: number
@@ -13,28 +16,33 @@ export interface FeedPosition {
 
 export class Acknowledgements {
   /**
-   * How many writes each member has confirmed.
+   * How many lasting writes each member has acknowledged.
    *
-   * Invariant: no count exceeds `#confirmedMax`, or a stop would warn of writes that have arrived.
+   * Invariant: no count exceeds `#maxAcknowledged`. Otherwise a stop would warn about writes that
+   * have in fact arrived.
    */
   readonly #acknowledgedCounts = new WeakMap<Member, number>()
   /** The number of lasting writes since this node started. */
   #writeCount = 0
   /**
-   * The most writes that any member has confirmed. That member can be gone by now.
+   * The highest number of writes that any member has acknowledged, even one that is gone by now.
    *
-   * Invariant: it does not exceed `#writeCount`, or the next write would count as confirmed.
+   * Invariant: `#maxAcknowledged` does not exceed `#writeCount`. Otherwise the next write would be
+   * treated as already acknowledged.
    */
   #maxAcknowledged = 0
 
   constructor(private readonly ownFeed: OwnFeed) {}
 
-  /** How many writes no other node is known to have. */
+  /** The number of lasting writes that no other node has acknowledged. */
   get unacknowledgedCount(): number {
     return this.#writeCount - this.#maxAcknowledged
   }
 
-  /** The present end of the own feed. It proves nothing while changes wait for their commit. */
+  /**
+   * The current end of this node's feed. While changes are uncommitted, it is unknown which writes
+   * the feed contains, so `writeCount` is 0.
+   */
   get position(): FeedPosition {
     return {
       length: this.ownFeed.length,
@@ -50,7 +58,10 @@ export class Acknowledgements {
     this.#writeCount += 1
   }
 
-  /** A member has told the length of its copy. `mark` is from the beginning of that sync. */
+  /**
+   * Records the length of a member's copy of this node's feed, from a sync response. `position`
+   * must have been read before the request was sent.
+   */
   onFeedLength(member: Member, length: number, position: FeedPosition): void {
     if (length < position.length) return
 
@@ -59,7 +70,7 @@ export class Acknowledgements {
     this.#maxAcknowledged = Math.max(this.#maxAcknowledged, count)
   }
 
-  /** Describes each invariant of the fields that does not hold. Only tests call it. */
+  /** Describes each violated invariant. Only tests call this. */
   *invariantViolations(members: readonly Member[]): Generator<string> {
     const max = this.#maxAcknowledged
     if (max > this.#writeCount) yield `${max} of ${this.#writeCount} writes are confirmed`

@@ -1,9 +1,9 @@
 /**
- * Decides whether a neighbour has all lasting values that this node had at a given moment.
+ * Determines whether a neighbour has all the lasting values that this node had at a given moment.
  *
- * While other nodes write, the Merkle trees of two nodes are seldom equal at the same time. But
- * registers only move forward. So a neighbour has the earlier values of a group once it reports any
- * checksum that the group has had on this node since that moment.
+ * While other nodes keep writing, the Merkle trees of two nodes are rarely equal at the same time.
+ * But registers only move forward. So a neighbour is up to date for one group of the tree as soon
+ * as it reports any checksum that this group has had locally since that moment.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
@@ -12,16 +12,19 @@ import type { LastingValues } from '../lasting/lasting-values.ts'
 interface GroupHistory {
   readonly channel: string
   readonly index: number
-  /** The checksums that the group has had on this node. */
+  /** Every checksum that this Merkle tree group has been seen to have locally. */
   readonly checksums: Set<number>
 }
 
 export class ChecksumHistory {
   readonly #groups: readonly GroupHistory[]
-  /** The groups for which a neighbour has not reported a matching checksum yet. */
+  /**
+   * For each neighbour, the Merkle tree groups for which it has not yet reported a matching
+   * checksum.
+   */
   readonly #unmatchedGroups = new Map<Member, readonly GroupHistory[]>()
 
-  /** The history starts now. */
+  /** Starts the history with the current checksums of the registers. */
   constructor(private readonly registers: LastingValues['registers']) {
     this.#groups = [...registers].flatMap(([channel, { merkleTree }]) =>
       Array.from(merkleTree.groupChecksums, (checksum, index) => ({
@@ -32,7 +35,10 @@ export class ChecksumHistory {
     )
   }
 
-  /** Records the current checksums. Missing one can delay a match, but never causes a false one. */
+  /**
+   * Adds the current checksums to the history. A checksum that is missed between two samples can
+   * delay a match, but never causes a false one.
+   */
   sample(): void {
     for (const { channel, index, checksums } of this.#groups) {
       const checksum = this.registers.get(channel)?.merkleTree.groupChecksums[index]
@@ -40,9 +46,13 @@ export class ChecksumHistory {
     }
   }
 
-  /** Records the response to a sync that began after the start of the history. */
+  /**
+   * Compares a neighbour's sync response with the history. The sync must have started after this
+   * object was created.
+   */
   recordResponse(member: Member, { differs, groups }: SyncResponse): void {
-    // Releases up to 0.4 only say whether anything differs.
+    // Releases up to 0.4 only report that something differs, without the group checksums to
+    // compare.
     if (differs === true && (groups ?? []).length === 0) return
     this.sample()
 

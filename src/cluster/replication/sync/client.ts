@@ -1,6 +1,7 @@
 /**
- * The asking side of a sync. It sends its version vector and the checksums of its lasting values to
- * a neighbour. The response has all that is missing, and evidence that the authors are alive.
+ * The requesting side of a sync (anti-entropy). It sends this node's version vector and the
+ * checksums of its lasting values to a neighbour. The response contains whatever this node lacks,
+ * and evidence that the authors of the feeds are alive.
  */
 import { LampfieldError, messageOf } from '../../../model/error.ts'
 import type { Clock } from '../../environment.ts'
@@ -25,21 +26,21 @@ import type { LastingExchange, MergedChange } from './lasting-exchange.ts'
 import type { Acknowledgements } from './acknowledgements.ts'
 import type { StateQuery } from './state-query.ts'
 
-/** A failure has been logged and counted. */
+/** The outcome of a sync. A failure has already been logged and counted in the statistics. */
 export type SyncResult =
   | { readonly kind: 'completed'; readonly header: SyncResponse }
   | { readonly kind: 'failed'; readonly reason: string }
 
-/** A sync that is under way. */
+/** A sync that this node has started and that is still running. */
 interface OutgoingSync {
   readonly peer: string
   readonly trigger: SyncTrigger
   readonly startedAt: number
-  /** The size of its responses so far. */
+  /** The number of response bytes received so far. */
   bytes: number
 }
 
-/** What differs from a plain request of this node. */
+/** The fields in which a particular request differs from the default one. */
 type RequestOverrides = Pick<SyncRequest, 'lasting' | 'buckets' | 'inquiry'>
 
 export interface SyncClientDependencies {
@@ -63,12 +64,15 @@ export class SyncClient {
 
   constructor(private readonly deps: SyncClientDependencies) {}
 
-  /** When the first response had arrived whole. */
+  /** When this node completed its first sync, on the monotonic clock. */
   get firstSyncAt(): number | undefined {
     return this.#firstSyncAt
   }
 
-  /** Whether a sync was completed with a member that had joined, or only with starting ones. */
+  /**
+   * The best source that this node has completed a sync with: a member that had `joined` the
+   * cluster, only members that were still `starting`, or `none`.
+   */
   get syncedWith(): 'joined' | 'starting' | 'none' {
     if (this.#firstSyncAt === undefined) return 'none'
     const hasSyncedWithJoined = this.deps.memberlist
@@ -77,12 +81,18 @@ export class SyncClient {
     return hasSyncedWithJoined ? 'joined' : 'starting'
   }
 
-  /** Fetches all that a peer has and this node lacks, unless `Descent` postpones it. It never rejects. */
+  /**
+   * Fetches everything that a peer has and this node lacks, except for lasting values whose
+   * comparison `MerkleDiffPolicy` postpones. Never rejects.
+   */
   sync(peer: string, trigger: SyncTrigger, stateQuery: StateQuery = []): Promise<SyncResult> {
     return this.#runSync(peer, trigger, (sync) => this.#fetchAll(sync, stateQuery))
   }
 
-  /** Fetches only the feeds of a peer, to learn how much of the own one it has. */
+  /**
+   * Syncs with a peer without a Merkle diff of the lasting values. Callers use this to learn how
+   * much of this node's feed the peer has.
+   */
   syncFeeds(peer: string, trigger: SyncTrigger): Promise<SyncResult> {
     return this.#runSync(peer, trigger, (sync) => this.#performRequest(sync, { lasting: [] }))
   }
@@ -123,7 +133,8 @@ export class SyncClient {
   async #fetchAll(sync: OutgoingSync, stateQuery: StateQuery): Promise<SyncResponse> {
     const { memberlist, receiver, lastingExchange, diffPolicy, clock } = this.deps
     const header = await this.#performRequest(sync, { inquiry: stateQuery })
-    // Most lasting values are in the feeds that have just arrived.
+    // Apply the feeds that have just arrived before comparing checksums, because they usually
+    // contain most of the missing lasting values.
     if (header.differs === true) await receiver.whenApplied()
 
     const responder = memberlist.find(sync.peer)
@@ -152,7 +163,10 @@ export class SyncClient {
     diffPolicy.onSynced(member)
   }
 
-  /** Yields the parts of a response. Whatever the network fails with becomes `peer-unreachable`. */
+  /**
+   * Sends a request, and yields the parts of the response. Network errors are rethrown as
+   * `peer-unreachable`.
+   */
   async *#send(sync: OutgoingSync, request: Uint8Array): AsyncGenerator<Uint8Array> {
     try {
       for await (const part of this.deps.network.request(sync.peer, request)) {
@@ -166,7 +180,10 @@ export class SyncClient {
     }
   }
 
-  /** One request. Its response is a header, then lasting values, and then the messages of feeds. */
+  /**
+   * Sends one request and processes its response: a header, then lasting values, and then feed
+   * messages. Returns the header.
+   */
   async #performRequest(sync: OutgoingSync, overrides: RequestOverrides): Promise<SyncResponse> {
     const { memberlist, lastingExchange, acks, clock, events } = this.deps
     const { peer, trigger } = sync
@@ -214,7 +231,7 @@ export class SyncClient {
     const ownFeed = memberlist.self.feed
     const others = memberlist.others()
 
-    // An ignored feed is not wanted, so this node claims to have all of it.
+    // Claim to have all of an ignored feed, so that the responder does not send it.
     const copies = others.map(({ peer, feed }) => ({
       peer,
       length: feed.isIgnored ? feed.announced.length : feed.length,
@@ -223,8 +240,8 @@ export class SyncClient {
       heartbeat: gossip.signHead(),
       versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...copies],
       lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
-      // At the first sync the pings have not decided yet, and a link can have little bandwidth.
-      // A periodic response repeats the updates that wait in the queue of a link, also a near one.
+      // Compress for a far (WAN) neighbour, whose link may be slow. Compress periodic syncs even on
+      // a LAN, because their responses repeat the updates that are still queued on the link.
       deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
@@ -251,8 +268,10 @@ export class SyncClient {
   }
 
   /**
-   * In a busy cluster the lasting values differ in every sync. More than the writes in flight come
-   * only from the first node that has joined, and together with the feed of a new server.
+   * Whether a response suggests that this node lacks lasting values that it must fetch before it
+   * has joined. Differing checksums alone do not show that, because writes in flight cause them in
+   * every sync of a busy cluster. Real gaps are expected only in the first sync with a joined node,
+   * or together with the feed of a server that is new to this node.
    */
   #indicatesMissingValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
     const { memberlist } = this.deps
@@ -270,7 +289,8 @@ export class SyncClient {
     sync.roundTripMs = Math.round(100 * roundTripMs) / 100
     if (wallMs === undefined) return
 
-    // A queue can have delayed the request or the response alone.
+    // The measurement assumes equal delays in both directions, but a queue may have delayed only
+    // one. So tolerate an error of half the round trip.
     const toleranceMs = clockJitterMs + roundTripMs / 2
     const measuredBaseMs = wallMs + roundTripMs / 2 - clock.now()
     const ownBaseMs = clock.wallMs() - clock.now()
@@ -283,8 +303,9 @@ export class SyncClient {
   }
 
   /**
-   * Others know more of the own feed than this node if its machine was restored from a snapshot.
-   * They would ignore it.
+   * Detects that this machine was restored from a snapshot, which shows when the responder knows a
+   * later state of this node's feed than this node does. The feed then skips past that state,
+   * because other nodes would ignore its messages as outdated.
    */
   #recoverFromRollback(header: SyncResponse): void {
     const ownFeed = this.deps.memberlist.self.feed
@@ -297,7 +318,8 @@ export class SyncClient {
   }
 
   /**
-   * A long feed comes in parts, and only the whole has a hash. `collected` has the earlier ones.
+   * Handles one part of a feed in a response. The hash covers only the complete feed, so the
+   * updates accumulate in `collected` until the last part arrives.
    */
   #handleFeedPart(
     data: Uint8Array,
@@ -310,12 +332,16 @@ export class SyncClient {
 
     const updates = collected.splice(0)
     const message = { ...part, first: part.length - updates.length, updates }
-    // The age is reckoned from the request, so evidence never becomes younger on its way.
+    // Subtract the age from the time of the request, not of the response, so that network delay
+    // never makes evidence look more recent than it is.
     const date = ageMs === undefined ? undefined : requestedAt - ageMs
     this.deps.receiver.receive(message, { from: peer, via: 'sync', date })
   }
 
-  /** Whether a live member has written a version in its present run, so that gossip spreads it. */
+  /**
+   * Whether a merged version was written by the current incarnation of a live member. Gossip
+   * delivers such a version to the other nodes anyway.
+   */
   #isInLiveFeed(change: MergedChange): boolean {
     if (change.kind === 'range') return false
 
@@ -326,7 +352,10 @@ export class SyncClient {
     })
   }
 
-  /** Other neighbours may lack the same lasting values. The request makes them ask back. */
+  /**
+   * Syncs with all other neighbours after receiving lasting values that gossip will not spread. A
+   * neighbour that lacks them sees the difference in the request, and syncs back to fetch them.
+   */
   #syncOtherNeighbours(source: string): void {
     const { memberlist, events } = this.deps
     for (const { peer } of memberlist.neighbours()) {
@@ -337,15 +366,18 @@ export class SyncClient {
   }
 }
 
-/** How many updates of a peer's feed the responding node has. */
+/** Returns how many updates of a peer's feed the responder has. */
 export const feedLengthIn = ({ feeds }: SyncResponse, peer: string): number =>
   feeds.find((feed) => feed.peer === peer)?.length ?? 0
 
-/** Whether the responding node has all changes that this node has made so far. */
+/** Whether the responder has every change that this node has made so far. */
 export const hasCaughtUp = (header: SyncResponse, ownFeed: OwnFeed): boolean =>
   !ownFeed.hasChanges && feedLengthIn(header, ownFeed.peer) >= ownFeed.length
 
-/** Whether this node wants evidence of life of a member that it does not take for dead. */
+/**
+ * Whether a sync should ask for evidence that a member is alive, because the member is suspect, has
+ * never been heard from, or is relayed and late with its heartbeat.
+ */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {
   if (status === 'alive') {
     return !isConnected && now > health.lastSeenAt + health.heartbeatIntervalMs

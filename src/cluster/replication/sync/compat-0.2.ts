@@ -1,9 +1,18 @@
-/** A response of release 0.2 does not tell which heartbeat of the asking node it knows. */
+/**
+ * Compatibility with release 0.2, whose sync responses do not include the requester's last known
+ * heartbeat number.
+ */
 import type { SyncResponse } from '../../feed/messages.ts'
 
-/** More heartbeats than a node sends between a snapshot and the return to it. */
+/**
+ * A jump in the heartbeat number that exceeds anything a node could have sent between a snapshot
+ * and its restoration.
+ */
 const heartbeatSafetyMargin = 1e9
 
-/** The heartbeat after which a node that was restored from a snapshot must continue. */
+/**
+ * Returns the heartbeat number after which a node must continue when it was restored from a
+ * snapshot. If the responder does not report one, the result is a safe overestimate.
+ */
 export const knownHeartbeatOf = ({ heartbeat }: SyncResponse, ownHeartbeat: number): number =>
   heartbeat ?? ownHeartbeat + heartbeatSafetyMargin

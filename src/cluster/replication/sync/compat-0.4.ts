@@ -1,10 +1,10 @@
 /**
- * Releases 0.3 and 0.4 compare one digest for each channel. Where it differs, they send all values
- * that are in no live feed.
+ * Syncs lasting values with releases 0.3 and 0.4, which have no Merkle tree. They compare one
+ * digest per channel and, if it differs, send all values that are not in a live feed.
  *
- * This node computes the digest that such a node would have with the same values. That fails when
- * the two have forgotten other deletions. So all values are exchanged only once for each state of
- * the two sides, or the cluster would never come to rest.
+ * This node computes the digest that an old node would have for the same values. The digests can
+ * still differ permanently if the two nodes have forgotten different tombstones. To prevent endless
+ * transfers, the values are exchanged only once for each combination of the two nodes' states.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { latestReducer, newestOf } from '../../../model/reducer.ts'
@@ -22,16 +22,16 @@ import { splitIntoParts, type LastingResponse } from './lasting-exchange.ts'
 
 type Digests = NonNullable<SyncRequest['lasting']>
 
-/** These releases remember a deletion for this long. */
+/** How long releases 0.3 and 0.4 keep a tombstone. */
 const tombstoneRetentionMs = 86_400_000
 
-/** What has been exchanged with one such node in one channel. */
+/** What has been exchanged in one channel with a peer of release 0.3 or 0.4. */
 interface ExchangeRecord {
-  /** The digest in the last request of the peer. */
+  /** The channel digest from the peer's last request. */
   digest: number
-  /** The state of both sides when this node last asked for all values. */
+  /** The result of `exchangeStateOf` when this node last requested all values. */
   stateAtLastFetch?: string
-  /** The state of both sides when this node last sent all values. */
+  /** The result of `exchangeStateOf` when this node last sent all values. */
   stateAtLastSend?: string
 }
 
@@ -53,7 +53,11 @@ export class DigestExchange {
     this.#laterReleaseMembers.add(member)
   }
 
-  /** The digests for a request. Such a node sends nothing where it finds its own. */
+  /**
+   * Returns the channel digests for a sync request to a member that may run release 0.3 or 0.4. If
+   * nothing has changed since the last fetch, the member's own digest is echoed, so that it sends
+   * no values.
+   */
   digestsForRequest(member: Member): Digests {
     if (this.#laterReleaseMembers.has(member)) return []
 
@@ -113,7 +117,10 @@ export class DigestExchange {
     return isInFeed ? [] : [{ channel, key, entry: JSON.stringify({ entity, value, time }) }]
   }
 
-  /** Such a node leaves the deletions out when it has too many. */
+  /**
+   * Computes a channel's digest as releases 0.3 and 0.4 do. Those releases leave all tombstones out
+   * of the digest when they have too many.
+   */
   #digestOf(channel: string, registers: Registers): number {
     const retentionCutoffMs = this.deps.clock.wallMs() - tombstoneRetentionMs
     let valuesHash = 0
@@ -134,7 +141,10 @@ export class DigestExchange {
     return (includesTombstones ? valuesHash ^ tombstonesHash : valuesHash) >>> 0
   }
 
-  /** Such a node has one version of a key. */
+  /**
+   * Picks one of a key's tied versions, because releases 0.3 and 0.4 store only one version per
+   * key.
+   */
   #chooseVersion({ channel, key }: ChannelKey, versions: readonly Version[]): Version | undefined {
     if (versions.length <= 1) return versions[0]
 
@@ -146,7 +156,10 @@ export class DigestExchange {
   }
 }
 
-/** An exchange can have been cut off with its connection, so a new connection is a new state. */
+/**
+ * Identifies the combined state of this node and an old peer in one channel. A reconnection counts
+ * as a new state, because the disconnect may have interrupted an exchange.
+ */
 const exchangeStateOf = (
   { contact }: Member,
   { digest }: ExchangeRecord,

@@ -1,10 +1,15 @@
 /**
- * Back-pressure for bulk writes. A feed has one order, so a lamp waits behind all earlier changes
- * of its node. On a narrow link that can take long, unless the writer waits for the link.
+ * Back-pressure for bulk writes. A feed is delivered in order, so an urgent change, such as a
+ * ringing phone, queues behind all earlier changes of its node. On a slow link that can take a long
+ * time, unless the bulk writer waits for the link to catch up.
  *
- * - A far neighbour fetches large commits itself. A sync tells whether it has them.
- * - A near neighbour gets them by gossip. A ping waits in the same queue, and costs far less.
- * - A far member behind a relay cannot be asked, so it gets the time that a narrow link needs.
+ * How this node waits depends on the member:
+ *
+ * - A far (WAN) neighbour fetches large commits itself, so a sync shows whether it has them.
+ * - A near (LAN) neighbour receives them through gossip. A ping queues behind them, and is much
+ *   cheaper than a sync.
+ * - A far member behind a relay cannot be asked, so this node waits as long as a slow link would
+ *   need.
  */
 import { setMaxListeners } from 'node:events'
 import { sleep, settledOrAborted, type Clock } from '../../environment.ts'
@@ -15,17 +20,23 @@ import type { Network } from '../../network/network.ts'
 import type { Gossip } from '../gossip.ts'
 import { feedLengthIn, type SyncClient } from './client.ts'
 
-/** A neighbour that needs longer is not waited for during `excusedMs`. */
+/**
+ * The longest wait for a neighbour to catch up. A neighbour that exceeds it is skipped for
+ * `exemptionMs`, so that one slow link cannot stall a bulk write.
+ */
 const drainTimeoutMs = 3000
 const exemptionMs = 60_000
 
-/** The pause before a neighbour is looked at again. */
+/** The delay between two checks of whether a near (LAN) or far (WAN) neighbour has caught up. */
 const pollIntervalMs = { near: 2, far: 40 }
 
-/** Less than this since the last wait delays no lamp on a near link. */
+/**
+ * A backlog below both of these sizes causes no noticeable delay on a LAN, so `wait` returns
+ * immediately unless there are far members.
+ */
 const negligibleBacklog = { changes: 100, bytes: 16 * 1024 }
 
-/** Three quarters of 512 kbit/s. */
+/** The bandwidth assumed for a member behind a relay: three quarters of 512 kbit/s. */
 const relayedBytesPerMs = 48
 
 export interface DrainDependencies {
@@ -39,11 +50,14 @@ export interface DrainDependencies {
 
 export class Drain {
   readonly #exemptUntil = new WeakMap<Member, number>()
-  /** When the last ping to each near neighbour was sent, until its ack arrives. */
+  /** When the outstanding ping to each near neighbour was sent. The ack removes the entry. */
   readonly #pingedAt = new WeakMap<Member, number>()
-  /** Each controller ends a wait that is under way. */
+  /** The abort controllers of the running `wait` calls, so that `stop` can end them. */
   readonly #activeWaits = new Set<AbortController>()
-  /** The bytes that gossip had sent at the last wait, and when a relayed member has them. */
+  /**
+   * The value of `gossip.wanBytes` at the last wait, and the estimated time by which relayed
+   * members have received those bytes.
+   */
   #lastWait = { bytes: 0, until: Number.NEGATIVE_INFINITY }
 
   constructor(private readonly deps: DrainDependencies) {}
@@ -52,14 +66,15 @@ export class Drain {
     for (const controller of this.#activeWaits) controller.abort()
   }
 
-  /** Resolves when no link has a long queue of this node's changes, or after `waitMaxMs`. */
+  /** Resolves when no link has a long queue of this node's changes, or after `drainTimeoutMs`. */
   async wait(): Promise<void> {
     const { memberlist, gossip, clock } = this.deps
     if (this.#canSkipWait()) return
     gossip.commitAll()
 
     const controller = new AbortController()
-    // Node.js would warn the application when many neighbours are awaited.
+    // Each awaited neighbour adds a listener to the signal, which would trigger Node's listener
+    // leak warning.
     setMaxListeners(0, controller.signal)
     const cancelTimeout = clock.after(drainTimeoutMs, () => controller.abort())
     this.#activeWaits.add(controller)
@@ -78,7 +93,7 @@ export class Drain {
     const pingedAt = this.#pingedAt.get(member)
     if (pingedAt === undefined) return
 
-    // The ack can be that of an earlier ping of the failure detector.
+    // Ignore the ack of an earlier ping, which the failure detector may have sent.
     const sentAt = Math.ceil(this.deps.clock.now() - roundTripMs)
     if (sentAt >= Math.floor(pingedAt)) this.#pingedAt.delete(member)
   }
@@ -101,7 +116,10 @@ export class Drain {
     if (signal.aborted) this.#exemptUntil.set(member, this.deps.clock.now() + exemptionMs)
   }
 
-  /** Waits only for the ping of the last call, so that on a LAN both nodes work at the same time. */
+  /**
+   * Waits for the ack of the previous call's ping, and then sends a new ping. Staying one batch
+   * ahead lets this node prepare the next batch while the neighbour applies the current one.
+   */
   async #waitForNear(member: Member, signal: AbortSignal): Promise<void> {
     const { network, clock } = this.deps
     while (this.#pingedAt.has(member) && !signal.aborted) {

@@ -1,7 +1,8 @@
 /**
- * A node that stops may be the only one with a lasting value. To have published it is not enough:
- * a large commit is only announced, and a receiver skips updates that follow a gap. So the node
- * stays until others confirm that they have fetched it.
+ * Hands lasting values over to other nodes before this node stops, because it may hold the only
+ * copy. Having published them is not enough: gossip only announces a large commit, and a receiver
+ * skips updates that follow a gap. The node therefore keeps running until its peers acknowledge the
+ * values.
  */
 import { setMaxListeners } from 'node:events'
 import {
@@ -22,10 +23,13 @@ import { ChecksumHistory } from './checksum-history.ts'
 import { feedLengthIn, type SyncClient } from './client.ts'
 import type { Acknowledgements } from './acknowledgements.ts'
 
-/** A neighbour gets this time to fetch what it lacks, before it is asked again. */
+/**
+ * Delay between two syncs with the same neighbour during a handoff, so that it can fetch the
+ * missing updates.
+ */
 const retryDelayMs = 50
 
-/** How often the confirmations are counted, and the checksums are sampled. */
+/** How often a handoff checks for acknowledgements and samples the Merkle tree checksums. */
 const pollIntervalMs = 5
 
 export interface HandoffDependencies {
@@ -40,7 +44,10 @@ export interface HandoffDependencies {
   readonly clock: Clock
 }
 
-/** All steps together take at most `maxMs`. Call `end` after the last one. */
+/**
+ * The steps of one handoff, which together take at most `timeoutMs`. Call `end` after the last
+ * step.
+ */
 export class Handoff {
   readonly #abortController = new AbortController()
   readonly #cancelTimeout: Cancel
@@ -52,33 +59,43 @@ export class Handoff {
     this.#cancelTimeout = deps.clock.after(Math.min(timeoutMs, maxTimerDelayMs), () =>
       this.#abortController.abort(),
     )
-    // Node.js would warn the application when many neighbours are awaited.
+    // Each awaited neighbour adds a listener to the signal, which would trigger Node's listener
+    // leak warning.
     setMaxListeners(0, this.#abortController.signal)
   }
 
-  /** Whether writes of this run still have to reach a node that this one can expect to reach. */
+  /**
+   * Whether lasting writes of this incarnation still need to reach a node that is connected, or is
+   * expected to connect.
+   */
   get hasWritesToHandOff(): boolean {
     const { memberlist, acks } = this.deps
     const neighbours = memberlist.neighbours()
     if (neighbours.length === 0) return acks.unacknowledgedCount > 0 && this.#expectsNeighbour()
 
-    // One server is enough, since anti-entropy does the rest. A temporary node may be stopping too.
+    // An acknowledgement from one permanent server is enough, because anti-entropy spreads the
+    // writes from there. Temporary nodes may be stopping too, so without a server all of them must
+    // acknowledge.
     const upToDate = neighbours.filter((member) => this.#hasAcknowledgedAll(member))
     if (upToDate.some(({ description }) => description?.isTemporary === false)) return false
     return neighbours.some((member) => member.status !== 'left' && !upToDate.includes(member))
   }
 
-  /** How many writes of this run no other node has confirmed, although there should be one. */
+  /**
+   * The number of lasting writes to warn about because no other node has acknowledged them. It is 0
+   * for the last node of a cluster, which has no peer to hand them to.
+   */
   get strandedWriteCount(): number {
     const { memberlist, seeds, acks, readiness, settings } = this.deps
     const others = memberlist.others()
     if (others.some((member) => this.#hasAcknowledgedAll(member))) return 0
 
-    // A server that has left can return, but never gets the writes of a temporary node.
+    // Warn on a temporary node even if all servers have left. They may return, but this node will
+    // not be there to send them its writes.
     const isTemporary = ({ description }: Member): boolean => description?.isTemporary !== false
     if (isTemporary(memberlist.self) && !others.every(isTemporary)) return acks.unacknowledgedCount
 
-    // A node cannot know that it is alone until discovery has had its time.
+    // A node cannot know that it is alone until mDNS discovery has had time to finish.
     const isDiscovering = settings.mdns !== false && !readiness.hasJoined
     const isLastNode =
       others.length === 0
@@ -87,7 +104,10 @@ export class Handoff {
     return isLastNode ? 0 : acks.unacknowledgedCount
   }
 
-  /** Resolves when each neighbour has the lasting values that this node has now, whoever wrote them. */
+  /**
+   * Resolves when every neighbour has all lasting values that this node has now, including those
+   * written by other nodes, or when the handoff times out.
+   */
   async handOffValues(): Promise<void> {
     const { memberlist, gossip, lasting, clock } = this.deps
     gossip.commitAll()
@@ -102,7 +122,10 @@ export class Handoff {
     cancelSampling()
   }
 
-  /** Resolves when this node owes no more writes. */
+  /**
+   * Syncs with the neighbours until enough of them have acknowledged this node's lasting writes, or
+   * until the handoff times out.
+   */
   async handOffWrites(): Promise<void> {
     const { memberlist, clock } = this.deps
     const awaitingAck = new Set<Member>()
@@ -117,7 +140,10 @@ export class Handoff {
     }
   }
 
-  /** A published goodbye can get lost, and the node would be missed as dead. A sync repeats it. */
+  /**
+   * Repeats this node's goodbye in a sync with each neighbour. The gossiped goodbye can get lost,
+   * and the others would then report this node as dead.
+   */
   async repeatGoodbye(): Promise<void> {
     const { memberlist, syncClient } = this.deps
     if (this.#abortController.signal.aborted) return
@@ -135,7 +161,10 @@ export class Handoff {
     return this.deps.acks.hasAcknowledgedAll(member)
   }
 
-  /** A member can reconnect, and a node that has just started can still be dialling. */
+  /**
+   * Whether a neighbour is likely to connect soon: a live member may reconnect, or this node has
+   * only just started and is still dialling.
+   */
   #expectsNeighbour(): boolean {
     const { memberlist, seeds, syncClient } = this.deps
     if (syncClient.firstSyncAt !== undefined) return memberlist.others().some(isLive)

@@ -1,7 +1,10 @@
 /**
- * The lasting values in a sync. Two requests walk down the hash tree of each channel: the first has
- * its root, and gets the groups if that differs. The second has the buckets of the groups that
- * differ, and gets the content of the buckets that differ.
+ * Exchanges lasting values in a sync, with a Merkle diff of each channel that takes two requests:
+ *
+ * 1. The requester sends its root checksum. If that differs, the responder returns its group
+ *    checksums.
+ * 2. The requester sends the bucket checksums of the groups that differ. The responder returns the
+ *    contents of the buckets that differ.
  */
 import { fanOut } from '../../../model/crdt/merkle-tree.ts'
 import type { DotRange } from '../../../model/crdt/causal-context.ts'
@@ -37,38 +40,51 @@ type RootChecksums = NonNullable<SyncRequest['sums']>
 export type GroupChecksums = NonNullable<SyncResponse['groups']>
 type BucketChecksums = NonNullable<SyncRequest['buckets']>
 
-/** With the largest values a part has 1.2 MB. */
+/**
+ * The number of keys in one part of a sync response. With values of the maximum size, a part has
+ * 1.2 MB.
+ */
 const keysPerPart = 100
 
-/** The parts of a response. Each is encoded when it is sent. */
+/**
+ * Parts of a sync response. Their number is known in advance, but each is encoded only when it is
+ * sent.
+ */
 export interface ResponseParts extends Iterable<Uint8Array> {
   readonly count: number
 }
 
-/** The updates of a feed from the number `since` on. */
+/** The updates of a feed that the requester lacks: those from update number `since` on. */
 export interface MissingUpdates {
   readonly feed: Feed
   readonly since: number
 }
 
-/** The share of lasting values in a response. */
+/** The portion of a sync response that concerns lasting values. */
 export interface LastingResponse {
   readonly differs: boolean
   readonly groups: GroupChecksums
   readonly parts: ResponseParts
 }
 
-/** A version in a response. Releases up to 0.4 send and read only the first three fields. */
+/**
+ * The JSON form of a version in a sync response. Releases up to 0.4 send and read only the first
+ * three fields.
+ */
 interface WireVersion {
   readonly entity: unknown
   readonly value: unknown
   readonly time: unknown
   readonly stamp: unknown
-  /** The time until the ceiling. If that is loose, the time until the value is hidden. */
+  /**
+   * For a value with a time to live, the time left until the upper bound on its expiry. If that
+   * bound is loose (the sender does not know the value's age), the time left until the sender hides
+   * the value.
+   */
   readonly end: readonly [remainingMs: unknown, isLoose: unknown] | undefined
 }
 
-/** What a part has brought that this node lacked. */
+/** A version or a superseded dot range from a sync response that changed this node's registers. */
 export type MergedChange =
   | { readonly kind: 'version'; readonly version: Version }
   | { readonly kind: 'range' }
@@ -87,7 +103,10 @@ export class LastingExchange {
     return all.filter(({ sum }) => sum !== 0)
   }
 
-  /** The groups of the channels in which another node has other sums. */
+  /**
+   * Returns this node's group checksums for each channel whose root checksum differs from the
+   * requester's.
+   */
   compareRootChecksums(remote: RootChecksums): GroupChecksums {
     for (const { channel } of remote) this.lasting.openChannel(channel)
 
@@ -99,7 +118,10 @@ export class LastingExchange {
     })
   }
 
-  /** The buckets of the groups in which another node has other sums. */
+  /**
+   * Returns this node's bucket checksums for each group whose checksum differs from the
+   * responder's.
+   */
   compareGroups(remote: GroupChecksums): BucketChecksums {
     return remote.flatMap(({ channel, mark, sums }) => {
       const merkleTree = this.lasting.openChannel(channel)?.merkleTree
@@ -116,7 +138,10 @@ export class LastingExchange {
     })
   }
 
-  /** What a node with these buckets may lack. */
+  /**
+   * Returns the versions and superseded dot ranges that a requester with the given bucket checksums
+   * may lack.
+   */
   partsFor(remote: BucketChecksums): ResponseParts {
     const partLists = remote.flatMap(({ channel, mark, groups }) => {
       const checksumsByGroup = new Map(
@@ -135,12 +160,13 @@ export class LastingExchange {
   }
 
   /**
-   * What has defeated the entries that these updates bring. It is sent before them, because a feed
-   * keeps the entries that have lost:
+   * Returns the versions that supersede entries in the feed updates about to be sent. They are sent
+   * first, because a feed keeps its superseded entries:
    *
    * 1. A writes `night`.
-   * 2. B writes `day`, and is removed. Only the registers have `day` now.
-   * 3. C joins, and gets the feed of A. It would show `night` until it has walked the hash tree.
+   * 2. B writes `day`, and is removed from the cluster. Now only the registers have `day`.
+   * 3. C joins and receives A's feed. Without these parts, it would show `night` until its Merkle
+   *    diff is complete.
    */
   supersedingPartsFor(missing: readonly MissingUpdates[], channel: string): ResponseParts {
     const sentKeys = new Set<string>()
@@ -156,7 +182,10 @@ export class LastingExchange {
     return concatParts(partLists)
   }
 
-  /** Returns the work that merges a part, and adds to `news`. Throws if the part is malformed. */
+  /**
+   * Decodes a response part, and returns the work that merges it. That work appends each effective
+   * change to `mergedChanges`. Throws if the part is malformed.
+   */
   merge(part: Uint8Array, mergedChanges: MergedChange[]): Work {
     const items = LastingItems.decode(part).map((item) => ({
       ...item,
@@ -187,7 +216,10 @@ export class LastingExchange {
     }
   }
 
-  /** `sent` has the keys whose versions the response contains so far. */
+  /**
+   * Returns the items that supersede or tie with a feed's entry for one key. `sentKeys` lists the
+   * keys whose versions are already in the response.
+   */
   #supersedingItemsFor(
     feed: Feed,
     { channel, key }: ChannelKey,
@@ -204,7 +236,8 @@ export class LastingExchange {
     const items = hasRival && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
     if (hasRival) sentKeys.add(key)
 
-    // Either node can forget a tombstone at any time, so the dot that it has retired goes along.
+    // For a deleted entry, also send its dot as superseded. The tombstone alone is not enough,
+    // because either node may forget it at any time.
     const { metadata } = entry
     const isDeleted =
       metadata !== undefined && versions[0]?.kind !== 'value' && registers.isDotSuperseded(metadata)
@@ -247,7 +280,7 @@ export class LastingExchange {
     }
   }
 
-  /** Another node wrote it, so it can be anything. */
+  /** Validates a version received from another node. Returns undefined if it is malformed. */
   #fromWireVersion(
     key: string,
     { entity, value, time, stamp, end }: Partial<WireVersion>,

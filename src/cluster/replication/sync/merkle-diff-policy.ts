@@ -1,15 +1,18 @@
 /**
- * Decides whether a sync descends the hash tree of a channel whose checksums differ. Writes in
- * flight make them differ too. A descent would send those again, with all other values of their
- * buckets and in both directions, just when the link is busiest.
+ * Decides whether a sync runs a Merkle diff on a channel whose checksums differ.
  *
- * So a routine sync descends only if writes in flight do not explain the difference of some group:
+ * Writes that are still in flight also make checksums differ. A diff would send them again, in both
+ * directions and with all other values in their buckets, just when the link is busiest. A routine
+ * sync therefore runs a diff only if some group of the tree differs in a way that such writes do
+ * not explain:
  *
- * - The group has not changed on this node lately.
- * - Or it has differed in the same way over several looks, as in a check.
- * - Or it has never been equal in `looksMax` looks. Heavy writes can hide a real difference.
+ * - The group has not changed on this node recently.
+ * - The group has differed in the same way in several samples.
+ * - The group has differed in all of `maxSamples` samples. Heavy write traffic can mask a real
+ *   difference.
  *
- * It then descends into all groups that differ, since `Buckets.delta` takes the others for equal.
+ * The diff then covers every differing group, because `MerkleTree.delta` assumes that the omitted
+ * groups are equal.
  */
 import { ChecksumDifferences } from '../../../model/crdt/checksum-differences.ts'
 import type { Clock } from '../../environment.ts'
@@ -19,33 +22,54 @@ import type { SyncTrigger } from '../events.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 import type { GroupChecksums } from './lasting-exchange.ts'
 
-/** Two looks are at least this far apart, or both could see the same writes in flight. */
+/**
+ * The minimum time between two checksum samples. Closer samples could both be affected by the same
+ * writes in flight.
+ */
 const minSampleIntervalMs = 3000
 
-/** With a look in each periodic sync, this is a minute. */
+/**
+ * After this many samples, a persistent difference is treated as real. With one sample per periodic
+ * sync, that takes a minute.
+ */
 const maxSamples = 12
 
 const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat', 'clocks differ'])
 
-/** Whether such a sync is part of normal operation, and no caller waits for its lasting values. */
+/**
+ * Whether a sync with this trigger is background work, so that no caller is waiting for its lasting
+ * values.
+ */
 export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
-/** A difference with one neighbour in one channel, into which no sync has descended yet. */
+/**
+ * A checksum difference with one neighbour in one channel, for which the Merkle diff has been
+ * postponed.
+ */
 interface PostponedDifference {
   readonly groups: ChecksumDifferences
   sampleCount: number
   nextSampleAt: number
 }
 
-/** The number of the last change in the hash tree, by channel. */
+/** The number of the last change to each channel's Merkle tree, by channel name. */
 type ChangeNumbers = ReadonlyMap<string, number>
 
 export class MerkleDiffPolicy {
-  /** By neighbour, the oldest first, and then by channel. */
+  /**
+   * The postponed differences by neighbour and then by channel. The neighbour that has waited
+   * longest comes first.
+   */
   readonly #postponed = new Map<Member, ReadonlyMap<string, PostponedDifference>>()
-  /** This node's view of the live members after its last sync with each neighbour. */
+  /**
+   * For each neighbour, the digest of this node's live members at the end of the last sync with it.
+   * A different digest means that the membership has changed since then.
+   */
   readonly #viewDigests = new WeakMap<Member, number>()
-  /** When the last two periods began. A change after the older mark can still be in flight. */
+  /**
+   * The Merkle trees' change numbers at the start of the last two sync periods. Changes made after
+   * the `older` snapshot may still be in flight.
+   */
   #changeNumbers: { readonly older: ChangeNumbers; readonly newer: ChangeNumbers } = {
     older: new Map(),
     newer: new Map(),
@@ -57,12 +81,12 @@ export class MerkleDiffPolicy {
     private readonly clock: Clock,
   ) {}
 
-  /** The neighbour whose difference has been postponed for the longest time. */
+  /** The live neighbour whose Merkle diff has been postponed the longest. */
   get oldestPostponed(): Member | undefined {
     return [...this.#postponed.keys()].find(({ status }) => status === 'alive')
   }
 
-  /** Call it before each periodic sync. */
+  /** Starts a new sync period. Call it before each periodic sync. */
   beginPeriod(): void {
     const changeNumbers = new Map<string, number>()
     for (const [channel, { merkleTree }] of this.lasting.registers) {
@@ -79,19 +103,26 @@ export class MerkleDiffPolicy {
     this.#viewDigests.set(member, this.memberlist.viewDigest)
   }
 
-  /** Unless the failed sync was routine, the next one descends at once in its place. */
+  /**
+   * Records a failed sync. If it was not routine, the next sync with that peer runs the Merkle diff
+   * in its place, without postponing.
+   */
   onFailed(peer: string, trigger: SyncTrigger): void {
     const member = this.memberlist.find(peer)
     if (member !== undefined && !isRoutine(trigger)) this.#viewDigests.delete(member)
   }
 
-  /** Takes the channels that differ in a response, and returns those to descend into now. */
+  /**
+   * Given the channels whose checksums differ in a response, returns those that need a Merkle diff
+   * now.
+   */
   selectChannelsToDiff(
     member: Member,
     trigger: SyncTrigger,
     differing: GroupChecksums,
   ): GroupChecksums {
-    // A join or a healed partition brings values that are in no feed, also through a relay.
+    // Never postpone after a membership change. A join or a healed partition, even behind a relay,
+    // can bring values that are in no feed and that gossip will therefore not deliver.
     const isStable =
       member.sync.stage === 'joined' && this.#viewDigests.get(member) === this.memberlist.viewDigest
     if (!isStable || !isRoutine(trigger)) {

@@ -1,6 +1,6 @@
 /**
- * Decides when this node syncs, and with whom. Anti-entropy fetches what gossip did not deliver,
- * and alone makes every connected cluster converge.
+ * Decides when this node syncs, and with which peer. Syncs (anti-entropy) fetch whatever gossip did
+ * not deliver, and are sufficient on their own to make a connected cluster converge.
  */
 import type { Cancel, Clock } from '../../environment.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
@@ -12,10 +12,16 @@ import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { SyncClient } from './client.ts'
 import { isRoutine, type MerkleDiffPolicy } from './merkle-diff-policy.ts'
 
-/** Regular syncs compare lasting values and clocks, and measure the round trip. */
+/**
+ * A periodic sync runs once in this many heartbeats. It compares lasting values and clocks, and
+ * measures the round-trip time.
+ */
 const heartbeatsPerSync = 5
 
-/** A sync with a near neighbour has stalled if no part has arrived for this time. */
+/**
+ * A sync with a near (LAN) neighbour is considered stalled when no response part has arrived for
+ * this long.
+ */
 const nearStallTimeoutMs = limits.syncStallTimeoutMs(undefined)
 
 export interface SyncSchedulerDependencies {
@@ -27,9 +33,9 @@ export interface SyncSchedulerDependencies {
 }
 
 export class SyncScheduler {
-  /** The peers to sync with. */
+  /** The peers that are waiting for a sync, each with the reason for it. */
   readonly #pendingTriggers = new Map<string, SyncTrigger>()
-  /** When each sync began that is under way. */
+  /** The start time of each running sync, by peer. */
   readonly #runningSince = new Map<string, number>()
   #isStopped = false
   #tickCount = 0
@@ -39,7 +45,7 @@ export class SyncScheduler {
 
   constructor(private readonly deps: SyncSchedulerDependencies) {}
 
-  /** Whether responses are outstanding, which can bring missing updates. */
+  /** Whether any sync is running or queued, so that missing updates may still arrive. */
   get isSyncing(): boolean {
     return this.#pendingTriggers.size + this.#runningSince.size > 0
   }
@@ -51,7 +57,7 @@ export class SyncScheduler {
     this.#cancelRetry()
   }
 
-  /** Syncs with a peer as soon as it has its turn. Without a peer it takes the next neighbour. */
+  /** Queues a sync with a peer, by default with the next neighbour in round-robin order. */
   request(trigger: SyncTrigger, peer: string | undefined = this.#nextNeighbour()): void {
     if (peer === undefined || this.#isStopped) return
 
@@ -63,19 +69,28 @@ export class SyncScheduler {
     this.#startPendingSyncs()
   }
 
-  /** Syncs with a peer beside all others, unless a sync with it is under way. */
+  /**
+   * Starts a sync immediately, in parallel with any others, unless one with this peer is already
+   * running.
+   */
   requestNow(trigger: SyncTrigger, peer: string): void {
     if (!this.#isStopped && !this.#runningSince.has(peer)) void this.#runSync(peer, trigger)
   }
 
-  /** Syncs with the next neighbour after half a heartbeat. A later call starts the wait anew. */
+  /**
+   * Requests a sync with the next neighbour after half a heartbeat. Another call restarts the
+   * delay.
+   */
   requestSoon(trigger: SyncTrigger): void {
     const { memberlist, clock } = this.deps
     this.#cancelDelayed()
     this.#cancelDelayed = clock.after(memberlist.minHeartbeatMs / 2, () => this.request(trigger))
   }
 
-  /** Views also differ while news is on its way, so a sync follows only if the difference lasts. */
+  /**
+   * Compares a neighbour's digest of the live members with this node's, and requests a sync if they
+   * keep differing. A brief difference is normal while a membership change spreads.
+   */
   onViewDigest({ peer, isConnected, sync }: Member, viewDigest: number): void {
     const { memberlist, clock } = this.deps
     if (!isConnected) return
@@ -92,7 +107,7 @@ export class SyncScheduler {
     this.request('members differ', peer)
   }
 
-  /** Call it once for each heartbeat. */
+  /** Requests the periodic syncs when they are due. Call it once per heartbeat. */
   tick(): void {
     this.#tickCount += 1
     if (this.#tickCount % heartbeatsPerSync !== 0) return
@@ -100,12 +115,14 @@ export class SyncScheduler {
     const { memberlist, diffPolicy, clock } = this.deps
     diffPolicy.beginPeriod()
 
-    // A postponed difference cannot wait until all other neighbours have had their turn.
+    // Also sync with the neighbour whose Merkle diff has been postponed the longest, because
+    // waiting for its round-robin turn would take too long.
     for (const peer of new Set([this.#nextNeighbour(), diffPolicy.oldestPostponed?.peer])) {
       if (peer !== undefined) this.request('periodic', peer)
     }
 
-    // A wrong clock delays expiries, so this node must soon learn when it has been set.
+    // Sync in every period with a neighbour whose clock is off. A wrong clock delays the expiry of
+    // values, so this node must notice quickly when it is corrected.
     for (const member of memberlist.neighbours()) {
       if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) {
         this.request('clocks differ', member.peer)
@@ -119,7 +136,10 @@ export class SyncScheduler {
     return neighbours[this.#roundRobinIndex % neighbours.length]?.peer
   }
 
-  /** One peer is asked at a time, so that a new node gets each feed only once. */
+  /**
+   * Starts the queued syncs that need not wait, near peers first. Syncs normally run one at a time,
+   * so that a new node downloads each feed only once.
+   */
   #startPendingSyncs(): void {
     const { clock } = this.deps
     const now = clock.now()
@@ -140,7 +160,9 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#runningSince.has(peer)) return true
 
-    // A sync on a full link takes many seconds, and a dead member would keep its states meanwhile.
+    // Skip the queue if the failure detector needs this sync to declare a relayed member dead.
+    // Another sync on a saturated link can take many seconds, and the dead member's states would
+    // stay visible meanwhile.
     const { memberlist, detector } = this.deps
     if (this.#isFar(peer) && detector.isRelaySyncAwaited(peer)) return false
 
@@ -148,12 +170,13 @@ export class SyncScheduler {
       const member = memberlist.find(otherPeer)
       const link = member?.health.link
       const progressAt = Math.max(startedAt, member?.sync.lastPartAt ?? startedAt)
-      // A near peer does not wait long for a far one, which can take minutes.
+      // Use the short stall timeout unless both peers are far. A near peer must not wait long for a
+      // sync with a far one, which can take minutes.
       if (link === undefined || link.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearStallTimeoutMs
       }
 
-      // On a slow link one part takes long, and its bytes show the progress.
+      // On a slow link a single part takes a long time, so any received bytes count as progress.
       const silentMs = Math.min(now - progressAt, detector.silenceMsOf(link))
       return silentMs < limits.syncStallTimeoutMs(link.roundTripMs)
     })
@@ -167,7 +190,8 @@ export class SyncScheduler {
     this.#pendingTriggers.delete(peer)
     this.#runningSince.set(peer, this.deps.clock.now())
 
-    // A peer that does not respond is dead, or its next heartbeat leads to another sync.
+    // A failed sync is not retried here. Either the peer is dead, or its next heartbeat triggers
+    // another sync.
     await this.deps.syncClient.sync(peer, trigger)
     this.#runningSince.delete(peer)
     this.#startPendingSyncs()
@@ -175,8 +199,9 @@ export class SyncScheduler {
 }
 
 /**
- * One sync serves both triggers, so it must do what either asks for. A routine sync need not descend
- * the hash tree, and a return does not make the peer ask back. Any other sync does both.
+ * Returns a trigger whose sync does everything that either of two queued triggers requires. A
+ * routine sync may skip the Merkle diff, and a return sync does not make the peer sync back. Any
+ * other sync does both.
  */
 function mergeTriggers(earlier: SyncTrigger, later: SyncTrigger): SyncTrigger {
   const fullTrigger = [earlier, later].find(

@@ -1,4 +1,7 @@
-/** The responding side of a sync: a header, then lasting values, then the missing updates. */
+/**
+ * The responding side of a sync (anti-entropy). It streams a header, then lasting values, and then
+ * the feed updates that the requester lacks.
+ */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
@@ -25,13 +28,13 @@ export interface SyncServerDependencies {
   readonly events: EventSink<ReplicationEvent>
 }
 
-/** A request, with what was decided when it arrived. */
+/** A sync request, together with the state that was captured when it arrived. */
 interface IncomingSync {
   readonly requester: OtherMember
   readonly request: SyncRequest
-  /** The version vector of the request, by peer. */
+  /** The requester's version vector: the length of its copy of each peer's feed. */
   readonly lengths: ReadonlyMap<string, number>
-  /** The members whose feeds the response can pass on. */
+  /** The members whose feeds this node can relay in the response. */
   readonly relayable: readonly OtherMember[]
   readonly stage: JoinStage
 }
@@ -42,14 +45,18 @@ export class SyncServer {
   constructor(private readonly deps: SyncServerDependencies) {}
 
   /**
-   * How much of this node's feed a member claimed to have in its last request. This is not an
-   * acknowledgement: a member that ignores a feed claims all of it, so that it is not sent.
+   * Returns how much of this node's feed a member claimed to have in its last request. This is not
+   * an acknowledgement, because a member that ignores a feed claims to have all of it to avoid
+   * receiving it.
    */
   claimedLengthOf(member: Member): number {
     return this.#claimedLengths.get(member) ?? 0
   }
 
-  /** Takes a request. Each part of the response is made when the network is ready to send it. */
+  /**
+   * Handles a sync request, and returns the parts of the response. Each part is produced only when
+   * the network is ready to send it.
+   */
   respond(peer: string, data: Uint8Array, stage: JoinStage): Iterable<Uint8Array> {
     const { memberlist, receiver } = this.deps
     const request = SyncRequest.decode(data)
@@ -70,7 +77,10 @@ export class SyncServer {
     return this.#streamResponse(sync, this.#compareLasting(sync))
   }
 
-  /** The first request has a checksum for each channel, and a second one also those of buckets. */
+  /**
+   * Builds the lasting-value portion of a response. The first request of a sync carries a root
+   * checksum per channel, and the second adds the bucket checksums of the groups that differ.
+   */
   #compareLasting({ requester, request, lengths, relayable }: IncomingSync): LastingResponse {
     const { memberlist, lastingExchange, digestExchange, events } = this.deps
     const { sums, buckets = [], isReturn } = request
@@ -130,10 +140,12 @@ export class SyncServer {
 
   *#missingUpdates({ request, lengths, relayable }: IncomingSync): Generator<PassedOn> {
     const { memberlist } = this.deps
-    // Releases before 0.5 do not tell who is overdue, and cannot use evidence of life.
+    // Releases before 0.5 send no `overdue` list, and cannot use relayed evidence that a member is
+    // alive.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedPeersIn(request)
 
-    // The own feed is always included, because its head is a heartbeat.
+    // Always include this node's feed, even without new updates, because its head serves as a
+    // heartbeat.
     const ownFeed = memberlist.self.feed
     for (const message of ownFeed.messagesSince(lengths.get(ownFeed.peer) ?? 0)) {
       yield { ...message, ageMs: undefined }
@@ -141,7 +153,7 @@ export class SyncServer {
 
     for (const member of relayable) {
       const { feed, peer } = member
-      // The member can have died while the earlier parts were sent.
+      // Check again, because the member may have died while the earlier parts were being sent.
       if (!canRelay(member)) continue
 
       const length = lengths.get(peer) ?? 0
@@ -152,7 +164,10 @@ export class SyncServer {
     }
   }
 
-  /** This node gives no evidence of a member that it doubts, or whose copy has old values. */
+  /**
+   * Returns how long ago this node last had evidence that a member is alive. Returns undefined if
+   * this node doubts the member itself, or if its copy of the member's feed is out of date.
+   */
   #evidenceAgeOf({ health, feed }: OtherMember): number | undefined {
     const isTrusted = health.status === 'alive' || health.restartDeadline !== undefined
     if (!isTrusted || !feed.isComplete) return undefined
@@ -162,6 +177,6 @@ export class SyncServer {
 
 const canRelay = (member: OtherMember): boolean => isLive(member) && member.feed.canBeRelayed
 
-/** The peers that the asking node takes for dead, or has not heard in time. */
+/** Returns the peers that the requester considers dead or overdue. */
 const doubtedPeersIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>
   new Set([...missed, ...overdue])

@@ -1,4 +1,7 @@
-/** A check adds an inquiry to a sync: what does the other node show in these channels? */
+/**
+ * The state query that a consistency check adds to a sync, in order to compare the cluster state of
+ * two nodes. Keys are hashed into slots, and each slot has a checksum.
+ */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { toComparableString, digestSlotOf } from '../../../model/state-digest.ts'
 import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
@@ -6,13 +9,16 @@ import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
 export type StateQuery = NonNullable<SyncRequest['inquiry']>
 export type StateQueryResult = NonNullable<SyncResponse['shown']>
 
-/** An inquiry gets the values of this many slots of a channel. */
+/** The maximum number of slots per channel whose values one state query can list. */
 export const maxQuerySlots = 3
 
-/** Longer values are cut, which keeps the response within the size of a part. */
+/** Longer values are truncated in a query result, so that it fits into one response part. */
 export const maxQueryValueLength = 200
 
-/** The checksums of each channel that this node has, and its values in the slots that are asked. */
+/**
+ * Returns the slot checksums of each queried channel that this node has, and the values in the
+ * requested slots.
+ */
 export function runStateQuery(
   states: ReadonlyMap<string, ClusterState>,
   query: StateQuery,
