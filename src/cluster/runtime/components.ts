@@ -1,4 +1,4 @@
-/** The parts of one run of a node. Each one is given those that stand above it in this file. */
+/** Creates and connects the components of one incarnation of a node, in dependency order. */
 import { ClusterState } from '../../model/cluster-state.ts'
 import type { EventSink } from '../event-queue.ts'
 import { OwnFeed } from '../feed/own-feed.ts'

@@ -1,6 +1,8 @@
 /**
- * One run of a node, and the one place where its parts meet. The engine passes each input to the
- * parts that it concerns, and handles the events that they queue. No part calls one above it.
+ * The engine runs one incarnation of a node, and is the only place that coordinates its components.
+ * It passes each input from the application or the network to the components concerned, and handles
+ * the events that they queue. A component never calls one in a higher layer, and emits an event
+ * instead.
  */
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
@@ -33,15 +35,23 @@ import { throwIfAborted, withCombinedSignal } from '../waiting.ts'
 
 export interface LeaveOptions {
   readonly returnMs: number
-  /** Without it, the node hands over only the writes of this run. */
+  /**
+   * How long to wait for the neighbours to fetch all of this node's lasting values. If undefined,
+   * the node hands off only the writes of this incarnation.
+   */
   readonly handOverMs: number | undefined
 }
 
-/** A stop waits at most this long for other nodes to confirm its writes. Docker allows 10 s. */
+/**
+ * How long a stop waits for other nodes to acknowledge this node's writes. Docker kills a container
+ * 10 seconds after asking it to stop.
+ */
 const defaultHandoffTimeoutMs = 5000
 
 export class Engine {
-  /** Callers only read them. All changes go through the methods of the engine. */
+  /**
+   * The node's components, exposed for reading. All changes must go through the engine's methods.
+   */
   readonly components: Components
   readonly monitor: Monitor
   readonly #events: EventQueue<EngineEvent>
@@ -49,7 +59,7 @@ export class Engine {
   readonly #reporter: Reporter
   readonly #leavingController = new AbortController()
   #identity: IncarnationIdentity
-  /** The option `peers`. */
+  /** The configured peer addresses: the `peers` option, or its replacement from `usePeers`. */
   #peers: readonly string[]
   #cancelTick: Cancel = () => {}
 
@@ -81,12 +91,12 @@ export class Engine {
     return this.#identity.entity
   }
 
-  /** Aborted when the run accepts no more writes. */
+  /** A signal that is aborted when the node is stopping and no longer accepts writes. */
   get leaving(): AbortSignal {
     return this.#leavingController.signal
   }
 
-  /** Whether no event waits and no long work is paused. */
+  /** Whether the event queue has no pending events and no paused work. */
   get isIdle(): boolean {
     return this.#events.isEmpty
   }
@@ -94,8 +104,8 @@ export class Engine {
   // Start and stop
 
   /**
-   * Continues with what the data directory holds. All of it is in effect before the first `await`,
-   * so that no stored value can overwrite one that the application sets during the start.
+   * Restores the state from the data directory. Everything takes effect before the first `await`,
+   * so that a stored value cannot overwrite one that the application sets during startup.
    */
   async restore(): Promise<void> {
     const { settings, store, lasting, localWriter } = this.components
@@ -110,7 +120,8 @@ export class Engine {
 
   async join(): Promise<void> {
     const { network, memberlist, detector, dialler, gossip, readiness } = this.components
-    // The application can have changed its metadata in `prepare`.
+    // Publish the description again, because the application may have changed its metadata in the
+    // `prepare` callback of `start`.
     this.publishDescription()
     await gossip.prepare()
     await network.start(memberlist.self.feed.identity, this.#createNetworkHandlers())
@@ -124,7 +135,10 @@ export class Engine {
     readiness.start()
   }
 
-  /** Tells the other nodes, and closes the network. The store stays open. */
+  /**
+   * Hands off unacknowledged writes, sends a goodbye to the other nodes, and closes the network.
+   * The store stays open.
+   */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
     const { network, detector, dialler, lasting, receiver, store } = this.components
     const { scheduler, drain, readiness } = this.components
@@ -184,16 +198,22 @@ export class Engine {
     this.components.gossip.commitAll()
   }
 
-  /** After a planned restart the next run ends them, and can set them again without a gap. */
+  /**
+   * Deletes the lasting values that are bound to an `AbortSignal`. A planned restart leaves that to
+   * the next incarnation, so that the application can set them again without a gap.
+   */
   #deleteBoundValues(returnMs: number): void {
     const { memberlist, localWriter } = this.components
     const willRestart = returnMs > 0 && memberlist.self.description?.isTemporary !== true
     if (!willRestart) localWriter.deleteBoundValues()
   }
 
-  // Inputs of the application
+  // Inputs from the application
 
-  /** Throws `limit-reached` if the key would be one too many. */
+  /**
+   * Sets this node's entry for a key. Throws `limit-reached` if a new key would exceed the entry
+   * limit.
+   */
   set(
     channel: AnyChannel,
     key: string,
@@ -212,7 +232,7 @@ export class Engine {
   }
 
   async check(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {
-    // The check covers all earlier writes, also those that wait for their commit.
+    // Commit pending changes first, so that the check covers all earlier writes.
     this.#runAndFlush(() => this.components.gossip.commitAll())
     const comparison = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
       checkCluster(this.components, combinedSignal),
@@ -221,7 +241,7 @@ export class Engine {
     return comparison
   }
 
-  /** Measures with a device of its own, and removes it afterwards. */
+  /** Measures replication latency by toggling a temporary device, which is removed afterwards. */
   async measureRoundTrips(
     channel: AnyChannel,
     changes: number,
@@ -259,7 +279,10 @@ export class Engine {
     this.#setSeeds()
   }
 
-  /** Forgets a server and its mailboxes. Resolves with whether either was known. */
+  /**
+   * Forgets a server, and deletes the lasting values that are tied to it, such as its mailboxes.
+   * Resolves with whether the server or any such value was known.
+   */
   async forget(server: string): Promise<boolean> {
     const { settings, departures, knownServers, replica } = this.components
     const entities = departures.forget(server, knownServers.servers)
@@ -268,7 +291,8 @@ export class Engine {
       this.#runAndFlush(() => this.#sweepMembers())
     }
 
-    // Of a server that this node has never met, only the entity ID in its values is known.
+    // If this node has never met the server, treat the argument as an entity ID, which is all that
+    // the server's values record.
     const authors = entities ?? [server.toLowerCase()]
     const withdrawals = [...replica.states.values()].flatMap((state) => {
       const { channel } = state
@@ -283,7 +307,7 @@ export class Engine {
     return (await Promise.all(withdrawals)).includes(true) || entities !== undefined
   }
 
-  // Inputs of the network
+  // Inputs from the network
 
   #createNetworkHandlers(): NetworkHandlers {
     const { memberlist, detector, dialler, diagnosis } = this.components
@@ -328,12 +352,15 @@ export class Engine {
       yield* this.#runAndFlush(() => syncServer.respond(peer, data, readiness.stageFor(peer)))
     } catch (cause) {
       this.#reportFailedInput(peer, cause)
-      // The peer must not take the parts so far for the whole response.
+      // Rethrow to abort the stream, so that the peer does not mistake a partial response for a
+      // complete one.
       throw new Error('the request could not be answered', { cause })
     }
   }
 
-  /** libp2p would discard the error of a handler. */
+  /**
+   * Logs and counts an error from handling a peer's message, which libp2p would silently discard.
+   */
   #reportFailedInput(peer: string, error: unknown): void {
     const { memberlist, telemetry } = this.components
     const label = memberlist.labelOf(peer)
@@ -347,7 +374,8 @@ export class Engine {
     dialler.onConnect(member)
     detector.onConnect(member, handshakeMs)
     scheduler.request('new connection', member.peer)
-    // The servers behind a far one have missed this node for long.
+    // Send a heartbeat soon after a far (WAN) peer connects, because the servers behind that peer
+    // may not have heard from this node for a long time.
     if (member.health.link?.isNear === false) gossip.commitSoon()
   }
 
@@ -382,7 +410,7 @@ export class Engine {
 
   // Events
 
-  /** Runs an input, and then handles all events that follow from it. */
+  /** Runs an action, and then handles all events that it has caused. */
   #runAndFlush<Result>(action: () => Result): Result {
     const result = action()
     this.#events.flush()
@@ -429,8 +457,8 @@ export class Engine {
         return this.#reporter.reportMember(event.member)
 
       case 'deactivated':
-        // The last lasting values of that feed can have reached only some nodes. They pass them on
-        // once it is inactive there too.
+        // The feed's last lasting values may have reached only some nodes. Sync after a short
+        // delay, because those nodes pass the values on once the feed is inactive there too.
         if (gossip.isPublishing) scheduler.requestSoon('member gone')
         return
 
@@ -453,7 +481,10 @@ export class Engine {
 
   // Maintenance
 
-  /** Maintenance has its own timer, because a node that keeps publishing sends no heartbeats. */
+  /**
+   * Runs the periodic maintenance, once per heartbeat interval. It cannot share the heartbeat
+   * timer, which never fires while the node keeps publishing changes.
+   */
   #tick(): void {
     const {
       settings,
@@ -500,7 +531,10 @@ export class Engine {
 const goodbyeOf = (returnMs: number): Goodbye =>
   returnMs > 0 ? { kind: 'restarts', withinMs: returnMs } : { kind: 'leaves' }
 
-/** The entity ID of a node that was given none, and has none in its store. */
+/**
+ * Derives an entity ID for a node that has none configured or stored. With a data directory, the ID
+ * depends on that path and the machine's network interfaces. Without one, it changes at each start.
+ */
 function deriveInitialEntityId({ dataDirectory }: Settings, peer: string): EntityId {
   if (dataDirectory === undefined) return deriveEntityId(peer)
   return deriveEntityId(`${entityIdFromInterfaces() ?? peer} ${resolve(dataDirectory)}`)

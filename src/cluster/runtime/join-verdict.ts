@@ -1,53 +1,73 @@
 /**
- * Whether a node that starts has joined, as a pure function of what it knows. `src/README.md` has
- * the table.
+ * Decides whether a starting node has joined the cluster, as a pure function of what the node
+ * knows. The rules are listed under "Readiness" in `src/README.md`.
  *
- * A complete sync proves that a node has the cluster's values only if the neighbour has joined:
+ * A completed sync proves that a node has the cluster's values only if the neighbour has itself
+ * joined. For example:
  *
- * 1. B and C are new, and start together in a branch. B has the head office as its seed.
- * 2. They find each other within milliseconds, and their sync brings nothing.
+ * 1. B and C are new, and start together in a branch office. B has the head office as its seed.
+ * 2. They discover each other within milliseconds, and their sync transfers nothing.
  * 3. B's dial and its sync across the WAN link take many seconds.
  *
- * So B waits for its seed, and tells C that it is `fetching`. C asks again until that is over.
+ * B therefore waits for its seed, and reports the stage `fetching` to C. C keeps syncing with B
+ * until that stage ends.
  */
 import type { JoinStage } from '../feed/messages.ts'
 
-/** Another node from which states can arrive. */
+/** Another node from which a joining node may receive states. */
 export interface JoinSource {
-  /** `found` by discovery or in a sync, `opening` if it is alive and being dialled. */
+  /**
+   * How this node reaches the source. `opening` means that it is alive and being dialled. `found`
+   * means that it is known from discovery or a sync, but no heartbeat has arrived yet.
+   */
   readonly link: 'connected' | 'opening' | 'relayed' | 'found'
-  /** What it said in the last complete sync. */
+  /** The join stage that the source reported in the last completed sync. */
   readonly stage: JoinStage | undefined
-  /** Whether a sync with it has found lasting values, and has not brought them all yet. */
+  /**
+   * Whether the source has lasting values that a sync has detected but not yet fully transferred.
+   */
   readonly isAhead: boolean
   readonly isFeedMissing: boolean
 }
 
 export interface JoinInputs<TSource extends JoinSource = JoinSource> {
   readonly sources: readonly TSource[]
-  /** The furthest that any sync has got: with a node that has joined, or with a `starting` one. */
+  /**
+   * The best source that this node has completed a sync with: a node that had `joined`, only nodes
+   * that were still `starting`, or `none`.
+   */
   readonly syncedWith: 'joined' | 'starting' | 'none'
   /**
-   * `retrying` lasts until each configured address has had the time of the slowest link. A node
-   * that has restored its values from disk stops waiting for retries sooner.
+   * Progress in connecting to the seed addresses. `retrying` lasts until each address has had
+   * enough time for the slowest supported link. It ends sooner on a node that has restored its
+   * values from disk.
    */
   readonly seeds: 'dialling' | 'retrying' | 'tried'
-  /** Whether a far server of the last run is missing, and is still within its timeout. */
+  /**
+   * Whether a far (WAN) server known to the previous incarnation is still missing, and its timeout
+   * has not yet passed.
+   */
   readonly isFarServerMissing: boolean
   readonly isSyncing: boolean
-  /** Whether the keys of a feed are still being computed. */
+  /** Whether keys are still being recomputed because a feed became active or inactive. */
   readonly isApplying: boolean
-  /** After its deadline a node no longer waits for servers that may not exist. */
+  /**
+   * Whether the search deadline has passed, after which the node stops waiting for servers that may
+   * not exist.
+   */
   readonly isPastDeadline: boolean
 }
 
-/** What a node waits for, and from which sources. */
+/** What a joining node is still waiting for, and from which sources. */
 export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
   readonly reason: 'values' | 'feeds' | 'neighbours' | 'far-server' | 'seed' | 'search'
   readonly sources: readonly TSource[]
 }
 
-/** Undefined if the node has joined. The first row that applies decides. */
+/**
+ * Returns what keeps the node from having joined, or undefined if it has joined. The first
+ * condition that applies is reported.
+ */
 export function findJoinBlocker<TSource extends JoinSource>(
   inputs: JoinInputs<TSource>,
 ): JoinBlocker<TSource> | undefined {
@@ -74,7 +94,10 @@ export function findJoinBlocker<TSource extends JoinSource>(
   return undefined
 }
 
-/** What a node that has not joined tells a neighbour. The facts must leave that neighbour out. */
+/**
+ * Returns the stage that a node reports to a neighbour before it has joined. The inputs must
+ * exclude that neighbour, or the two nodes could wait for each other.
+ */
 export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
   const isSending = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
     isAhead || (link === 'connected' && isFeedMissing)
@@ -84,7 +107,10 @@ export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
 const mayBringValues = ({ link, stage }: JoinSource): boolean =>
   link === 'connected' && stage !== 'searching'
 
-/** The less a node has, the longer it waits for an address that has not answered. */
+/**
+ * Whether to keep waiting for a seed that has not responded. Without any sync, the node also waits
+ * for retries. After a sync with only starting nodes, it waits just for the first dial.
+ */
 function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
   if (syncedWith === 'none') return seeds !== 'tried'
   return syncedWith === 'starting' && seeds === 'dialling'

@@ -1,6 +1,6 @@
 /**
- * The one place that lists the conditions of a node. It compares that list with the last one, and
- * reports what has begun and what is over.
+ * Collects all conditions of a node (alarms, pending problems and notes) in one place. Each update
+ * compares the list with the previous one, and reports the conditions that have begun or ended.
  */
 import {
   conditionKinds,
@@ -18,15 +18,24 @@ import type { NodeStore } from '../storage/node-store.ts'
 import type { AlarmEvent } from '../views.ts'
 import type { NodeListeners } from './reporter.ts'
 
-/** After this time of a run, a pending condition is an alarm. FreePBX needs a minute to boot. */
+/**
+ * How long after startup a pending condition becomes an alarm. This leaves time for other services
+ * to boot: FreePBX needs a minute.
+ */
 const bootGraceMs = 90_000
 
-/** A node that has joined finds the alarms of its last run again within this time. */
+/**
+ * How long after joining a node has to detect the previous incarnation's alarms again. Alarms that
+ * have not recurred by then are reported as resolved.
+ */
 const recurrenceWindowMs = 10_000
 
 export type AlarmPhase = AlarmEvent['phase']
 
-/** What the daemon and its bridge add to a node. It outlasts a run. */
+/**
+ * Extra rules and observers that the daemon and its Asterisk bridge register. They stay registered
+ * when the node is restarted.
+ */
 export interface MonitorPlugins {
   readonly rules: Set<() => Iterable<Symptom>>
   readonly observers: Set<(condition: Condition, phase: AlarmPhase) => void>
@@ -39,9 +48,12 @@ type MonitorDependencies = InspectedNode & {
 export class Monitor {
   readonly #startedAt: number
   #joinedAt: number | undefined
-  /** The conditions that have begun and are not over, each with its first message. */
+  /** The currently active conditions by ID, each with the message that it had when it began. */
   #activeConditions = new Map<string, Condition>()
-  /** The alarms of the last run, until they have begun again or are over. */
+  /**
+   * The alarms persisted by the previous incarnation that have neither recurred nor been reported
+   * as resolved.
+   */
   readonly #restoredAlarms: Map<string, Condition>
   #cancelUpdate: Cancel = () => {}
 
@@ -49,14 +61,17 @@ export class Monitor {
     private readonly deps: MonitorDependencies,
     private readonly plugins: MonitorPlugins,
     private readonly listeners: NodeListeners,
-    /** A node that leaves reports nothing more, since it takes its own parts down. */
+    /**
+     * Aborted when the node is stopping. Reporting ends then, because the shutdown itself would
+     * raise conditions.
+     */
     private readonly leaving: AbortSignal,
   ) {
     this.#startedAt = deps.settings.clock.now()
     this.#restoredAlarms = indexById(deps.store.alarms)
   }
 
-  /** How many `Alarm`s have begun and are not over. Notes, such as `unheard`, are not counted. */
+  /** The number of active library alarms. Notes, such as `unheard`, are not counted. */
   get alarmCount(): number {
     const active = [...this.#activeConditions.values()]
     return active.filter(
@@ -64,7 +79,7 @@ export class Monitor {
     ).length
   }
 
-  /** Whether this alarm has begun and is not over. */
+  /** Whether the alarm with this kind and subject is currently active. */
   isRaised(alarm: Pick<Condition, 'kind' | 'subject'>): boolean {
     return this.#activeConditions.has(conditionIdOf({ ...alarm, severity: 'alarm' }))
   }
@@ -79,13 +94,16 @@ export class Monitor {
     return symptoms.map((symptom) => this.#toCondition(symptom))
   }
 
-  /** Changes of one turn share an update. */
+  /** Schedules an update, so that all changes in one turn of the event loop share it. */
   updateSoon(): void {
     this.#cancelUpdate()
     this.#cancelUpdate = this.deps.settings.clock.after(0, () => this.update())
   }
 
-  /** Call it once for each heartbeat. */
+  /**
+   * Evaluates all rules, and reports the conditions that have begun or ended. Call it once per
+   * heartbeat.
+   */
   update(): void {
     if (this.leaving.aborted) return
     const { settings, readiness, store } = this.deps
@@ -129,7 +147,10 @@ export class Monitor {
     return isAlreadyAlarm || isOverdue ? alarm : condition
   }
 
-  /** In its first moments, every node misses all other servers. */
+  /**
+   * Suppresses pending conditions for the first two heartbeats, because a node that has just
+   * started has not heard from any server yet.
+   */
   #isWorthReporting({ severity }: Condition): boolean {
     const { clock, heartbeatMs } = this.deps.settings
     return severity !== 'pending' || clock.now() >= this.#startedAt + 2 * heartbeatMs
@@ -154,7 +175,10 @@ export class Monitor {
     }
   }
 
-  /** An alarm is resolved with the message with which it began, so that a reader can pair the two. */
+  /**
+   * Logs the start or end of a condition, and notifies the observers if it is a warning. The
+   * "Resolved" line repeats the original message, so that a reader can match the two lines.
+   */
   #logAndNotify(condition: Condition, phase: AlarmPhase): void {
     const { log } = this.deps.settings
     const prefix = condition.kind === 'asterisk' ? 'asterisk: ' : ''
@@ -169,7 +193,10 @@ export class Monitor {
   }
 }
 
-/** A pending condition that becomes an alarm begins anew. */
+/**
+ * Returns the identity of a condition. It includes the severity, so a pending condition that
+ * becomes an alarm is reported again.
+ */
 const conditionIdOf = ({
   kind,
   subject,

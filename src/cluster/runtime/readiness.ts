@@ -1,4 +1,7 @@
-/** Collects the facts for `join-verdict.ts` while a node starts, and asks for those that it lacks. */
+/**
+ * Tracks whether a starting node has joined the cluster. It polls the inputs for `join-verdict.ts`,
+ * and syncs again with the neighbours that the node is waiting for.
+ */
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { JoinStage } from '../feed/messages.ts'
 import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
@@ -22,13 +25,16 @@ import {
   type JoinBlocker,
 } from './join-verdict.ts'
 
-/** How often a node that starts checks whether it has joined. */
+/** How often a starting node checks whether it has joined the cluster. */
 const pollIntervalMs = 25
 
-/** A neighbour that this node waits for is asked again after this time. */
+/**
+ * The minimum interval between repeated syncs with the neighbours that a joining node is waiting
+ * for.
+ */
 const resyncIntervalMs = 200
 
-/** Each phrase continues "this node waits for". */
+/** The description of each join blocker, worded to follow "this node waits for". */
 const blockerPhrases: Readonly<Record<JoinBlocker['reason'], (servers: string) => string>> = {
   values: (servers) => `the shared values of ${servers}`,
   feeds: (servers) => `the states of ${servers}`,
@@ -59,22 +65,25 @@ export interface ReadinessDependencies {
 }
 
 export class Readiness {
-  /** When this node was ready to meet others. */
+  /** When this node's network had started, so that it could connect to other nodes. */
   #startedAt = Number.POSITIVE_INFINITY
-  /** When it last asked its neighbours again. */
+  /** When this node last repeated its syncs with the neighbours that it is waiting for. */
   #lastResyncAt = Number.NEGATIVE_INFINITY
-  /** Undefined once this node has joined. */
+  /** What this node is still waiting for, or undefined once it has joined. */
   #blocker: JoinBlocker<MemberSource> | undefined = { reason: 'search', sources: [] }
   #cancelPolling: Cancel = () => {}
 
   constructor(private readonly deps: ReadinessDependencies) {}
 
-  /** Once true it stays true. */
+  /** Whether this node has joined the cluster. Once true, it stays true for this incarnation. */
   get hasJoined(): boolean {
     return this.#blocker === undefined
   }
 
-  /** Continues "this node waits for". Undefined once it has joined. */
+  /**
+   * Describes what this node is waiting for, worded to follow "this node waits for". Undefined once
+   * it has joined.
+   */
   get waitingFor(): string | undefined {
     if (this.#blocker === undefined) return undefined
 
@@ -85,8 +94,9 @@ export class Readiness {
   }
 
   /**
-   * Whether this node has the newest lasting values that it can get for now. Those of its last run
-   * suffice once a far server has had the time to connect, and has not.
+   * Whether this node has the newest lasting values that it can currently get. That can be before
+   * it has joined: the values restored from disk are good enough once a missing far (WAN) server
+   * has had time to connect.
    */
   get isReadable(): boolean {
     const { store, clock } = this.deps
@@ -96,7 +106,10 @@ export class Readiness {
     return store.isRestored && isOverdue && this.#seedProgress([]) !== 'dialling'
   }
 
-  /** What this node tells a neighbour. It expects nothing from that one, or both would wait. */
+  /**
+   * Returns the join stage to report to a neighbour. That neighbour is ignored as a source, because
+   * the two nodes could otherwise wait for each other.
+   */
   stageFor(requester: string): JoinStage {
     return this.hasJoined ? 'joined' : joinStageOf(this.#collectJoinInputs(requester))
   }
@@ -112,15 +125,16 @@ export class Readiness {
   }
 
   /**
-   * Stores for the next run that the disk is complete, and which members are far. Behind NAT it is
-   * they who must connect, and nothing shows that they are on their way.
+   * Persists what the next incarnation needs for joining: that the store is complete, and which
+   * members are far (WAN). Behind NAT, a node must wait for those members to connect to it, and has
+   * no other way of knowing that they will.
    */
   persist(): void {
     const { memberlist, detector, syncClient, store } = this.deps
     if (!this.hasJoined) return
     if (syncClient.firstSyncAt !== undefined) store.persistJoined()
 
-    // The timeouts are rounded coarsely, so that they are seldom written.
+    // Round the timeouts coarsely, so that small variations do not cause disk writes.
     const roundingMs = wanTimeoutRangeMs.min
     const timeouts: Record<string, number> = {}
     for (const { feed, health } of memberlist.live()) {
@@ -151,8 +165,9 @@ export class Readiness {
     const { scheduler, clock } = this.deps
     if (reason === 'feeds' || clock.now() < this.#lastResyncAt + resyncIntervalMs) return
 
-    // This node has all feeds by now, so far neighbours need not take turns. But it does not compete
-    // for the WAN link with a near one that is fetching.
+    // This node has all feeds by now, so it can sync with far neighbours in parallel without
+    // downloading anything twice. If it also waits for a near neighbour, the syncs take turns, so
+    // as not to compete with that neighbour for the WAN link.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
     const areFar = members.every(({ health }) => health.link?.isNear === false)
     const isParallel = reason === 'neighbours' && areFar
@@ -189,8 +204,9 @@ export class Readiness {
   }
 
   /**
-   * A restarted node that knows of other servers searches for longer. Its network can come up late,
-   * and it would present the values of its last run as current.
+   * Returns when this node stops searching for other servers. A restarted node that knows of other
+   * servers searches for longer, because its network may come up late, and it would otherwise
+   * present stale values from disk as current.
    */
   #searchDeadline(): number {
     const { memberlist, seeds, syncClient, store } = this.deps
@@ -211,21 +227,26 @@ export class Readiness {
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
     if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
 
-    // The network can come up seconds after the node, so even restored values wait for a retry.
+    // Even a node with restored values waits for a retry at first, because the network may come up
+    // seconds after the node.
     const canUseDisk = store.isRestored && clock.now() >= this.#startedAt + handshakeTimeoutMs
     return seeds.isConnecting && !canUseDisk ? 'retrying' : 'tried'
   }
 
-  /** The states of the other members do not arrive, however long this node waits. */
+  /**
+   * Returns the members that are worth waiting for. Dead, departed, stalled and unconnected ignored
+   * members are excluded, because their states will not arrive.
+   */
   #reachableMembers(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
     const stalled = diagnosis.stalledMembers()
-    // The feed of a run that has stopped comes with the first sync, or never.
+    // The feed of a member that has stopped for a restart arrives with the first sync, or not at
+    // all.
     const isLost = (member: Member): boolean =>
       member.health.restartDeadline !== undefined &&
       !isDescribed(member) &&
       syncClient.syncedWith !== 'none'
-    // A neighbour whose feed is ignored still sends its lasting values in a sync.
+    // A connected member still sends its lasting values in a sync, even if its feed is ignored.
     const canSend = ({ feed, isConnected }: Member): boolean => isConnected || !feed.isIgnored
 
     return memberlist
@@ -235,14 +256,18 @@ export class Readiness {
   }
 }
 
-/** `known` are the entities whose states this node has. */
+/**
+ * Describes a member as an input for the join decision. `completeEntities` are the entities for
+ * which this node has a complete, active feed.
+ */
 function sourceOf(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
   return {
     member,
     link: linkOf(member),
     stage: sync.stage,
-    // After a sync that was cut off, this node waits until the member is dead or relayed.
+    // After an interrupted sync, keep waiting while the member is connected or suspect. Give up
+    // once it is dead, or reachable only through a relay.
     isAhead: sync.isAhead && (isConnected || status === 'suspect'),
     isFeedMissing:
       !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),

@@ -1,4 +1,4 @@
-/** Tells the application and the log what has changed: keys and members. */
+/** Reports changes of keys and members to the application's event listeners and to the log. */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import { deepCopy } from '../../model/value.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'
@@ -6,7 +6,7 @@ import { channelsOf, statusReasonOf, activeIncarnationOf, statusOf } from '../in
 import { isDescribed, labelOf, serverIdOf, type Member } from '../membership/member.ts'
 import type { MemberEvent, MemberStatus, NodeEvents } from '../views.ts'
 
-/** Where the events of a run go. */
+/** The application's event listeners, as the engine sees them. */
 export interface NodeListeners {
   emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void
   has(name: keyof NodeEvents): boolean
@@ -43,14 +43,18 @@ export class Reporter {
     }
   }
 
-  /** Logs the new status of a run, with its reason in the table of `src/README.md`. */
+  /**
+   * Writes a debug line with a member's new status and the failure detector's reason.
+   * `src/README.md` lists the reasons.
+   */
   reportVerdict(member: Member): void {
     const { status, reason } = member.health.verdict
     this.deps.telemetry.debug(`status of ${labelOf(member)}: ${status} (${reason})`)
   }
 
   /**
-   * Reports the server of a member if its status has changed. Its runs take over from each other.
+   * Reports a change in the status of a member's server. The status is that of the server's active
+   * incarnation, so an old incarnation that dies after being replaced is not reported.
    */
   reportMember(member: Member): void {
     const { memberlist } = this.deps
@@ -58,7 +62,7 @@ export class Reporter {
     if (!isDescribed(member) || server === serverIdOf(memberlist.self)) return
 
     const { entity, name } = member.description
-    // A forgotten member is no longer listed.
+    // A forgotten member is no longer listed among the servers, so fall back to the member itself.
     const isForgotten = member.health.verdict.reason === 'forgotten'
     const activeIncarnation =
       activeIncarnationOf(memberlist, entity, name) ?? (isForgotten ? member : undefined)
@@ -70,13 +74,16 @@ export class Reporter {
     this.#reportStatus({ entity, name, from, to, ...(reason !== undefined && { reason }) })
   }
 
-  /** Reports that a server was forgotten which only the roster still knew. */
+  /**
+   * Reports that a server was forgotten which was only in the persisted list of known servers, and
+   * not a current member.
+   */
   reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
     const from = this.#reportedStatuses.get(`${entity} ${name}`) ?? 'dead'
     this.#reportStatus({ entity, name, from, to: 'left' })
   }
 
-  /** Warns if the data directory brings lasting values from a cluster with another name. */
+  /** Warns if the data directory holds lasting values from a cluster with a different name. */
   reportClusterChange(previousCluster: string | undefined): void {
     const { cluster, dataDirectory, log } = this.deps.settings
     if (previousCluster === undefined || previousCluster === cluster) return
@@ -93,7 +100,7 @@ export class Reporter {
     )
   }
 
-  /** Warns of lasting writes that a stop could not hand over. */
+  /** Warns that this node is stopping with lasting writes that no other node has acknowledged. */
   reportUnacknowledgedWrites(count: number): void {
     const { settings, store, readiness } = this.deps
     if (count === 0) return
@@ -111,7 +118,9 @@ export class Reporter {
     settings.log.warn(`${message}: they may be lost${remedy}`, { lostWrites: count })
   }
 
-  /** Call it once for each heartbeat. */
+  /**
+   * Drops the recorded statuses of servers that are no longer members. Call it once per heartbeat.
+   */
   tick(): void {
     const listed = new Set(this.deps.memberlist.all().map(serverIdOf))
     for (const server of this.#reportedStatuses.keys()) {

@@ -1,4 +1,7 @@
-/** Keeps the description of this node up to date in its feed. */
+/**
+ * Keeps this node's description (its name, addresses, channels and metadata) up to date in its
+ * feed.
+ */
 import type { EntityId } from '../../model/entity-id.ts'
 import { messageOf } from '../../model/error.ts'
 import { descriptionKey } from '../feed/feed.ts'
@@ -17,13 +20,16 @@ import type { Settings } from '../options.ts'
 import type { Gossip } from '../replication/gossip.ts'
 import type { Replica } from '../replication/replica.ts'
 
-/** What the application has told its node. It outlasts a run. */
+/**
+ * The standby flag and metadata callback that the application has set. They stay in effect when the
+ * node is restarted.
+ */
 export interface ApplicationRole {
   isStandby: boolean
   getMetadata: () => MemberMetadata
 }
 
-/** Who this node is in the present run. */
+/** The entity ID and incarnation number under which this node currently runs. */
 export interface IncarnationIdentity {
   readonly entity: EntityId
   readonly incarnation: number
@@ -41,13 +47,13 @@ export interface SelfDescriptionDependencies {
 }
 
 export class SelfDescription {
-  /** The last facts that the application gave. */
+  /** The last metadata that the application's callback returned successfully. */
   #metadata: MemberMetadata = {}
   #isMetadataFailing = false
 
   constructor(private readonly deps: SelfDescriptionDependencies) {}
 
-  /** Publishes the description if it has changed. */
+  /** Publishes this node's description, if it has changed. */
   publish(identity: IncarnationIdentity): void {
     const { memberlist, replica, gossip } = this.deps
     const { channel, key } = descriptionKey
@@ -61,7 +67,10 @@ export class SelfDescription {
     gossip.commitSoon()
   }
 
-  /** A timer calls this, so an uncaught error of the application would end the process. */
+  /**
+   * Calls the application's metadata callback, and keeps the previous metadata if it throws. This
+   * runs from a timer, where an uncaught error would crash the process.
+   */
   #refreshMetadata(): void {
     const { role, settings } = this.deps
     try {
