@@ -1,4 +1,7 @@
-/** The rules for the conditions in which this node lacks the states of other servers. */
+/**
+ * Detects the conditions in which this node lacks the states of other servers: it is still joining,
+ * a server is dead, or all other servers have left.
+ */
 import type { Symptom } from '../../model/condition.ts'
 import { shellQuote } from '../../model/name.ts'
 import type { Description } from '../membership/description.ts'
@@ -23,7 +26,8 @@ export function* absenceSymptomsOf({
     }
   }
 
-  // After a power failure of the whole site, they may still be booting.
+  // Known servers that have not appeared since this node started are only a pending condition.
+  // After a site-wide power failure, they may still be booting.
   const missing = knownServers.missing()
   for (const server of missing) yield { ...deadServerSymptom(server), severity: 'pending' }
 

@@ -1,4 +1,7 @@
-/** The rules for the conditions that the library reports as alarms. Each finds one kind. */
+/**
+ * The rules that detect the library's alarms. Each rule inspects the node and yields the symptoms
+ * of one kind of problem.
+ */
 import { formatCondition } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { findEntityConflicts } from '../membership/election/conflicts.ts'
@@ -15,7 +18,10 @@ import type { Alarm } from '../views.ts'
 import { connectivityAlarms, type AlarmSymptom } from './connectivity-alarms.ts'
 import type { InspectedNode } from './inspected.ts'
 
-/** On a busy machine, the delay of a message can look like a smaller difference of clocks. */
+/**
+ * A larger clock offset between two servers raises an alarm. A smaller one may be a measurement
+ * error, caused by message delays on a busy machine.
+ */
 const maxClockOffsetMs = 5000
 
 const rules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] = [
@@ -139,7 +145,10 @@ function* ignoredServers({ memberlist, settings }: InspectedNode): Generator<Ala
   }
 }
 
-/** One alarm for each channel and server. It gives the first key as an example. */
+/**
+ * Reports values that this node has rejected as invalid. There is one alarm per channel and server,
+ * with the first rejected key as an example.
+ */
 function* refusedValues({ memberlist, replica }: InspectedNode): Generator<AlarmSymptom> {
   for (const [channel, { rejectedValues }] of replica.states) {
     const reported = new Set<EntityId>()
@@ -198,7 +207,11 @@ function* differingChannels(node: InspectedNode): Generator<AlarmSymptom> {
   }
 }
 
-/** A rule lists a pattern twice if the configuration does. Earlier releases compare that text. */
+/**
+ * Compares two descriptions of a channel's reducer, ignoring repeated patterns. A pattern that is
+ * configured twice is also listed twice, and must stay so because earlier releases compare the
+ * exact text.
+ */
 function isSameRule(a: string, b: string): boolean {
   const distinctParts = (rule: string): string =>
     [...new Set(rule.split(/, (?:latest for )?/))].join()
@@ -208,7 +221,10 @@ function isSameRule(a: string, b: string): boolean {
 const liveServersOf = ({ memberlist }: InspectedNode): DescribedMember[] =>
   memberlist.live().filter(isDescribed)
 
-/** In a unit that people read at a glance. */
+/**
+ * Formats the absolute value of a duration in seconds, minutes or hours, whichever is easiest to
+ * read.
+ */
 function formatDuration(ms: number): string {
   const seconds = Math.round(Math.abs(ms) / 1000)
   if (seconds < 120) return `${seconds} s`

@@ -1,4 +1,7 @@
-/** Compares this node with every other server. */
+/**
+ * The consistency check behind `lampfield check`, which compares this node's data with that of
+ * every other server.
+ */
 import { conditionKinds, formatConditions } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { sleep } from '../environment.ts'
@@ -14,12 +17,13 @@ import { ReplicaComparison } from './replica-comparison.ts'
 import { StateComparison } from './state-comparison.ts'
 
 /**
- * Two nodes differ while a change is on its way, and a connection can just be replaced. So a check
- * looks again before it reports either. Missing updates get `lateMs` to arrive.
+ * How often a check compares two nodes before it reports a problem. One sample is not enough,
+ * because nodes differ briefly while a change is in flight, and a connection may be in the middle
+ * of being replaced. Missing updates get `lateUpdateGraceMs` to arrive.
  */
 const sampling = { count: 4, intervalMs: 250, lateUpdateGraceMs: 3000 }
 
-/** A check waits for a node that has just started, and polls its readiness at this interval. */
+/** How often a check polls while it waits for a newly started node to join the cluster. */
 const joinPollIntervalMs = 50
 
 interface CheckOutcome {
@@ -35,8 +39,9 @@ interface MemberCheckResult extends CheckOutcome {
 export interface ClusterCheckResult {
   readonly report: CheckReport
   /**
-   * Whether all reachable members have the same feeds and registers, whatever they show, as far as
-   * their entry limits allow.
+   * Whether replication has caught up: all reachable members have the same feeds and lasting
+   * values, as far as their entry limits allow. Their cluster states may still differ, for example
+   * because of different reducers.
    */
   readonly isReplicated: boolean
 }
@@ -85,7 +90,10 @@ export async function checkCluster(
   return { report, isReplicated: differing.every((result) => isPermanent(node, result.findings)) }
 }
 
-/** Whether waiting cannot resolve the differences with a member. */
+/**
+ * Whether the differences with a member will remain however long the caller waits, because they
+ * come from an entry limit or from how the nodes evaluate the same entries.
+ */
 function isPermanent({ memberlist }: InspectedNode, findings: readonly Finding[]): boolean {
   if (findings.some(({ kind }) => kind === 'over-limit')) return true
 
@@ -123,6 +131,10 @@ async function checkMember(
   }
 }
 
+/**
+ * Syncs with a member repeatedly, until the two nodes agree, a difference has persisted through
+ * enough samples, or the member turns out to be unreachable.
+ */
 async function compareUntilDecided(
   node: InspectedNode,
   member: Member,
@@ -151,14 +163,17 @@ async function compareUntilDecided(
         ...stateComparison.addSample(stateQuery, result.header.shown ?? []),
       ]
 
-      // A member that is still fetching this node's feed has no copy either, but never claimed one.
+      // A member that ignores this node's feed because of its entry limit claims to have the feed,
+      // but reports no copy. A member that is still fetching the feed has no copy either, but has
+      // never claimed one.
       const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
       const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')
       if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
 
       const areEqual =
         replicaFindings.length === 0 && !replicaComparison.differs && !stateComparison.differs
-      // The sync itself would have brought an unknown server.
+      // Give feeds and lasting values more time to catch up, unless a server is unknown here.
+      // Waiting would not help with that, because this sync would already have delivered its feed.
       const isLate =
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
@@ -169,7 +184,8 @@ async function compareUntilDecided(
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     }
 
-    // After a failure, the pause lets a goodbye arrive.
+    // Sleep even after a final failure. If the member is shutting down, its goodbye can arrive
+    // meanwhile, and gives a better explanation.
     const isFinal = member.isConnected || hasEnoughSamples
     await sleep(clock, sampling.intervalMs, signal)
     if (result.kind === 'failed' && isFinal) {
@@ -180,7 +196,9 @@ async function compareUntilDecided(
   }
 }
 
-/** Why a member cannot be asked. */
+/**
+ * Returns the reason why this node cannot sync with a member directly, or undefined if it can try.
+ */
 function findUnreachableReason(member: Member): Finding | undefined {
   if (member.status === 'dead') return { kind: 'gone' }
   if (member.status === 'left') return { kind: 'left' }
@@ -196,6 +214,9 @@ const unreachableOutcome = (finding: Finding): CheckOutcome => ({
 const isRelayed = (member: Member): boolean =>
   member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
 
-/** Discovery or a handshake has shown that it exists, and no message of it has arrived. */
+/**
+ * Whether a member is known only from discovery or a handshake, and no message from it has arrived
+ * yet.
+ */
 const isOnlyDiscovered = ({ status, contact }: Member): boolean =>
   status === 'unheard' && contact.addresses.length > 0

@@ -1,4 +1,6 @@
-/** The alarms for what the diagnosis has found, each with its remedy. */
+/**
+ * Turns the findings of `ConnectivityDiagnosis` into alarms, with advice on how to fix each cause.
+ */
 import type { Condition, Symptom } from '../../model/condition.ts'
 import type { IsolationCause } from '../membership/connectivity/diagnosis.ts'
 import { formatMember } from '../membership/member.ts'
@@ -10,7 +12,10 @@ export type AlarmSymptom = Symptom & Omit<Alarm, 'sentence'>
 
 type Advice = Pick<Condition, 'message' | 'remedy'>
 
-/** The system does not list an interface without a link, just as one without an address. */
+/**
+ * Advice for a server with only a loopback address. It mentions both the cable and the IP address,
+ * because the operating system omits an unplugged interface just like one without an address.
+ */
 const offlineAdvice: Advice = {
   message: 'Other servers cannot reach this one: it has only a loopback address.',
   remedy:
@@ -38,7 +43,7 @@ export function* connectivityAlarms({
     else yield { kind: 'unheard', subject: 'network', entity, message }
   }
   if (isolation.kind === 'alone') {
-    // Several runs of a server can have the same cause.
+    // Deduplicate the causes, because several incarnations of one server can produce the same one.
     const causes = new Map(isolation.causes.map((cause) => [subjectOf(cause), cause]))
     for (const [subject, cause] of causes) {
       const advice = adviceFor(cause)

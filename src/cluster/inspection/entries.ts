@@ -1,4 +1,7 @@
-/** What each server publishes for a key, and why the key has its cluster state. */
+/**
+ * Lists the entries that each server publishes, and explains how they result in a key's cluster
+ * state.
+ */
 import { isLasting, keyErrorMessage, reducerOf } from '../../model/channel.ts'
 import type { ClusterState } from '../../model/cluster-state.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -16,7 +19,10 @@ type ExpiryView = Pick<EntryView, 'expiresAt'>
 
 export interface EntryFilter {
   readonly matches: (key: string) => boolean
-  /** A name or an entity ID. Default: the servers whose entries the reducer uses. */
+  /**
+   * Lists only the entries of the server with this name or entity ID. By default, the entries of
+   * all active servers are listed.
+   */
   readonly server?: string | undefined
 }
 
@@ -62,11 +68,15 @@ export function explain(node: InspectedNode, state: ClusterState, key: string): 
   }
 }
 
-/** When the value of a key expires, if this node knows that it does. */
+/**
+ * Returns when a key's value expires, if this node knows that. For a key that is not lasting, it
+ * knows only if it is the key's sole publisher.
+ */
 export function expiryOf(node: InspectedNode, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
   if (isLasting(state.channel, key)) {
-    // A value is shown until its timer has run, which can be a moment after its expiry.
+    // Ask the cluster state whether the value is visible, rather than the clock. A value stays
+    // visible until its timer fires, which can be slightly after its expiry time.
     const winner = node.lasting.winnerOf(channel, key)
     const isVisible = winner?.kind === 'value' && state.get(key) !== undefined
     return lastingExpiryOf(node, isVisible ? winner : undefined)
@@ -77,7 +87,10 @@ export function expiryOf(node: InspectedNode, state: ClusterState, key: string):
   return isOnlyOwn ? ownExpiryOf(node, channel, key) : {}
 }
 
-/** The keys whose value one of these entities has set, and that no live feed has. */
+/**
+ * Returns the lasting keys whose current value was written by one of the given entities, and for
+ * which no live member publishes a value.
+ */
 export function orphanedKeysOf(
   node: InspectedNode,
   state: ClusterState,
@@ -144,7 +157,10 @@ function publishedEntryViews(
   return [{ ...view, counted: isWinner, ...(isWinner && lastingExpiryOf(node, winner)) }]
 }
 
-/** The value of a lasting key, if none of these servers has it in its feed. */
+/**
+ * Returns the value of a lasting key as an entry if it survives only in the registers, that is, if
+ * none of the given servers has it in its feed.
+ */
 function retainedEntryViews(
   node: InspectedNode,
   servers: readonly DescribedMember[],

@@ -1,24 +1,30 @@
-/** What a check can find out about another server, and its message. */
+/** The findings that a consistency check can report about another server, and their messages. */
 
 export type Finding =
-  /** The server is dead, or missing since this node's start. */
+  /** The server is dead, or has not been seen since this node started. */
   | { readonly kind: 'gone' }
-  /** The server has said goodbye during the check. */
+  /** The server left the cluster during the check. */
   | { readonly kind: 'left' }
   | { readonly kind: 'restarts' }
-  /** A site may reach only its head office. */
+  /**
+   * The server is reachable only through other nodes, for example because a branch office connects
+   * only to the head office.
+   */
   | { readonly kind: 'relayed' }
   | { readonly kind: 'only-found' }
   | { readonly kind: 'no-answer'; readonly error: string }
   | { readonly kind: 'inactive-there'; readonly server: string }
-  /** The server discards the feed of this node, which exceeds its entry limit. */
+  /** The server ignores this node's feed, because the feed exceeds the server's entry limit. */
   | { readonly kind: 'over-limit' }
   | { readonly kind: 'inactive-here'; readonly server: string }
   | { readonly kind: 'behind-there'; readonly server: string; readonly updates: number }
   | { readonly kind: 'behind-here'; readonly server: string; readonly updates: number }
   | { readonly kind: 'unknown-servers'; readonly count: number }
   | { readonly kind: 'lasting-values'; readonly channel: string }
-  /** The cluster state of a key differs. A value is undefined where the key has none. */
+  /**
+   * The two nodes have different cluster states for a key. `here` or `there` is undefined if the
+   * key has no value on that node.
+   */
   | {
       readonly kind: 'shows'
       readonly channel: string
@@ -27,18 +33,27 @@ export type Finding =
       readonly there: string | undefined
     }
 
-  /** The checksums of these keys differ, and their values are too long to be sent whole. */
+  /**
+   * The checksum of a slot differs, but the values of these keys in it are too long to be sent in
+   * full and compared.
+   */
   | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
 
-/** The server cannot be compared, and that is no fault. */
+/**
+ * Whether a finding only means that the server could not be compared, for a reason that does not
+ * fail the check.
+ */
 export const isHarmless = ({ kind }: Finding): boolean =>
   kind === 'relayed' || kind === 'restarts' || kind === 'left'
 
-/** Validators and reducers can make two nodes show different states for the same entries. */
+/**
+ * Whether a finding is about the computed cluster state. Different validators or reducers can cause
+ * this even when both nodes have the same entries.
+ */
 export const isClusterStateDifference = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
 
-/** "It" is the other server. */
+/** Returns the message for a finding, in which "it" refers to the other server. */
 export function describeFinding(finding: Finding): string {
   switch (finding.kind) {
     case 'gone':

@@ -1,4 +1,4 @@
-/** The parts of a running node that this folder reads. It changes none of them. */
+/** The read-only view of a running node's components that the inspection code works with. */
 import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
@@ -26,7 +26,7 @@ export interface InspectedNode {
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
   readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss' | 'persistsLastingValues'>
-  /** A check and a measurement ask the neighbours with ordinary syncs. */
+  /** Consistency checks and round-trip measurements query the neighbours through ordinary syncs. */
   readonly syncClient: Pick<SyncClient, 'sync'>
   readonly syncServer: Pick<SyncServer, 'claimedLengthOf'>
 }

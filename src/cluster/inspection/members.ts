@@ -1,4 +1,4 @@
-/** Members and channels, as listings show them. */
+/** Builds the public views of members and channels, as shown in listings. */
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Registers } from '../../model/crdt/registers.ts'
 import { leaderOf } from '../membership/election/leader.ts'
@@ -9,7 +9,9 @@ import type { Alarm, ChannelView, MemberStatus, MemberView } from '../views.ts'
 import { alarmsOf } from './alarms.ts'
 import type { InspectedNode } from './inspected.ts'
 
-/** Each phrase continues "pbx2 is suspect:" or "pbx2 is dead:". */
+/**
+ * The explanation for each verdict reason, worded to follow "pbx2 is suspect:" or "pbx2 is dead:".
+ */
 const statusReasonPhrases: Readonly<Record<HealthVerdict['reason'], string | undefined>> = {
   unheard: undefined,
   heard: undefined,
@@ -25,7 +27,7 @@ const statusReasonPhrases: Readonly<Record<HealthVerdict['reason'], string | und
   forgotten: undefined,
 }
 
-/** This node comes first, and then the others by name. */
+/** Lists all servers: this node first, and then the others sorted by name. */
 export function membersOf(node: InspectedNode): MemberView[] {
   const alarms = alarmsOf(node)
   const views = node.memberlist.servers().map((member) => toMemberView(node, member, alarms))
@@ -74,7 +76,10 @@ function lastingCountsOf(
   return { lastingValues: registers.valueCount, deletions: registers.tombstoneCount }
 }
 
-/** The run whose status is that of an entity, or of one server of a pair. */
+/**
+ * Returns the incarnation that represents an entity in listings: the active one, or else one that
+ * is alive, or else any. `name` selects one server of a standby pair.
+ */
 export function activeIncarnationOf(
   memberlist: Memberlist,
   entity: EntityId,
@@ -95,7 +100,9 @@ export function statusOf(member: Member, { self }: Memberlist): MemberStatus {
   return member.status === 'unheard' ? 'dead' : member.status
 }
 
-/** Why a member is suspect or dead. */
+/**
+ * Returns a phrase that explains why a member is suspect or dead, or undefined for other statuses.
+ */
 export const statusReasonOf = ({ health }: Member): string | undefined =>
   statusReasonPhrases[health.verdict.reason]
 

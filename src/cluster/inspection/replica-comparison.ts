@@ -1,7 +1,9 @@
 /**
- * Compares the feeds and the lasting values of this node with those of another, over several looks.
- * In a busy cluster they are never all equal at one moment. So a feed agrees once both nodes have
- * what either of them had at the first look.
+ * Compares this node's feeds and lasting values with those of another node, over several samples.
+ *
+ * In a busy cluster, two nodes are never completely equal at any one moment. A feed therefore
+ * counts as equal once both copies have reached the length that the longer one had in the first
+ * sample.
  */
 import type { MerkleTree } from '../../model/crdt/merkle-tree.ts'
 import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
@@ -13,9 +15,12 @@ import type { InspectedNode } from './inspected.ts'
 type RemoteFeedState = SyncResponse['feeds'][number]
 
 export class ReplicaComparison {
-  /** The length that both copies of each feed must reach, until they have. */
+  /** For each feed, the length that both copies must reach, or `reached` once they have. */
   readonly #targetLengths = new Map<string, number | 'reached'>()
-  /** The groups of the hash tree, by channel, with its last change before the first look. */
+  /**
+   * For each channel, the Merkle tree groups that differ, and the number of the local tree's last
+   * change at the first sample.
+   */
   readonly #treeDifferences = new Map<
     string,
     { readonly groups: ChecksumDifferences; readonly initialChangeNumber: number }
@@ -23,14 +28,16 @@ export class ReplicaComparison {
 
   constructor(private readonly node: Pick<InspectedNode, 'memberlist' | 'lasting'>) {}
 
-  /** Whether some group of lasting values has differed in all looks so far. */
+  /** Whether any Merkle tree group of lasting values has differed in every sample so far. */
   get differs(): boolean {
     return [...this.#treeDifferences.values()].some(
       ({ groups }) => groups.differingIndexes.length > 0,
     )
   }
 
-  /** Takes the header of a sync response, and returns what has not agreed yet. */
+  /**
+   * Compares this node with the header of a sync response, and returns the differences that remain.
+   */
   addSample({ feeds, groups = [] }: SyncResponse): Finding[] {
     const servers = this.node.memberlist.servers()
     const remoteFeeds = new Map(feeds.map((feed) => [feed.peer, feed]))
@@ -45,7 +52,8 @@ export class ReplicaComparison {
     }
 
     for (const [channel, { merkleTree }] of this.node.lasting.registers) {
-      // A response leaves out the channels that are equal.
+      // A response omits the channels whose checksums are equal, so use the local checksums for
+      // those.
       const remoteChecksums =
         groups.find((remoteTree) => remoteTree.channel === channel)?.sums ??
         merkleTree.groupChecksums
@@ -56,7 +64,11 @@ export class ReplicaComparison {
     return findings
   }
 
-  /** Returns whether writes in flight explain all differences. Those also change their group here. */
+  /**
+   * Adds a sample of a channel's group checksums, and returns whether writes in flight can explain
+   * all differences. That is the case if each differing group has changed locally since the first
+   * sample, and its difference keeps varying.
+   */
   #compareTree(
     channel: string,
     merkleTree: MerkleTree,

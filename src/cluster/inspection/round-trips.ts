@@ -1,15 +1,15 @@
-/** Measures how long a change takes to reach each neighbour. */
+/** Measures how long a change takes to reach each neighbour and be acknowledged. */
 import type { Member } from '../membership/member.ts'
 import { hasCaughtUp } from '../replication/sync/client.ts'
 import type { RoundTripReport } from '../views.ts'
 import type { InspectedNode } from './inspected.ts'
 
-/** A change that a member has not confirmed after this time is left out of the measurement. */
+/** A change that a member has not acknowledged within this time is left out of the measurement. */
 const ackTimeoutMs = 2000
 
 export interface RoundTripMeasurement {
   readonly changes: number
-  /** Makes the change with this number. */
+  /** Writes one test change. `index` counts the changes from 0. */
   readonly makeChange: (index: number) => void
   readonly signal: AbortSignal
 }
@@ -53,7 +53,10 @@ export async function measureRoundTrips(
   return { changes, members }
 }
 
-/** Whether a member has all updates of this node before a deadline. */
+/**
+ * Syncs with a member until it has all of this node's updates. Returns false if the deadline
+ * passes, the member disconnects, or a sync fails.
+ */
 async function waitForAck(node: InspectedNode, member: Member, deadline: number): Promise<boolean> {
   const ownFeed = node.memberlist.self.feed
   while (member.isConnected && node.settings.clock.now() < deadline) {

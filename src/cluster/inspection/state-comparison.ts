@@ -1,6 +1,7 @@
 /**
- * Compares what this node shows with what another one shows, over several looks. Changes that are
- * on their way make other keys differ each time, and a fault the same ones.
+ * Compares this node's cluster state with that of another node, over several samples. Changes in
+ * flight make different keys differ each time, whereas a real inconsistency affects the same keys
+ * in every sample.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
@@ -18,14 +19,22 @@ import type { Finding } from './findings.ts'
 const maxReportedKeys = 5
 
 export class StateComparison {
-  /** The keys of each channel that have changed here during the comparison. */
+  /**
+   * For each channel, the keys that have changed locally during the comparison. They are not
+   * reported, because the change may still be in flight.
+   */
   readonly #changedKeys: ReadonlyMap<string, ReadonlySet<string>>
-  /** The slots of each channel. */
+  /**
+   * For each channel, the slots (hash buckets of keys) whose checksums differ between the two
+   * nodes.
+   */
   readonly #slotDifferences = new Map<string, ChecksumDifferences>()
-  /** The differing keys of the last look, as JSON. */
+  /** The findings of the previous sample, serialised as JSON for comparison with the next one. */
   #lastFindings: ReadonlySet<string> = new Set()
 
-  /** Abort the signal when the comparison is over. */
+  /**
+   * Starts recording which keys change locally. Abort `signal` after the comparison to stop that.
+   */
   constructor(
     private readonly states: ReadonlyMap<string, ClusterState>,
     signal: AbortSignal,
@@ -35,19 +44,24 @@ export class StateComparison {
     )
   }
 
-  /** Whether some slot has differed in all looks so far. */
+  /** Whether the checksum of any slot has differed in every sample so far. */
   get differs(): boolean {
     return [...this.#slotDifferences.values()].some(
       ({ differingIndexes }) => differingIndexes.length > 0,
     )
   }
 
-  /** Whether some key at rest differed in the last look. */
+  /**
+   * Whether the last sample found a difference in a key that has not changed during the comparison.
+   */
   get hasSuspectKeys(): boolean {
     return this.#lastFindings.size > 0
   }
 
-  /** The inquiry for the next look. To list values, both nodes must read all their keys. */
+  /**
+   * Creates the state query for the next sample. `withValues` also requests the values in the
+   * differing slots, which is expensive because both nodes must scan all their keys.
+   */
   createQuery({ withValues }: { readonly withValues: boolean }): StateQuery {
     return [...this.states.keys()].map((channel) => {
       const slots = withValues ? (this.#slotDifferences.get(channel)?.differingIndexes ?? []) : []
@@ -55,7 +69,10 @@ export class StateComparison {
     })
   }
 
-  /** Takes the answer to an inquiry. Returns the keys that differ as they did in the last look. */
+  /**
+   * Compares the other node's query result with the local state. Returns only the differences that
+   * the previous sample also found.
+   */
   addSample(query: StateQuery, remoteResult: StateQueryResult): Finding[] {
     const findings = runStateQuery(this.states, query).flatMap((local) => {
       const remote = remoteResult.find(({ channel }) => channel === local.channel)
@@ -74,7 +91,10 @@ export class StateComparison {
     return confirmed
   }
 
-  /** An inquiry cuts long values, so only the checksum of their slot shows a difference at the end. */
+  /**
+   * Finds keys that may differ beyond the length at which a query truncates values. Only the
+   * checksum of their slot reveals such a difference.
+   */
   #differingLongValues({ channel, values }: StateQueryResult[number]): Finding[] {
     const isSuspect = (key: string): boolean =>
       this.#slotDifferences.get(channel)?.isSteady(digestSlotOf(key)) === true &&
