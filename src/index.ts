@@ -1,6 +1,6 @@
 /**
- * Lampfield shares the state of devices and mailboxes between the servers of a cluster, without a
- * broker.
+ * Lampfield replicates device and mailbox state between the servers of a cluster, peer to peer and
+ * without a broker. Start with {@link createNode}.
  *
  * @packageDocumentation
  */

@@ -1,6 +1,6 @@
 /**
- * For the tests of programs that use Lampfield: whole clusters in virtual time. It needs no test
- * runner.
+ * Utilities for testing applications that use Lampfield. They run whole clusters in one process and
+ * in virtual time, and do not depend on a test runner.
  *
  * @packageDocumentation
  */

@@ -1,37 +1,45 @@
 /**
- * What a node needs from its environment. Tests replace each part, so that whole clusters run in
- * virtual time.
+ * The clock and the log that a node depends on, and timer helpers built on that clock. Both are
+ * injected, so that tests can run whole clusters in virtual time.
  */
 
-/** Cancels what was started. A second call does nothing. */
+/** Cancels a pending timer or other operation. Calling the function again has no effect. */
 export type Cancel = () => void
 
+/** A node's source of time and timers. Tests can supply a `VirtualClock`. */
 export interface Clock {
-  /** Milliseconds since 1970. The wall clock can jump, so never measure a duration with it. */
+  /**
+   * Returns the wall-clock time in milliseconds since 1970. The wall clock can jump, so never use
+   * it to measure a duration.
+   */
   wallMs(): number
-  /** Milliseconds of a monotonic clock. All deadlines use it. */
+  /** Returns the time of a monotonic clock in milliseconds. Nodes use it for all deadlines. */
   now(): number
   /**
-   * Calls once after `delayMs`. With 0 it calls when the current turn of the event loop is over.
+   * Calls `task` once after `delayMs` milliseconds. With a delay of 0, the task runs after the
+   * current turn of the event loop.
    */
   after(delayMs: number, task: () => void): Cancel
   /**
    * @internal
-   * @deprecated Nodes no longer call it.
+   * @deprecated Nodes no longer call this method.
    */
   ifStandsStill?(task: () => void): void
 }
 
-/** The longest delay of a timer, almost 25 days. Node.js replaces a longer delay with 1 ms. */
+/**
+ * The longest delay that a Node.js timer supports, almost 25 days. Node.js replaces any longer
+ * delay with 1 ms.
+ */
 export const maxTimerDelayMs: number = 2 ** 31 - 1
 
-/** The time of this machine. */
+/** The default clock, which uses the real system time and Node.js timers. */
 export const systemClock: Clock = {
   wallMs: Date.now,
   now: () => performance.now(),
   after(delayMs, task) {
     if (delayMs <= 0) {
-      // A timer of 0 ms would wait for a whole one.
+      // Use `setImmediate`, because `setTimeout` rounds a delay of 0 up to 1 ms.
       const immediate = setImmediate(task)
       return () => clearImmediate(immediate)
     }
@@ -40,7 +48,7 @@ export const systemClock: Clock = {
   },
 }
 
-/** Calls every `periodMs` until cancelled, for the first time after one period. */
+/** Calls `task` every `periodMs` until cancelled. The first call comes after one period. */
 export function every(clock: Clock, periodMs: number, task: () => void): Cancel {
   let cancel = clock.after(periodMs, function next() {
     cancel = clock.after(periodMs, next)
@@ -50,8 +58,8 @@ export function every(clock: Clock, periodMs: number, task: () => void): Cancel 
 }
 
 /**
- * Sleeps until the earliest time that it is given, and then calls once. It takes times between
- * `start` and `stop`.
+ * A single timer for many deadlines: it calls `task` once, at the earliest time passed to `wakeBy`,
+ * and then forgets all deadlines. `wakeBy` has no effect before `start` or after `stop`.
  */
 export class DeadlineTimer {
   #dueAt = Number.POSITIVE_INFINITY
@@ -62,7 +70,7 @@ export class DeadlineTimer {
     readonly task: (lateMs: number) => void,
   ) {}
 
-  /** How long the call is overdue. Negative before its time. */
+  /** Milliseconds by which the pending call is overdue. Negative while the call is not yet due. */
   get lateMs(): number {
     return this.clock.now() - this.#dueAt
   }
@@ -77,7 +85,7 @@ export class DeadlineTimer {
     this.#dueAt = Number.POSITIVE_INFINITY
   }
 
-  /** Makes it call at this time of the clock at the latest. */
+  /** Ensures that the task is called no later than `at`, a time on the monotonic clock. */
   wakeBy(at: number): void {
     if (this.#cancel === undefined || at >= this.#dueAt) return
     this.#cancel()
@@ -91,7 +99,8 @@ export class DeadlineTimer {
 }
 
 /**
- * Resolves after `delayMs`, or at once when the signal is aborted. The caller checks the signal.
+ * Resolves after `delayMs`, or as soon as the signal is aborted. The promise never rejects, so the
+ * caller must check the signal.
  */
 export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
@@ -107,8 +116,8 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 }
 
 /**
- * Calls when `signal` aborts, unless `settled` does so first. A signal can live much longer than
- * those who wait for it.
+ * Calls `callback` when `signal` is aborted, or immediately if it already is. Aborting `settled`
+ * removes the listener, which would otherwise leak on a signal that outlives the wait.
  */
 export function onAbort(
   signal: AbortSignal | undefined,
@@ -133,7 +142,10 @@ export async function settledOrAborted(
 export const logLevels = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof logLevels)[number]
 
-/** Where a node writes what it does. `fields` are printed as JSON. */
+/**
+ * The logger interface of a node, with one method for each level. `console` satisfies it. `fields`
+ * holds structured data that can be printed as JSON.
+ */
 export type Log = Readonly<
   Record<LogLevel, (message: string, fields?: Readonly<Record<string, unknown>>) => void>
 >
@@ -141,7 +153,10 @@ export type Log = Readonly<
 /** A log that discards every line. */
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} }
 
-/** The default of the library. Bugs, which a node logs as errors, and lost writes leave a trace. */
+/**
+ * The log used when the application supplies none. It is silent, except that internal errors and
+ * warnings about lost writes are emitted as process warnings.
+ */
 export const defaultLog: Log = {
   ...silentLog,
   warn(message, fields) {
@@ -152,8 +167,8 @@ export const defaultLog: Log = {
 }
 
 /**
- * A node logs from timers and sockets, where an error would end the process. A line that cannot be
- * written is lost.
+ * Wraps a log so that its methods never throw. A node logs from timer and socket callbacks, where
+ * an exception would crash the process, so a line that cannot be written is dropped instead.
  */
 export function ignoringLogErrors(log: Log): Log {
   const guardLevel =
@@ -162,7 +177,7 @@ export function ignoringLogErrors(log: Log): Log {
       try {
         log[level](...args)
       } catch {
-        // The disk is full, for example, and there is no other place to say so.
+        // Logging failed (on a full disk, for example), so there is nowhere to report the error.
       }
     }
   return {
@@ -173,11 +188,14 @@ export function ignoringLogErrors(log: Log): Log {
   }
 }
 
-/** The part of a pino logger that is used. Other loggers with `(fields, message)` fit too. */
+/**
+ * The methods of a pino logger that `pinoLog` calls. Any logger whose methods accept `(fields,
+ * message)` is compatible.
+ */
 export type PinoLike = Readonly<Record<LogLevel, (fields: object, message: string) => void>>
 
 /**
- * A log that writes to a pino logger.
+ * Adapts a pino logger for use as the `log` option of `createNode`.
  *
  * @example
  * ```ts

@@ -1,26 +1,33 @@
 /**
- * How the parts of the engine tell it what has happened, and hand it long work. Both wait until the
- * part has returned, so no part is entered while one of its methods runs.
+ * The queue through which components send events to the engine and schedule long-running work. Both
+ * are deferred until the component's method has returned, so no component is ever re-entered.
  *
- * - An error ends only the event or the work that threw it, and is reported once.
- * - After `stop` nothing runs: work ends where it has paused, and new events and work are dropped.
+ * - An error aborts only the event or job that threw it, and is reported once.
+ * - Nothing runs after `stop`: paused jobs are abandoned, and new events and jobs are dropped.
  */
 import { LampfieldError } from '../model/error.ts'
 import type { Cancel, Clock } from './environment.ts'
 
-/** Longer slices would delay the messages of other nodes. */
+/**
+ * How long a job may run before it yields to the event loop. Longer time slices would delay
+ * incoming messages from other nodes.
+ */
 const maxSliceMs = 8
 
 /**
- * Long work. It yields where its part is consistent: events are handled there, and the work can
- * pause. It yields true where it must pause.
+ * A long-running job, written as a generator. The job must yield only where its component is in a
+ * consistent state, because the queue handles events there and may pause the job. Yielding `true`
+ * forces a pause.
  */
 export type Work = Generator<boolean | void, void>
 
 export interface EventSink<Event> {
   emit(event: Event): void
   run(work: Work): void
-  /** Runs work, and resolves when it is done. Rejects with its error, or with `not-running`. */
+  /**
+   * Runs a job and resolves when it has finished. Rejects with the job's error, or with
+   * `not-running` if the queue stops first.
+   */
   runToCompletion(work: Work): Promise<void>
 }
 
@@ -31,14 +38,14 @@ export interface QueueHandlers<Event> {
 
 interface Job {
   readonly work: Work
-  /** The promise that `finish` has returned. */
+  /** Settles the promise returned by `runToCompletion`. Absent for jobs started with `run`. */
   readonly caller?: { resolve(): void; reject(error: unknown): void }
 }
 
 export class EventQueue<Event> implements EventSink<Event> {
   #events: Event[] = []
   readonly #readyJobs: Job[] = []
-  /** The jobs that wait for their next slice, with their timers. */
+  /** Jobs waiting for their next time slice, each with the function that cancels its timer. */
   readonly #pausedJobs = new Map<Job, Cancel>()
   #state: 'idle' | 'flushing' | 'stopped' = 'idle'
   #isFlushQueued = false
@@ -48,7 +55,7 @@ export class EventQueue<Event> implements EventSink<Event> {
     private readonly handlers: QueueHandlers<Event>,
   ) {}
 
-  /** Whether all events are handled, and no work is waiting or paused. */
+  /** Whether all events have been handled and no job is waiting or paused. */
   get isEmpty(): boolean {
     return this.#events.length === 0 && this.#readyJobs.length === 0 && this.#pausedJobs.size === 0
   }
@@ -68,8 +75,8 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 
   /**
-   * Handles all events in their order, and gives each work one slice of time. Called from a
-   * handler, it leaves that to the flush that is under way.
+   * Handles all queued events in order, and gives each ready job one time slice. A nested call from
+   * a handler returns immediately, because the flush in progress will do the work.
    */
   flush(): void {
     if (this.#state !== 'idle') return
@@ -82,7 +89,10 @@ export class EventQueue<Event> implements EventSink<Event> {
     this.#state = 'idle'
   }
 
-  /** A handler or a work must not call it. */
+  /**
+   * Stops the queue for good, and discards all pending events and jobs. Must not be called from an
+   * event handler or a job.
+   */
   stop(): void {
     this.#state = 'stopped'
     this.#events = []
@@ -98,7 +108,10 @@ export class EventQueue<Event> implements EventSink<Event> {
     this.#flushSoon()
   }
 
-  /** The engine flushes after its own inputs. This is for the timers and promises of the parts. */
+  /**
+   * Schedules a flush in a microtask. The engine flushes explicitly after each of its inputs, so
+   * this matters for events and jobs that come from a component's own timers and promises.
+   */
   #flushSoon(): void {
     if (this.#state !== 'idle' || this.#isFlushQueued) return
     this.#isFlushQueued = true

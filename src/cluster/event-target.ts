@@ -1,38 +1,47 @@
-/** Typed events, with the interface of `EventTarget`. */
+/** A typed event emitter with the interface of the DOM's `EventTarget`. */
 import { aFunction, aSignal, assertArgumentType } from '../model/arguments.ts'
 import { onAbort } from './environment.ts'
 
-/** An event as listeners get it. */
+/**
+ * The object passed to an event listener. `type` is the event name, and `detail` holds the event's
+ * data.
+ */
 export interface NodeEvent<Detail> {
   readonly type: string
   readonly detail: Detail
 }
 
+/** Options for `addEventListener`. */
 export interface ListenerOptions {
-  /** Removes the listener. */
+  /** Removes the listener when the signal is aborted. */
   readonly signal?: AbortSignal | undefined
-  /** Default false. */
+  /** Whether to remove the listener after its first call. Default: `false`. */
   readonly once?: boolean
 }
 
 interface Registration {
   readonly listener: (event: NodeEvent<any>) => void
   readonly once: boolean
-  /** Only events of this channel. */
+  /** If set, the listener only receives events for the channel with this name. */
   readonly channel: string | undefined
   readonly removed: AbortController
 }
 
 /**
- * Has the methods of an `EventTarget`, with typed events. Node's own class needs more time to
- * deliver an event than a Lampfield node needs to process a change.
+ * An event emitter with typed versions of the `EventTarget` listener methods. It replaces the
+ * `EventTarget` of Node.js, which takes longer to deliver an event than Lampfield takes to process
+ * a change.
  */
 export class TypedEventTarget<Events extends object> {
-  /** Each list is replaced and never changed, so that listeners can come and go during an event. */
+  /**
+   * Listeners by event name. The arrays are copied on write, so that listeners can be added and
+   * removed while an event is being delivered.
+   */
   readonly #registrations = new Map<keyof Events, readonly Registration[]>()
 
   /**
-   * Calls the listener for each event of this name, until it is removed or the signal is aborted.
+   * Calls `listener` for each event with this name, until the listener is removed or
+   * `options.signal` is aborted.
    */
   addEventListener<Name extends keyof Events & string>(
     name: Name,
@@ -42,6 +51,7 @@ export class TypedEventTarget<Events extends object> {
     this.listen(name, listener, options)
   }
 
+  /** Removes a listener that was added with `addEventListener`. */
   removeEventListener<Name extends keyof Events & string>(
     name: Name,
     listener: (event: NodeEvent<any>) => void,
@@ -49,7 +59,10 @@ export class TypedEventTarget<Events extends object> {
     this.#remove(name, (registration) => registration.listener === listener)
   }
 
-  /** @internal Adds a listener, for the events of one channel if it is given. */
+  /**
+   * @internal Adds a listener. If `channel` is given, the listener only receives that channel's
+   * events.
+   */
   protected listen<Name extends keyof Events & string>(
     name: Name,
     listener: (event: NodeEvent<any>) => void,
@@ -77,8 +90,9 @@ export class TypedEventTarget<Events extends object> {
   }
 
   /**
-   * @internal An error in a listener ends the process, as with each uncaught error, but the other
-   * listeners are called first.
+   * @internal Calls the listeners of an event. If a listener throws, the remaining listeners still
+   * run, and the error is then rethrown as an uncaught exception, which normally crashes the
+   * process.
    */
   protected emit<Name extends keyof Events & string>(name: Name, detail: Events[Name]): void {
     for (const registration of this.#registrations.get(name) ?? []) {
@@ -86,7 +100,7 @@ export class TypedEventTarget<Events extends object> {
       if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel) {
         continue
       }
-      // An earlier listener of this event can have removed it.
+      // Skip a listener that an earlier listener removed during this same event.
       if (removed.signal.aborted) continue
 
       if (once) this.#remove(name, (other) => other === registration)

@@ -1,4 +1,4 @@
-/** The options of a node, their defaults and their checks. */
+/** The options of `createNode`, with their defaults and validation. */
 import { hostname } from 'node:os'
 import { isUint8Array } from 'node:util/types'
 import {
@@ -33,103 +33,127 @@ import { createIdentity, type Identity } from './network/identity.ts'
 import type { Network } from './network/network.ts'
 import type { Storage } from './storage/storage.ts'
 
-/** How a node takes part in a channel. */
+/** An item of the `channels` option, for a node that should only publish or only subscribe. */
 export interface ChannelOption {
-  /** `device_state`, `mwi`, `shared_db` (the values of `lampfield db`), or your own definition. */
+  /**
+   * The name of a built-in channel (`device_state`, `mwi`, or `shared_db` for the values of
+   * `lampfield db`), or a definition from `defineChannel`.
+   */
   readonly channel: ChannelReference
-  /** Default true. */
+  /** Whether this node can set values in the channel. Default: `true`. */
   readonly publish?: boolean
-  /** Default true. */
+  /** Whether this node can read and watch the channel's cluster state. Default: `true`. */
   readonly subscribe?: boolean
 }
 
-/** The options of `createNode`. The defaults work on one local network. */
+/** Options for `createNode`. The defaults suit a cluster on a single local network. */
 export interface NodeOptions {
-  /** Nodes with the same cluster name and cluster key find each other. Default `lampfield`. */
+  /**
+   * The cluster name. Nodes form a cluster if they have the same cluster name and cluster key.
+   * Default: `lampfield`.
+   */
   readonly cluster?: string
   /**
-   * Six bytes such as `01:23:45:67:89:ab`. Default: the one that the data directory keeps; at the
-   * first start, one that is derived from this machine and the directory.
+   * The permanent ID of this server: six bytes, such as `01:23:45:67:89:ab`. Default: the ID saved
+   * in the data directory or, on the first start, an ID derived from this machine and that
+   * directory.
    */
   readonly entityId?: string
-  /** The display name. Default: the host name. */
+  /** The display name of this node. Default: the host name. */
   readonly name?: string
   /**
-   * Where the node saves its entity ID, persistent entries and the addresses of other nodes.
-   * Default: it keeps nothing.
+   * The directory in which the node saves its entity ID, its persistent entries and the addresses
+   * of other nodes. Default: nothing is saved.
    */
   readonly dataDirectory?: string
-  /** Default: `device_state` and `mwi`. */
+  /** The channels that this node publishes and subscribes to. Default: `device_state` and `mwi`. */
   readonly channels?: readonly (ChannelOption | ChannelReference)[]
   /**
-   * Device patterns, such as `Custom:night*`, for which the last write wins. All others are
-   * combined as in Asterisk.
+   * Patterns of device names, such as `Custom:night*`, for which the last write wins. The states of
+   * all other devices are combined by Asterisk's aggregation rules.
    */
   readonly latestDevices?: readonly string[]
   /**
-   * Addresses to listen on: `10.0.0.7:4001` or multiaddresses. Discovery uses the same network
-   * interfaces. Default: port 4001 on all of them, or a free port if another program has it.
+   * The addresses to listen on, written as `10.0.0.7:4001` or as multiaddresses. Discovery uses the
+   * same network interfaces. Default: port 4001 on all interfaces, or a free port if 4001 is in
+   * use.
    */
   readonly listen?: readonly string[]
   /**
-   * Addresses of other nodes that multicast DNS does not reach: `pbx2.example.com`, `10.0.0.7:4002`
-   * or multiaddresses.
+   * The addresses of nodes that multicast DNS cannot discover, written as `pbx2.example.com`,
+   * `10.0.0.7:4002` or multiaddresses.
    */
   readonly peers?: readonly string[]
-  /** Whether to find nodes on the local network by multicast DNS. Default true. */
+  /** Whether to discover nodes on the local network with multicast DNS. Default: `true`. */
   readonly mdns?: boolean
   /**
-   * The cluster key: 32 bytes, or 64 hexadecimal digits. Only nodes with the same key can connect.
-   * To replace a key while the cluster runs, give several: the first one is used to connect with
-   * others, and all are accepted. Default: everyone on the network can join. An explicit
-   * `undefined`, such as a missing environment variable, causes a process warning; `[]` does not.
+   * The cluster's shared secret, as 32 bytes or 64 hexadecimal digits. Only nodes with the same key
+   * can connect. To rotate the key without downtime, pass an array: the first key is used for
+   * outgoing connections, and all keys are accepted for incoming ones.
+   *
+   * Default: no key, so any host on the network can join. Passing `undefined` explicitly, for
+   * example from a missing environment variable, emits a process warning; pass `[]` to run without
+   * a key on purpose.
    */
   readonly clusterKey?: Uint8Array | string | readonly (Uint8Array | string)[] | undefined
   /**
-   * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers
-   * that mDNS discovers on the local link, `peers`, and the addresses of members. Default
-   * `everyone`, with an alarm if this node has a public address.
+   * Which hosts may connect if there is no cluster key. `known` admits only loopback and private
+   * addresses, servers that mDNS discovers on the local link, the configured `peers`, and the
+   * addresses of members. Default: `everyone`, which raises an alarm if this node has a public
+   * address.
    */
   readonly admit?: 'everyone' | 'known'
   /**
-   * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of
-   * them, whatever the size of the cluster. One that stalls for 2 of them is not. When many of n
-   * nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. The timeout of one across a
-   * WAN link is at least 15 s. Use the same value on all nodes. Default 1000.
+   * The heartbeat interval in milliseconds, from 100 to 60,000. Use the same value on all nodes.
+   * Default: `1000`.
+   *
+   * A silent node is declared dead within 3 intervals, whatever the size of the cluster, while a
+   * node that stalls for 2 intervals is not. If many of the cluster's n nodes fall silent at once,
+   * detection takes up to 2.5 + max(n, 10) / 4 intervals. Across a WAN link, the timeout is at
+   * least 15 seconds.
    */
   readonly heartbeatMs?: number
   /**
-   * How many entries the cluster can have, at some 900 bytes each. Above 90 % of it, a node over
-   * its share cannot add keys. Smaller nodes still can, so a node stores up to twice as many. It
-   * ignores a node that alone has more than this. Default 250,000.
+   * The maximum number of entries in the cluster. Each entry takes about 900 bytes of memory. Once
+   * the cluster is above 90% of the limit, nodes that have more than their share cannot add keys.
+   * Nodes below their share still can, so a node may have to store up to twice the limit. A member
+   * that exceeds the limit on its own is ignored. Default: 250,000.
    */
   readonly entriesMax?: number
   /**
-   * For example `console`. The level debug has each connection, sync and status change. Default:
-   * silent, except that an internal error becomes a warning of the process.
+   * The logger, for example `console`. Every connection, sync and status change is logged at the
+   * `debug` level. Default: no logging, except that internal errors and lost writes are emitted as
+   * process warnings.
    */
   readonly log?: Log
+  /** Replaces the system clock, for tests. */
   readonly clock?: Clock
-  /** Replaces libp2p, for tests. */
+  /** Replaces the libp2p network, for tests. */
   readonly network?: () => Network
-  /** Replaces the data directory, for tests. The node closes it. */
+  /**
+   * Replaces the storage in the data directory, for tests. The node closes the storage when it
+   * stops.
+   */
   readonly storage?: () => Promise<Storage>
-  /** Replaces the keys, for tests. */
+  /** Replaces the key pair and peer ID that the node generates at each start, for tests. */
   readonly identity?: () => Identity
-  /** @internal How many deletions of a channel are remembered, for tests. */
+  /** @internal Overrides how many tombstones are retained per channel, for tests. */
   readonly deletionsMax?: number
 }
 
-/** A channel of a running node. */
+/** A channel that the node is configured with, and the node's role in that channel. */
 export interface OpenChannel {
   readonly channel: AnyChannel
   readonly publish: boolean
   readonly subscribe: boolean
-  /** Must be equal on all nodes. */
+  /**
+   * Describes how the channel combines entries: its `rule`, or else the name of its reducer. Nodes
+   * compare this string to detect mismatched channel definitions.
+   */
   readonly rule: string
 }
 
-/** Checked options with their defaults. */
+/** The node options after validation, with defaults filled in. */
 export interface Settings extends Omit<NodeOptions, 'clusterKey' | 'channels' | 'latestDevices'> {
   readonly cluster: string
   readonly name: string
@@ -183,10 +207,13 @@ const channelOptionTypes: OptionTypes<ChannelOption> = {
   subscribe: aBoolean,
 }
 
-/** Checks the options. Throws `invalid-argument`. */
+/**
+ * Validates the options and fills in the defaults. Throws `invalid-argument` for an invalid option.
+ */
 export function readOptions(rawOptions: NodeOptions): Settings {
   const options = validateOptions('createNode', rawOptions, nodeOptionTypes)
-  // A secret that was not found must not open the cluster.
+  // `validateOptions` treats null as "not set". Reject a null key here, so that a failed secret
+  // lookup cannot silently leave the cluster open to everyone.
   if (rawOptions.clusterKey === null) {
     assertArgumentType('the option clusterKey of createNode', null, aClusterKey)
   }
@@ -248,7 +275,8 @@ function readClusterKey(key: Uint8Array | string): Uint8Array {
     throw invalidArgument(`a cluster key has 32 bytes, and this one has ${key.length}`)
   }
   if (typeof key !== 'string') return key
-  // A file or a variable can end with a line feed.
+  // Trim the key, because one read from a file or an environment variable often ends with a
+  // newline.
   const digits = key.trim()
   if (/^[0-9a-f]{64}$/i.test(digits)) return Buffer.from(digits, 'hex')
   const actual = digits.length === 64 ? 'other characters' : `${digits.length} characters`

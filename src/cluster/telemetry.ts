@@ -1,16 +1,23 @@
 /**
- * The counters and the debug log of the engine. Each failure ends here: an expected one as a debug
- * line with its cause, and a bug as an error with its stack.
+ * The engine's counters and rate-limited debug log. All failures are reported here: an expected
+ * failure is logged at debug level with its cause, and a bug is logged as an error with its stack
+ * trace.
  */
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../model/error.ts'
 import type { Clock, Log } from './environment.ts'
 
-/** Other nodes cause most lines. So that none can fill the log, each kind has a limit. */
+/**
+ * Rate limits for each kind of log line. Most lines are triggered by other nodes, and no peer
+ * should be able to flood the log.
+ */
 const maxLinesPerMinute = { event: 1200, sync: 1200, failure: 300, drop: 30, bug: 5 }
 type LineKind = keyof typeof maxLinesPerMinute
 
-/** The message of an error can quote what another node has sent. */
+/**
+ * Log lines are truncated to this length, because an error message can quote arbitrary data from
+ * another node.
+ */
 const maxLineLength = 500
 
 const dropReasonPhrases = {
@@ -22,7 +29,7 @@ const dropReasonPhrases = {
 export type DropReason = keyof typeof dropReasonPhrases
 
 export class Telemetry {
-  /** The counters by their names in `stats()`. */
+  /** The counters, under the names that `Node.stats` reports. */
   readonly counts = {
     syncs_completed: 0,
     syncs_failed: 0,
@@ -34,7 +41,7 @@ export class Telemetry {
     dropped_limit: 0,
     internal_errors: 0,
   }
-  /** How many lines of each kind the present minute has had. */
+  /** The number of log lines of each kind in the current minute, including suppressed ones. */
   readonly #lineCounts = new Map<LineKind, number>()
   #currentMinute = 0
 
@@ -61,13 +68,16 @@ export class Telemetry {
     this.#logRateLimited('drop', `dropped a message from ${sender}: ${dropReasonPhrases[reason]}`)
   }
 
-  /** Reports the failure of something that depends on the network or the operating system. */
+  /**
+   * Reports a failed network or operating system operation. Such failures are expected and logged
+   * at debug level, unless the error's type indicates a bug.
+   */
   onFailure(action: string, error: unknown): void {
     if (isBug(error)) this.onBug(action, error)
     else this.#logRateLimited('failure', `${action} failed: ${messageOf(error)}`)
   }
 
-  /** Reports an error that no input should cause. */
+  /** Reports a bug, meaning an error that no input should be able to cause. */
   onBug(action: string, error: unknown): void {
     this.counts.internal_errors += 1
     const stack = (error as Error | undefined)?.stack ?? messageOf(error)
@@ -95,6 +105,9 @@ export class Telemetry {
   }
 }
 
-/** libp2p and Node.js report a failed operation with errors of many classes, but not with these. */
+/**
+ * Returns whether an error indicates a programming mistake. libp2p and Node.js use many error
+ * classes for failed operations, but not `TypeError` or `ReferenceError`.
+ */
 export const isBug = (error: unknown): boolean =>
   isNativeError(error) && ['TypeError', 'ReferenceError'].includes(error.name)

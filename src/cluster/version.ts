@@ -1,4 +1,5 @@
 /**
- * The version in `package.json`, for programs that bundle this library too. A test compares both.
+ * The package version. It is duplicated from `package.json` so that it is still available when an
+ * application bundles this library. A test checks that the two match.
  */
 export const version = '0.8.0'

@@ -1,151 +1,171 @@
-/** The plain data that a node returns and emits. */
+/** Types of the plain data that a node's methods return and its events carry. */
 import type { ChannelRole, SummaryOf, ValueOf } from '../model/channel.ts'
 import type { EntityId } from '../model/entity-id.ts'
 
-/** `self` is this node. The reducer uses the entries of alive and suspect members. */
+/**
+ * The status of a member as seen by this node, whose own status is `self`. The entries of `alive`
+ * and `suspect` members contribute to the cluster state.
+ */
 export type MemberStatus = 'self' | 'alive' | 'suspect' | 'dead' | 'left'
 
-/** A member as listings show it. Like all views it is plain data and can be printed as JSON. */
+/**
+ * A cluster member, as returned by `Node.members`. Like all views, it is plain data that can be
+ * serialized as JSON.
+ */
 export interface MemberView {
   readonly entity: EntityId
   readonly name: string
   readonly peer: string
   readonly status: MemberStatus
-  /** Why it is suspect or dead, such as "its port is closed". */
+  /** Why the member is suspect or dead, for example "its port is closed". */
   readonly reason?: string
-  /** Whether it stands by: see `Node.standBy`. */
+  /** Whether the member is the standby of a failover pair. See `Node.standBy`. */
   readonly standby: boolean
   /**
-   * Whether this node has a direct connection to it. A member without one is reached through
-   * relays.
+   * Whether this node has a direct connection to the member. Without one, other nodes relay the
+   * member's messages.
    */
   readonly connected: boolean
   readonly addresses: readonly string[]
   readonly channels: readonly ChannelRole[]
-  /** Grows with each start of the member: milliseconds since 1970 by its clock. */
+  /**
+   * The member's incarnation number, which increases with each restart. It is based on the member's
+   * start time, in milliseconds since 1970 on its own clock.
+   */
   readonly incarnation: number
-  /** Milliseconds since its status changed. */
+  /** Milliseconds since the member's status last changed. */
   readonly statusForMs: number
-  /** Milliseconds since its last message. */
+  /** Milliseconds since the member's last message. */
   readonly heardAgoMs: number
   /**
-   * The last measured time of a sync request and its response. Undefined without a direct
-   * connection.
+   * The round-trip time of the last sync request to the member, in milliseconds. Undefined if there
+   * is no direct connection.
    */
   readonly roundTripMs: number | undefined
-  /** `far`: it is across a WAN link. */
+  /** `far` if the member is across a WAN link, and `near` otherwise. */
   readonly distance: 'near' | 'far'
   /**
-   * After this silence its entries are discarded, if other nodes miss it too. An isolated node
-   * needs longer, because it pings only two members at a time.
+   * The failure timeout in milliseconds. If the member is silent for this long, and other nodes
+   * cannot reach it either, its entries are discarded. A node that is cut off from all members
+   * takes longer, because it pings only two of them at a time.
    */
   readonly silenceMaxMs: number
-  /** Whether this node has all its updates. */
+  /** Whether this node has received all of the member's updates. */
   readonly complete: boolean
+  /** The number of entries that the member publishes. */
   readonly entries: number
-  /** What an administrator should know about it, as sentences. */
+  /** Human-readable messages for the alarms that concern the member. */
   readonly alarms: readonly string[]
-  /** The alarms as data. A node always gives them. */
+  /** The same alarms as structured data. Always present in the views that a node returns. */
   readonly alarmDetails?: readonly Alarm[]
-  /** The metadata of its application: see `Node.introduce`. */
+  /** Metadata published by the member's application. See `Node.introduce`. */
   readonly facts: Readonly<Record<string, string>>
 }
 
-/** An event channel of this node. */
+/** One of this node's channels, as returned by `Node.channels`. */
 export interface ChannelView extends ChannelRole {
-  /** Keys that have a cluster state. */
+  /** The number of keys that have a cluster state. */
   readonly keys: number
-  /** Lasting values that this node holds. Absent if it holds neither these nor deletions. */
+  /**
+   * The number of lasting values that this node stores. Absent if the node stores neither lasting
+   * values nor deletions for the channel.
+   */
   readonly lastingValues?: number
-  /** Deletions of lasting keys that this node remembers. */
+  /** The number of deleted lasting keys (tombstones) that this node remembers. */
   readonly deletions?: number
-  /** Entries that this node publishes. */
+  /** The number of entries that this node publishes. */
   readonly ownEntries: number
-  /** Live members that publish and that subscribe to it, with this node. */
+  /** The number of live members that publish the channel, including this node. */
   readonly publishers: number
+  /** The number of live members that subscribe to the channel, including this node. */
   readonly subscribers: number
 }
 
-/** A key and its cluster state. */
+/** A key and its cluster state, as returned by `Node.list`. */
 export interface ValueView<Value = unknown> {
   readonly key: string
   readonly value: Value
   /**
-   * When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent
-   * if it does not.
+   * When the value expires, in milliseconds since 1970 on the queried node's clock. Absent if that
+   * node knows of no expiry.
    */
   readonly expiresAt?: number
 }
 
-/** What one server publishes for a key. */
+/** The value that one server publishes for a key, as returned by `Node.entries`. */
 export interface EntryView<Value = unknown> {
   readonly key: string
   readonly entity: EntityId
-  /** The name of the server. */
+  /** The name of the server that published the entry. */
   readonly name: string
   readonly value: Value
   /**
-   * When it was published: milliseconds since 1970 by the server's clock. 0 for a mailbox that was
-   * empty when first reported.
+   * When the entry was published, in milliseconds since 1970 on the publishing server's clock. The
+   * time is 0 for a mailbox that was empty when it was first reported.
    */
   readonly time: number
   readonly status: MemberStatus
-  /** Whether the reducer uses it. */
+  /** Whether the reducer uses this entry to compute the cluster state. */
   readonly counted: boolean
   /**
-   * When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent
-   * if it does not.
+   * When the entry expires, in milliseconds since 1970 on the queried node's clock. Absent if that
+   * node knows of no expiry.
    */
   readonly expiresAt?: number
 }
 
-/** Why a key shows what it shows. */
+/** The result of `Node.explain`: how the cluster state of a key was determined. */
 export interface Explanation {
   readonly channel: string
   readonly key: string
-  /** Undefined when no live server publishes the key. */
+  /**
+   * The cluster state of the key. Undefined if no live server publishes the key and it has no
+   * lasting value.
+   */
   readonly value: unknown
   readonly entries: readonly EntryView[]
-  /** The rule that decided, as a sentence. */
+  /** A human-readable description of the rule that determined the value. */
   readonly rule: string
-  /** For a lasting value: the entity that set it. */
+  /** The entity ID of the server that last wrote the key. Only present for lasting keys. */
   readonly setBy?: EntityId
   /**
-   * When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent
-   * if it does not.
+   * When the value expires, in milliseconds since 1970 on the queried node's clock. Absent if that
+   * node knows of no expiry.
    */
   readonly expiresAt?: number
 }
 
-/** What a check found out about one member. */
+/** The result of comparing this node's state with one member's state. */
 export interface CheckedMember {
   readonly entity: EntityId
   readonly name: string
   readonly verdict: 'agrees' | 'differs' | 'unreachable'
-  /** What differs, or why it cannot be reached, as sentences. */
+  /** Human-readable messages that describe the differences, or why the member is unreachable. */
   readonly findings: readonly string[]
 }
 
-/** The result of a comparison with all members. */
+/** The result of `Node.check`, which compares this node's state with the other members' states. */
 export interface CheckReport {
   /**
-   * True when this node has joined, all members agree and there is no alarm. Members that have
-   * left, are restarting, or are reached only through relays, are not compared.
+   * True if this node has joined, all compared members agree, and there are no alarms. Members that
+   * have left, are restarting, or are reachable only through relays are not compared.
    */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]
   readonly alarms: readonly string[]
 }
 
-/** How long changes took to reach one member. */
+/** The latencies that `Node.roundTrips` measured for one member. */
 export interface TimedMember {
   readonly entity: EntityId
   readonly name: string
-  /** The time of a sync request and its response without a change, in milliseconds. */
+  /**
+   * Baseline round-trip times in milliseconds, measured with sync requests that involve no change.
+   */
   readonly questionMs: readonly number[]
   /**
-   * From each change until the member confirmed it, in milliseconds. A change that was not
-   * confirmed within two seconds is missing.
+   * The time from each change until the member acknowledged it, in milliseconds. Changes that were
+   * not acknowledged within two seconds are omitted.
    */
   readonly changeMs: readonly number[]
 }
@@ -156,46 +176,53 @@ export interface RoundTripReport {
   readonly members: readonly TimedMember[]
 }
 
-/** The cluster state of a key changed. */
+/** The data of a `change` event, which is emitted when the cluster state of a key changes. */
 export interface ChangeEvent<Value = unknown> {
   readonly channel: string
   readonly key: string
-  /** Undefined when no live node published the key. */
+  /** The previous cluster state. Undefined if the key had no value. */
   readonly before: Value | undefined
+  /** The new cluster state. Undefined if the key no longer has a value. */
   readonly after: Value | undefined
-  /** The entity whose entry, join or departure caused the change. */
+  /** The entity ID of the server that caused the change by writing an entry, joining or leaving. */
   readonly by: EntityId
 }
 
 /**
- * A server's own entry for a key changed, whether or not the cluster state changed with it. After a
- * reconnection an entry can be reported again although it is the same.
+ * The data of an `entry` event, which is emitted when one server's entry for a key changes, even if
+ * the cluster state stays the same. After a reconnection, an unchanged entry may be reported again.
  */
 export interface EntryEvent<Value = unknown> {
   readonly channel: string
   readonly key: string
   readonly entity: EntityId
-  /** Undefined when the server withdrew the entry, or its entries were discarded. */
+  /**
+   * The server's new value. Undefined if the server withdrew the entry, or if its entries were
+   * discarded.
+   */
   readonly value: Value | undefined
-  /** As in `EntryView`. Of a withdrawn entry: when this node noticed. */
+  /**
+   * When the entry was published, as in `EntryView`. For a withdrawn entry, the time at which this
+   * node noticed the withdrawal.
+   */
   readonly time: number
 }
 
 /**
- * The status of a member changed. The two servers of a standby pair have one entity ID, and each
- * has its own events.
+ * The data of a `member` event, which is emitted when the status of a member changes. The two
+ * servers of a standby pair share an entity ID, but are reported separately.
  */
 export interface MemberEvent {
   readonly entity: EntityId
   readonly name: string
-  /** Undefined for a new member. */
+  /** The previous status. Undefined for a new member. */
   readonly from: MemberStatus | undefined
   readonly to: MemberStatus
-  /** As in `MemberView`. */
+  /** Why the member is suspect or dead, as in `MemberView`. */
   readonly reason?: string
 }
 
-/** A condition that needs an administrator. */
+/** A problem that needs an administrator's attention. */
 export interface Alarm {
   readonly kind:
     | 'entity-conflict'
@@ -210,9 +237,12 @@ export interface Alarm {
     | 'stalled'
     | 'heartbeat-differs'
     | 'partner-missing'
-  /** Distinguishes it from other alarms of its kind, and stays the same while it lasts. */
+  /**
+   * Distinguishes this alarm from others of the same kind. The subject does not change while the
+   * alarm is active.
+   */
   readonly subject: string
-  /** Why this server cannot reach the others, in an alarm of the kind `alone`. */
+  /** Why this server cannot reach the others. Only present for alarms of the kind `alone`. */
   readonly cause?:
     | 'offline'
     | 'firewall'
@@ -222,24 +252,30 @@ export interface Alarm {
     | 'no-node'
     | 'cluster-name'
   readonly entity: EntityId
-  /** For people: the condition and its remedy. */
+  /** A human-readable message that describes the problem and its remedy. */
   readonly sentence: string
 }
 
-/** An alarm is raised, or clears. */
+/**
+ * The data of an `alarm` event, which is emitted when an alarm is raised (phase `begun`) or cleared
+ * (phase `over`).
+ */
 export interface AlarmEvent extends Omit<Alarm, 'subject'> {
-  /** As in `Alarm`. A node always gives it. */
+  /**
+   * Identifies the alarm among others of its kind, as in `Alarm`. Always present in the events that
+   * a node emits.
+   */
   readonly subject?: string
   readonly phase: 'begun' | 'over'
 }
 
-/** The events of one channel by name. */
+/** Maps event names to their data types, for listeners that are restricted to one channel. */
 export interface ChannelEvents<Reference> {
   change: ChangeEvent<SummaryOf<Reference>>
   entry: EntryEvent<ValueOf<Reference>>
 }
 
-/** All events of a node by name. */
+/** Maps the name of each event that a node emits to its data type. */
 export interface NodeEvents {
   change: ChangeEvent
   entry: EntryEvent

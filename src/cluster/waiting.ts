@@ -1,20 +1,23 @@
-/** Waits that a signal can cancel. */
+/** Helpers for waits that can be cancelled with an `AbortSignal`. */
 import { setMaxListeners } from 'node:events'
 import { LampfieldError } from '../model/error.ts'
 import { every, onAbort, type Clock } from './environment.ts'
 
-/** Between two tests of a condition, since not everything has an event: a connection, for one. */
+/**
+ * How often a wait re-evaluates its condition. Polling is needed because some changes, such as a
+ * new connection, emit no event.
+ */
 export const conditionPollIntervalMs = 250
 
 export type Truthy<Result> = Exclude<Result, false | null | undefined>
 
 export interface WaitUntilOptions {
   readonly clock: Clock
-  /** Calls the listener after each event of the node, until the signal is aborted. */
+  /** Subscribes `listener` to all of the node's events, until `signal` is aborted. */
   readonly listen: (listener: () => void, signal: AbortSignal) => void
-  /** The application cancels the wait with this signal. */
+  /** The application's signal for cancelling the wait. */
   readonly signal: AbortSignal | undefined
-  /** Aborted when the node stops. */
+  /** Aborted when the node stops, which makes the wait reject with `not-running`. */
   readonly leaving: AbortSignal
 }
 
@@ -25,7 +28,10 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) throw abortedError(signal)
 }
 
-/** Resolves with the first result of a condition that is not false, null or undefined. */
+/**
+ * Evaluates `condition` repeatedly, and resolves with its first result that is not false, null or
+ * undefined.
+ */
 export function waitUntil<Result>(
   condition: () => Result,
   { clock, listen, signal, leaving }: WaitUntilOptions,
@@ -49,7 +55,7 @@ export function waitUntil<Result>(
       }
     }
 
-    // The events of one turn share a test.
+    // Evaluate in a microtask, so that a burst of events causes only one evaluation.
     let isEvaluationQueued = false
     const evaluateSoon = (): void => {
       if (isEvaluationQueued) return
@@ -70,13 +76,17 @@ export function waitUntil<Result>(
   })
 }
 
-/** Runs work with one signal in place of several. `AbortSignal.any` leaks on long-lived ones. */
+/**
+ * Runs `work` with a signal that is aborted as soon as any of `signals` is. `AbortSignal.any` is
+ * avoided because it leaks memory when a source signal is long-lived.
+ */
 export async function withCombinedSignal<Result>(
   signals: readonly (AbortSignal | undefined)[],
   work: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   const combined = new AbortController()
-  // Node.js would warn the application when the work waits for many members at once.
+  // Lift the listener limit, or Node.js would print a leak warning when `work` waits for many
+  // members at once.
   setMaxListeners(0, combined.signal)
   for (const signal of signals) onAbort(signal, combined.signal, () => combined.abort())
   try {
@@ -86,7 +96,10 @@ export async function withCombinedSignal<Result>(
   }
 }
 
-/** Waits for work of the application, which may never end, until one of the signals is aborted. */
+/**
+ * Runs an application callback and waits for it to finish. The callback might never finish, so this
+ * rejects with `aborted` as soon as one of the signals is aborted.
+ */
 export async function unlessAborted(
   signals: readonly (AbortSignal | undefined)[],
   work: () => Promise<void>,

@@ -1,6 +1,6 @@
 /**
- * Changes for `for await`. A reader that is slower than the changes gets the last value of each
- * key, so that the waiting changes never take more memory than the keys.
+ * The async iterators behind `Node.watch`. When a consumer falls behind, pending changes to the
+ * same key are merged, so that the backlog never holds more than one change per key.
  */
 import type { ClusterState } from '../model/cluster-state.ts'
 import { isGlobPattern, createGlobMatcher } from '../model/name.ts'
@@ -8,22 +8,31 @@ import { deepCopy } from '../model/value.ts'
 import { onAbort } from './environment.ts'
 import type { ChangeEvent } from './views.ts'
 
-/** A change as a reader of `watch` gets it. */
+/** A change yielded by `Node.watch`. */
 export interface WatchedChange<Value = unknown> extends Omit<ChangeEvent<Value>, 'by'> {
-  /** What this reader saw last of the key; undefined if it saw none. */
+  /**
+   * The value of the key before this change and any skipped ones. Undefined if the key had no
+   * value, and for the initial values.
+   */
   readonly before: Value | undefined
-  /** Undefined for the values at the beginning of the watch. */
+  /**
+   * The entity ID of the server that caused the change. Undefined for the values reported because
+   * of the `initial` option.
+   */
   readonly by: ChangeEvent['by'] | undefined
-  /** How many changes of the key this reader missed because it was busy. */
+  /**
+   * The number of intermediate changes to the key that were skipped because the consumer was busy.
+   */
   readonly skipped: number
 }
 
+/** The iterator of one `Node.watch` call, which buffers at most one change per key. */
 export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChange<Value>> {
   readonly #pendingChanges = new Map<string, WatchedChange<Value>>()
   #waitingReaders: ((result: IteratorResult<WatchedChange<Value>, undefined>) => void)[] = []
   #isOpen = true
 
-  /** `onEnd` is called once. */
+  /** `onEnd` is called once, when the watch is closed. */
   constructor(readonly onEnd: () => void) {}
 
   push(change: ChangeEvent<Value> | Omit<WatchedChange<Value>, 'skipped'>): void {
@@ -56,7 +65,9 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     return this.next()
   }
 
-  /** Lets the reader's loop end. */
+  /**
+   * Closes the watch and discards its pending changes, which ends the consumer's `for await` loop.
+   */
   end(): void {
     if (!this.#isOpen) return
     this.#isOpen = false
@@ -75,12 +86,18 @@ interface OpenOptions {
   readonly signal: AbortSignal | undefined
 }
 
-/** Watches, each with a test for the changes that it reports. */
+/** Maps each watch to the predicate that selects the changes it reports. */
 type WatchGroup = Map<Watch, (change: ChangeEvent) => boolean>
 
-/** The open watches of a node. A change costs nothing for those of other exact keys. */
+/**
+ * All open watches of a node. Watches on a single key are indexed by that key, so that they add no
+ * cost to changes of other keys.
+ */
 export class Watches {
-  /** By exact key. All watches of patterns are under undefined. */
+  /**
+   * The watches, grouped by the exact key that they watch. All watches with a wildcard pattern are
+   * stored under `undefined`.
+   */
   readonly #groups = new Map<string | undefined, WatchGroup>()
 
   open(state: ClusterState, pattern: string, { initial, signal }: OpenOptions): Watch {
