@@ -1,14 +1,17 @@
-/** Checks the types of arguments, which no compiler does for an application in plain JavaScript. */
+/**
+ * Runtime type checks for the public API's arguments, since applications written in plain
+ * JavaScript have no compiler to catch mistakes.
+ */
 import { invalidArgument } from './error.ts'
 
-/** A type that an argument must have. */
+/** A runtime check for the type of an argument. */
 export interface ArgumentType {
-  /** As a message says it: `a string`. */
+  /** How error messages describe the type, for example `a string`. */
   readonly name: string
   readonly test: (value: any) => boolean
 }
 
-/** The kind of each option. */
+/** Maps each property of an options object to its runtime type check. */
 export type OptionTypes<Options> = { readonly [Name in keyof Options]-?: ArgumentType }
 
 export const aString: ArgumentType = {
@@ -46,8 +49,8 @@ export const eitherType = (a: ArgumentType, b: ArgumentType): ArgumentType => ({
 })
 
 /**
- * Throws `invalid-argument` unless the value is of this kind. The message has only its type,
- * because it can be a secret.
+ * Throws `invalid-argument` unless the value has the expected type. The message names only the
+ * value's type, because the value itself could be a secret.
  */
 export function assertArgumentType(
   argumentName: string,
@@ -62,8 +65,8 @@ export function assertArgumentType(
 }
 
 /**
- * The options that have a value. Throws `invalid-argument` for a wrong type, and warns of an
- * unknown name.
+ * Returns a copy of an options object without its null and undefined properties. Throws
+ * `invalid-argument` if an option has the wrong type, and emits a warning for an unknown option.
  */
 export function validateOptions<Options extends object>(
   functionName: string,
@@ -80,7 +83,8 @@ export function validateOptions<Options extends object>(
   for (const name in optionTypes) {
     const rawValue: unknown = options[name]
     if (rawValue === undefined || rawValue === null) continue
-    // Environment variables are strings.
+    // Accept numeric strings, because applications often pass environment variables straight
+    // through.
     const value =
       optionTypes[name] === aNumber && typeof rawValue === 'string' && /^\d+$/.test(rawValue)
         ? Number(rawValue)
@@ -94,7 +98,10 @@ export function validateOptions<Options extends object>(
 const emittedWarnings = new Set<string>()
 const maxWarnings = 100
 
-/** For a mistake with which an application still runs. Node.js prints it. */
+/**
+ * Emits a process warning, once per distinct message. Use it for mistakes that do not prevent the
+ * application from running.
+ */
 export function warnOnce(message: string): void {
   if (emittedWarnings.has(message) || emittedWarnings.size >= maxWarnings) return
   emittedWarnings.add(message)
@@ -134,8 +141,8 @@ function formatUnknownOptionWarning(
 }
 
 /**
- * The name that differs by a typing error, or else the one that contains the written one or is a
- * part of it.
+ * Suggests the name that the user probably meant: one that is within a typo of the input or,
+ * failing that, one that contains the input or is contained in it.
  */
 function findSimilarName(input: string, names: readonly string[]): string | undefined {
   const lowerCaseInput = input.toLowerCase()
@@ -149,7 +156,7 @@ function findSimilarName(input: string, names: readonly string[]): string | unde
   return (ranked.find(isMistyped) ?? ranked.find(overlaps))?.name
 }
 
-/** The Levenshtein distance. */
+/** Returns the Levenshtein distance between two strings. */
 function editDistance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, index) => index)
   for (let i = 0; i < a.length; i += 1) {

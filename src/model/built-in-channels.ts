@@ -1,4 +1,4 @@
-/** The table of the built-in channels, for all code that handles a channel by its name. */
+/** A table of the built-in channels, for code that looks up a channel by name. */
 import {
   databaseChannel,
   createDeviceStateChannel,
@@ -11,18 +11,24 @@ import { parseMailbox } from './mailbox.ts'
 
 export type BuiltInChannelName = keyof BuiltInValues
 
-/** One built-in channel: its definition, and how people write its keys and read its values. */
+/**
+ * Describes a built-in channel: how to define it, parse its keys from user input, and display its
+ * values.
+ */
 interface BuiltInChannel<Value> {
-  /** Returns the definition for a node with these patterns in its option `latestDevices`. */
+  /** Returns the channel definition, given the patterns in the node's `latestDevices` option. */
   define(latestDevices: readonly string[]): Channel<Value>
   /**
-   * Returns the key that a person means, or throws `invalid-argument`. `isKnown` tells whether the
-   * cluster has a key exactly as it was written.
+   * Converts user input to a normalized key, or throws `invalid-argument`. `isKnown` reports
+   * whether the cluster already has a key with exactly the given spelling.
    */
   parseKey(input: string, isKnown?: (key: string) => boolean): string
-  /** Returns a value as people read it. */
+  /** Formats a value for display. */
   format(value: Value): string
-  /** Whether it is one of Asterisk's events, which `publish_event` and `subscribe_event` choose. */
+  /**
+   * Whether the channel corresponds to an Asterisk event type, and can therefore be named in the
+   * `publish_event` and `subscribe_event` settings.
+   */
   readonly isEvent: boolean
 }
 
@@ -55,7 +61,7 @@ export const eventChannelNames: readonly BuiltInChannelName[] = builtInChannelNa
   (name) => builtInChannels[name].isEvent,
 )
 
-/** Returns the row of a channel, or undefined for a channel that an application defines. */
+/** Looks up a built-in channel by name. Returns undefined for an application-defined channel. */
 export function findBuiltInChannel(name: string): BuiltInChannel<unknown> | undefined {
   return Object.hasOwn(builtInChannels, name)
     ? builtInChannels[name as BuiltInChannelName]

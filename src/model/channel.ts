@@ -1,4 +1,7 @@
-/** Event channels: what a kind of state consists of, and the built-in ones. */
+/**
+ * Channel definitions and the built-in channels. A channel is a named key-value space with its own
+ * rules for validating, combining and storing values.
+ */
 import {
   aBoolean,
   aFunction,
@@ -18,52 +21,66 @@ import { isCustomDevice, createGlobMatcher, nameErrorMessage } from './name.ts'
 import { deviceStateReducer, latestReducer, mailboxReducer, type Reducer } from './reducer.ts'
 
 /**
- * An event channel: a kind of state that nodes share. All nodes of a cluster must define it alike.
+ * A channel is a named set of keys that nodes share, with rules for validating and combining their
+ * values. All nodes in a cluster must define a channel in the same way.
  */
 export interface Channel<Value, Summary = Value> {
-  /** A lower-case letter, then up to 31 lower-case letters, digits or underscores. */
+  /**
+   * The channel name: a lower-case letter, followed by up to 31 lower-case letters, digits or
+   * underscores.
+   */
   readonly name: string
   /**
-   * Validates each value that your application sets, and each one that arrives from other nodes.
-   * Values must be JSON, with at most 4,096 characters. A value of another node for which the
-   * validator or the reducer throws is ignored, and an alarm is raised.
+   * Validates every value that your application sets or that arrives from another node. Values must
+   * be JSON data of at most 4,096 characters. If the validator or the reducer throws for another
+   * node's value, that value is ignored and an alarm is raised.
    */
   readonly value: (value: unknown) => value is Value
   /**
-   * Combines the entries of all live nodes: `{ name, reduce }`. A function gets a key and returns
-   * its reducer, always the same one.
+   * Combines the entries of all live nodes into the cluster state of a key. Either a reducer
+   * object, `{ name, reduce }`, or a function that selects the reducer for a key. The function must
+   * always return the same reducer for the same key.
    */
   readonly reducer: Reducer<Value, Summary> | ((key: string) => Reducer<Value, Summary>)
   /**
-   * Whether the node keeps its own entry of a key on disk and publishes it again after a restart.
-   * It needs the option `dataDirectory`. Default: no key.
+   * Whether a node saves its own entries to disk and publishes them again after a restart. Pass a
+   * function to decide per key. Requires the `dataDirectory` option. Default: `false`.
    */
   readonly persistent?: boolean | ((key: string) => boolean)
   /**
-   * Whether a key is a last-writer-wins register: its newest value stays until any node changes or
-   * unsets it, even if its author is down. The reducer then gets this one entry, so it cannot add
-   * or compare values. The value null is reserved for a key that was unset. Default: no key.
+   * Whether keys are lasting. A lasting key is a last-writer-wins register: its newest value
+   * remains until any node changes or unsets it, even if the node that wrote it is down. The
+   * reducer receives only that one entry, so it cannot sum or compare values, and `null` is
+   * reserved to mark an unset key. Pass a function to decide per key. Default: `false`.
    */
   readonly lasting?: boolean | ((key: string) => boolean)
-  /** @internal Whether `Node.forget` unsets the lasting keys that only the forgotten server has. */
+  /**
+   * @internal Whether `Node.forget` deletes the lasting values that the forgotten server wrote and
+   * that no live server publishes.
+   */
   readonly isForgottenWithServer?: boolean
-  /** Returns why the validator rejects a value, or undefined. A schema provides it. */
+  /**
+   * Returns a message that explains why the validator rejects a value, or `undefined` if the value
+   * is valid. `defineChannel` supplies this function when `value` is a schema.
+   */
   readonly valueFault?: (value: unknown) => string | undefined
   /**
-   * Returns what is wrong with a key, or undefined. A key for which this function, `lasting` or
-   * `persistent` throws is ignored, and an alarm is raised. Default: every key is valid.
+   * Validates a key, and returns an error message or `undefined` if the key is valid. If this
+   * function, `lasting` or `persistent` throws for a key, the key is ignored and an alarm is
+   * raised. Default: the channel puts no further restrictions on keys.
    */
   readonly keyFault?: (key: string) => string | undefined
   /**
-   * Describes settings that must be equal on all nodes, such as patterns that choose a reducer.
-   * `check` reports nodes where it differs. Default: the name of the reducer.
+   * A description of any settings that must be the same on all nodes, such as the patterns that
+   * select a reducer. `Node.check` reports nodes whose description differs. Default: the name of
+   * the reducer.
    */
   readonly rule?: string
 }
 
 /**
- * A schema in the common form of zod, valibot, arktype and others (standardschema.dev). It must
- * validate synchronously. Its transformations are not applied.
+ * A schema that implements Standard Schema (standardschema.dev), as those of zod, valibot and
+ * arktype do. The schema must validate synchronously, and its transformations are not applied.
  */
 export interface StandardSchema<Value> {
   readonly '~standard': {
@@ -79,26 +96,32 @@ export interface ChannelDefinition<Value, Summary = Value> extends Omit<
   Channel<Value, Summary>,
   'value' | 'reducer'
 > {
-  /** As in `Channel`: a function, or a schema. */
+  /** Validates the channel's values: either a type guard, as in `Channel`, or a schema. */
   readonly value: Channel<Value>['value'] | StandardSchema<Value>
-  /** As in `Channel`. Default: the last write wins. */
+  /** Combines the entries for a key, as in `Channel`. Default: the last write wins. */
   readonly reducer?: Channel<NoInfer<Value>, Summary>['reducer']
 }
 
-/** Any channel. The validators of a channel run before its functions see a value. */
+/**
+ * A channel with any value type. Values pass the channel's validator before its other functions
+ * receive them.
+ */
 export type AnyChannel = Channel<any, any>
 
-/** A channel by its definition, which gives typed values, or by its name. */
+/**
+ * Identifies a channel by its name or its definition. Passing the definition gives you typed
+ * values.
+ */
 export type ChannelReference = string | AnyChannel
 
-/** The values of the built-in channels. */
+/** Maps the name of each built-in channel to the type of its values. */
 export interface BuiltInValues {
   device_state: DeviceState
   mwi: MailboxCounts
   shared_db: string
 }
 
-/** What one node publishes for a key of the channel. */
+/** The type of the values that a node publishes in a channel. */
 export type ValueOf<Reference> =
   Reference extends Channel<infer Value, any>
     ? Value
@@ -106,7 +129,7 @@ export type ValueOf<Reference> =
       ? BuiltInValues[Reference]
       : unknown
 
-/** The cluster state of a key of the channel. */
+/** The type of a channel's cluster state, which is the result type of its reducer. */
 export type SummaryOf<Reference> =
   Reference extends Channel<any, infer Summary>
     ? Summary
@@ -114,7 +137,7 @@ export type SummaryOf<Reference> =
       ? BuiltInValues[Reference]
       : unknown
 
-/** What the methods of a node take for a channel. */
+/** The runtime type check for a `ChannelReference` argument. */
 export const aChannel: ArgumentType = {
   name: 'the name of a channel or its definition',
   test: (value) =>
@@ -141,7 +164,7 @@ const definitionOptionTypes: OptionTypes<ChannelDefinition<unknown>> = {
   rule: aString,
 }
 
-/** How a node takes part in a channel. */
+/** Whether a node publishes and subscribes to a channel. */
 export interface ChannelRole {
   readonly channel: string
   readonly publish: boolean
@@ -149,8 +172,8 @@ export interface ChannelRole {
 }
 
 /**
- * Defines an event channel. Give the result to `createNode` in `channels`, and to the methods of a
- * node in place of the name: keys and values are then typed.
+ * Defines a custom channel. Pass the result to `createNode` in the `channels` option. Pass it to
+ * the node's methods as well, instead of the channel name, to get typed values.
  *
  * @example
  * ```ts
@@ -195,7 +218,10 @@ export function defineChannel(definition: ChannelDefinition<unknown>): Channel<u
   return Object.freeze({ ...definition, value: isValue, valueFault, reducer })
 }
 
-/** What a schema says against a value, or undefined. */
+/**
+ * Validates a value against a schema. Returns the issues as one message, or undefined if the value
+ * is valid.
+ */
 function schemaErrorMessage(
   { '~standard': { validate } }: StandardSchema<unknown>,
   value: unknown,
@@ -216,8 +242,9 @@ const formatPathSegment = (segment: PropertyKey | { readonly key: PropertyKey })
   String(typeof segment === 'object' ? segment.key : segment)
 
 /**
- * The state of each device. For devices that match a pattern in `latest` the newest entry counts
- * until it is changed, and Asterisk's aggregation for all others.
+ * Creates the `device_state` channel. For devices that match one of `latestPatterns`, the last
+ * write wins and outlives the server that made it. All other devices use Asterisk's aggregation
+ * rules.
  */
 export function createDeviceStateChannel(
   latestPatterns: readonly string[] = [],
@@ -238,9 +265,9 @@ export function createDeviceStateChannel(
 }
 
 /**
- * Message-waiting counts of each mailbox. They outlive their server, since the messages do too, and
- * are kept on disk, because a mailbox that is reported again after a restart must not look newer
- * than it is.
+ * The channel of message-waiting (MWI) counts, keyed by mailbox. The counts outlive the server that
+ * reported them, because the voicemail messages do too. They are also persisted, so that a mailbox
+ * that is reported again after a restart does not look newer than it is.
  */
 export const mwiChannel: Channel<MailboxCounts> = {
   name: 'mwi',
@@ -252,7 +279,10 @@ export const mwiChannel: Channel<MailboxCounts> = {
   keyFault: mailboxErrorMessage,
 }
 
-/** Texts for the dialplan, by family and key. The newest one counts until it is changed. */
+/**
+ * The channel of shared strings for the dialplan, keyed by `family/key` as in Asterisk's database.
+ * The last write wins, and outlives the server that made it.
+ */
 export const databaseChannel: Channel<string> = {
   name: 'shared_db',
   value: (value): value is string => databaseValueErrorMessage(value) === undefined,
@@ -263,15 +293,16 @@ export const databaseChannel: Channel<string> = {
   keyFault: databaseKeyErrorMessage,
 }
 
-/** The reducer of one key. */
+/** Returns the reducer that a channel uses for a key. */
 export const reducerOf = <Value, Summary>(
   { reducer }: Channel<Value, Summary>,
   key: string,
 ): Reducer<Value, Summary> => (typeof reducer === 'function' ? reducer(key) : reducer)
 
 /**
- * Returns the reducer of a key, or throws `invalid-argument`. A function that combines entries is
- * easily written in its place.
+ * Returns the reducer for a key, or throws `invalid-argument`. This catches a common mistake:
+ * passing a function that combines entries as the `reducer` option, where a function is expected to
+ * return a reducer.
  */
 export function requireReducer(channel: AnyChannel, key: string): Reducer<unknown> {
   let cause: unknown
@@ -289,11 +320,13 @@ export function requireReducer(channel: AnyChannel, key: string): Reducer<unknow
   )
 }
 
-/** Whether the node keeps its entry of a key on disk. */
+/** Returns whether a node saves its own entry for this key to disk. */
 export const isPersistent = ({ persistent }: AnyChannel, key: string): boolean =>
   optionAppliesTo(persistent, key)
 
-/** Whether the newest value of a key outlives the node that set it. */
+/**
+ * Returns whether a key is lasting, meaning that its newest value outlives the node that set it.
+ */
 export const isLasting = ({ lasting }: AnyChannel, key: string): boolean =>
   optionAppliesTo(lasting, key)
 
@@ -302,18 +335,25 @@ function optionAppliesTo(option: AnyChannel['lasting'], key: string): boolean {
   try {
     return option(key)
   } catch {
-    // `validateKey` refuses such a key, and reports the error.
+    // The error can be ignored here, because `validateKey` rejects the key and reports it.
     return false
   }
 }
 
 export interface KeyProblem {
   readonly reason: string
-  /** Whether a function of the application has thrown, where it should have returned. */
+  /**
+   * Whether the key is invalid because one of the application's channel callbacks threw an
+   * exception.
+   */
   readonly wasThrown: boolean
 }
 
-/** A key is valid only if the functions of its channel that decide how it is stored accept it. */
+/**
+ * Returns why a key is invalid in a channel, or undefined if it is valid. A key is also invalid if
+ * the channel's `lasting` or `persistent` callback throws for it, since the node could not decide
+ * how to store it.
+ */
 export function validateKey(channel: AnyChannel, key: string): KeyProblem | undefined {
   try {
     const reason = nameErrorMessage(key) ?? channel.keyFault?.(key)
@@ -330,6 +370,6 @@ export function validateKey(channel: AnyChannel, key: string): KeyProblem | unde
   }
 }
 
-/** States what is wrong with a key of the channel, or returns undefined. */
+/** Returns an error message if a key is invalid in the channel, and undefined otherwise. */
 export const keyErrorMessage = (channel: AnyChannel, key: string): string | undefined =>
   validateKey(channel, key)?.reason

@@ -1,8 +1,9 @@
 /**
- * A quick hash of 32 bits, for checksums that nodes compare. Its results are part of the protocol.
+ * A fast 32-bit hash for the checksums that nodes compare. Its output is part of the wire protocol,
+ * so the algorithm must not change.
  */
 
-/** FNV-1a, mixed once more so that its low bits depend on all of the text. */
+/** Computes FNV-1a with a final mixing step, so that the low bits depend on the whole input. */
 export function checksumOf(text: string): number {
   let hash = 0x811c9dc5
   for (let index = 0; index < text.length; index += 1) {

@@ -1,10 +1,14 @@
 /**
- * The health of a node is a list of conditions. Commands, the web UI, metrics, hooks and the log
- * only present that list. Each kind is a row here, and a rule that finds it.
+ * The catalogue of health conditions. A node's health is a list of conditions, which the CLI, web
+ * UI, metrics, hooks and log merely present. Each kind of condition has a definition here, and a
+ * rule elsewhere that detects it.
  */
 import type { EntityId } from './entity-id.ts'
 
-/** What each severity means to the surfaces. `status` exits with 1 for all but a note. */
+/**
+ * The meaning of each severity, and whether it makes `lampfield check` fail. `lampfield status`
+ * exits with 1 for every severity except `note`.
+ */
 export const severities = {
   alarm: { failsCheck: true, meaning: 'Something is broken.' },
   pending: {
@@ -19,14 +23,17 @@ export const severities = {
   note: { failsCheck: false, meaning: 'Information that may need no action.' },
 } as const
 
-/** `alarm`, `pending` (normal shortly after a start), `maintenance` or `note`. */
+/**
+ * How serious a condition is: `alarm` (something is broken), `pending` (normal shortly after a
+ * start), `maintenance` (an administrator has work to do) or `note` (information only).
+ */
 export type Severity = keyof typeof severities
 
 interface ConditionDefinition {
   readonly severity: Severity
-  /** For the manual. */
+  /** The description of the condition in the manual's alarm reference. */
   readonly meaning: string
-  /** A rule that knows more gives a more exact one. */
+  /** The default advice. The rule that detects the condition can supply a more specific remedy. */
   readonly remedy: string
 }
 
@@ -41,7 +48,10 @@ const note = (meaning: string, remedy: string): ConditionDefinition => ({
   remedy,
 })
 
-/** The kinds that the library also reports as `Alarm`s. Applications rely on this set. */
+/**
+ * The kinds of condition that the library also reports as an `Alarm`. This set is part of the
+ * public API, and applications rely on it.
+ */
 const libraryConditionKinds = {
   alone: alarm(
     'This server cannot reach any of the servers that it knows.',
@@ -142,26 +152,38 @@ export const conditionKinds = {
   },
 } satisfies Readonly<Record<string, ConditionDefinition>>
 
-/** Such as `server-dead` or `joining`. The manual lists all kinds. Later releases can add more. */
+/**
+ * The kind of a health condition, such as `server-dead` or `joining`. The manual lists all kinds,
+ * and future releases may add more.
+ */
 export type ConditionKind = keyof typeof conditionKinds
 export type LibraryConditionKind = keyof typeof libraryConditionKinds
 
-/** One finding about the health of a node: see `Node.conditions`. */
+/** One finding about a node's health, as returned by `Node.conditions`. */
 export interface Condition {
   readonly kind: ConditionKind
-  /** Distinguishes it from others of its kind. The message can change while it lasts, and this cannot. */
+  /**
+   * Distinguishes this condition from others of the same kind. Unlike `message`, the subject does
+   * not change while the condition lasts.
+   */
   readonly subject: string
   readonly severity: Severity
-  /** The server that it concerns. */
+  /** The entity ID of the affected server. */
   readonly entity: EntityId
-  /** The name of that server. */
+  /** The name of the affected server. */
   readonly server: string
   readonly message: string
-  /** Empty if the message contains it. */
+  /**
+   * What an administrator can do about the condition. Empty if `message` already includes the
+   * remedy.
+   */
   readonly remedy: string
 }
 
-/** What a rule finds. Its row gives the severity and the remedy, and the server is the own one. */
+/**
+ * A condition as reported by a detection rule. If omitted, the severity and remedy come from
+ * `conditionKinds`, and the affected server is the local one.
+ */
 export type Symptom = Pick<Condition, 'kind' | 'message'> & Partial<Condition>
 
 export const isLibraryConditionKind = (kind: ConditionKind): kind is LibraryConditionKind =>
@@ -170,7 +192,10 @@ export const isLibraryConditionKind = (kind: ConditionKind): kind is LibraryCond
 export const formatCondition = ({ kind, message, remedy }: Symptom): string =>
   `${message} ${remedy ?? conditionKinds[kind].remedy}`.trimEnd()
 
-/** Several conditions can have the same words, such as the two links to one Asterisk. */
+/**
+ * Formats conditions as messages, without duplicates. Different conditions can produce the same
+ * message, for example when both links to one Asterisk fail.
+ */
 export const formatConditions = (symptoms: readonly Symptom[]): string[] => [
   ...new Set(symptoms.map(formatCondition)),
 ]

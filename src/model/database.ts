@@ -1,19 +1,28 @@
-/** Texts by family and key, as Asterisk's database has them. */
+/**
+ * Validates the keys and values of the `shared_db` channel, which stores strings by family and key
+ * like Asterisk's database (AstDB).
+ */
 import { nameErrorMessage } from './name.ts'
 
-/** With any characters, a text stays below the limit of a value as JSON. */
+/**
+ * The maximum length of a `shared_db` value. It is low enough that the value stays within the
+ * 4,096-character JSON limit, whichever characters need escaping.
+ */
 export const maxDatabaseValueLength = 1000
 
 /**
- * States what is wrong with a key such as `desk/100`, or returns undefined. A family can have
- * slashes too: `AMPUSER/100/device`.
+ * Returns an error message unless the key has the form `family/key`, such as `desk/100`. The family
+ * may itself contain slashes, as in `AMPUSER/100/device`.
  */
 export const databaseKeyErrorMessage = (key: string): string | undefined =>
   /^[^/]+(\/[^/]+)+$/.test(key)
     ? undefined
     : 'write a family and a key with a slash between, such as desk/100'
 
-/** States what is wrong with a value, or returns undefined. It can be empty. */
+/**
+ * Returns an error message if a `shared_db` value is invalid, and undefined otherwise. The empty
+ * string is valid.
+ */
 export function databaseValueErrorMessage(value: unknown): string | undefined {
   if (typeof value !== 'string') return 'a value must be a string'
   if (value.length > maxDatabaseValueLength) {

@@ -1,4 +1,8 @@
-/** How Asterisk begins the names of its devices. */
+/** Normalizes device names that users type or paste. */
+/**
+ * The prefixes of Asterisk's channel drivers and device state providers, in the spelling that
+ * Asterisk reports.
+ */
 const devicePrefixes = [
   'Agent:',
   'Calendar:',
@@ -20,11 +24,12 @@ const devicePrefixes = [
 ]
 
 /**
- * The name of the device that people mean, such as `PJSIP/alice` for `pjsip/alice`. Asterisk finds
- * channel drivers and providers of states without regard to case, and all other parts of a name
- * with it. It reports the names in one spelling only. A node of an earlier release can have another
- * one in the cluster, so a name that is known as it is written stays. Blanks around a name, which
- * come with pasting, are no part of it.
+ * Corrects the case of a device name's prefix, for example `pjsip/alice` to `PJSIP/alice`, and
+ * strips whitespace picked up by pasting. Asterisk matches the prefix case-insensitively but always
+ * reports one spelling, while the rest of the name is case-sensitive.
+ *
+ * A name for which `isKnown` returns true is left unchanged, because a node on an older release may
+ * have published that exact spelling.
  */
 export function normalizeDeviceName(
   input: string,

@@ -1,8 +1,8 @@
-/** Device states, and Asterisk's rules that combine them. */
+/** Device states, and Asterisk's rules for aggregating them. */
 import { invalidArgument } from './error.ts'
 
 /**
- * All device states. The position is Asterisk's number of the state.
+ * The names of all device states. The index of each name is Asterisk's numeric code for that state.
  *
  * @example
  * ```ts
@@ -23,10 +23,15 @@ export const deviceStates = [
   'ONHOLD',
 ] as const
 
-/** What a device is doing. */
+/**
+ * The state of a device such as a phone, as Asterisk names it: for example `INUSE` or `RINGING`.
+ */
 export type DeviceState = (typeof deviceStates)[number]
 
-/** From low to high, as in Asterisk's `ast_devstate_aggregate_result`. */
+/**
+ * Device states from lowest to highest precedence, as in Asterisk's
+ * `ast_devstate_aggregate_result`.
+ */
 const statesByPrecedence: readonly DeviceState[] = [
   'INVALID',
   'UNKNOWN',
@@ -43,8 +48,8 @@ export const isDeviceState = (value: unknown): value is DeviceState =>
   deviceStates.includes(value as DeviceState)
 
 /**
- * Reads the name of a state in any case. Asterisk takes all other text for UNKNOWN, which would
- * hide a typing error.
+ * Parses the name of a device state, ignoring case. Throws for an unknown name, whereas Asterisk
+ * would treat it as UNKNOWN and so hide a typo.
  */
 export function parseDeviceState(text: string): DeviceState {
   const state = text.toUpperCase()
@@ -55,9 +60,9 @@ export function parseDeviceState(text: string): DeviceState {
 }
 
 /**
- * Combines device states as Asterisk does: the highest one counts, and a device that rings and is
- * in use at the same time is RINGINUSE. The order does not matter. Without states the result is
- * INVALID.
+ * Aggregates device states as Asterisk does. The state with the highest precedence wins, except
+ * that ringing and in-use states together give RINGINUSE. The order of the states does not matter,
+ * and an empty list gives INVALID.
  */
 export function combineDeviceStates(states: Iterable<DeviceState>): DeviceState {
   const distinctStates = new Set(states)

@@ -1,15 +1,17 @@
-/** Entity IDs, which name servers. */
+/** Parses and derives entity IDs, which identify servers permanently. */
 import { createHash } from 'node:crypto'
 import { invalidArgument } from './error.ts'
 
-/** Identifies one PBX server: six bytes, as in `01:23:45:67:89:ab`. */
+/**
+ * The permanent ID of a server: six bytes written like a MAC address, such as `01:23:45:67:89:ab`.
+ */
 export type EntityId = string
 
 const zeroEntityId = '00:00:00:00:00:00'
 
 /**
- * Reads an entity ID in upper or lower case. It is stricter than Asterisk, so that a typing error
- * does not name another server.
+ * Parses an entity ID, ignoring case. The parser is stricter than Asterisk's, so that a typo is
+ * rejected instead of being read as another server's ID.
  */
 export function parseEntityId(text: string): EntityId {
   const id = text.trim().toLowerCase()
@@ -25,8 +27,8 @@ export function parseEntityId(text: string): EntityId {
 }
 
 /**
- * An entity ID that always belongs to the same text. Its second digit marks it as locally
- * administered, so no interface has it.
+ * Derives a stable entity ID from a string. The `02` prefix marks it as a locally administered MAC
+ * address, so it cannot collide with an ID taken from a network interface's hardware address.
  */
 export function deriveEntityId(text: string): EntityId {
   const digits = createHash('sha256').update(text).digest('hex').slice(0, 10)

@@ -1,41 +1,44 @@
-/** Each way in which a call can fail. The comment says what the caller can rely on. */
+/** The `code` of a `LampfieldError`, which identifies why a call failed. */
 export type ErrorCode =
-  /** An argument or option is wrong. Nothing changed. */
+  /** An argument or option is invalid. Nothing was changed. */
   | 'invalid-argument'
-  /** Another running node uses the data directory. Nothing changed. */
+  /** Another running node is using the data directory. Nothing was changed. */
   | 'data-directory-in-use'
   /**
-   * This user cannot read or write the data directory, this version does not understand it, or
-   * LevelDB cannot be loaded. Nothing changed.
+   * The current user cannot read or write the data directory, this release does not support its
+   * format, or LevelDB cannot be loaded. Nothing was changed.
    */
   | 'data-directory-unusable'
-  /** The store in the data directory is damaged. It was left as it is. */
+  /** The database in the data directory is corrupt. It was left untouched. */
   | 'store-damaged'
   /**
-   * An entry could not be saved. It takes effect in the cluster, and is saved as soon as the
-   * disk can be written again.
+   * An entry could not be saved to disk. The entry still takes effect in the cluster, and will be
+   * saved as soon as the disk is writable again.
    */
   | 'not-kept'
-  /** An address to listen on is in use, or does not belong to this machine. Nothing changed. */
+  /**
+   * A listen address is already in use, or does not belong to this machine. Nothing was changed.
+   */
   | 'address-unusable'
-  /** A file that the user named cannot be read, or its content is wrong. Nothing changed. */
+  /** A file specified by the user cannot be read, or has invalid contents. Nothing was changed. */
   | 'file-invalid'
-  /** The node is not running. Nothing changed. */
+  /** The node is not running. Nothing was changed. */
   | 'not-running'
   /**
-   * This node does not publish the channel, does not subscribe to it, or does not know it. Nothing
-   * changed.
+   * The node is not configured with the channel, or does not publish or subscribe to it as the call
+   * requires. Nothing was changed.
    */
   | 'channel-closed'
-  /** A stated limit would be exceeded. Nothing changed. */
+  /** The call would exceed a documented limit. Nothing was changed. */
   | 'limit-reached'
-  /** The peer is not connected or did not answer. */
+  /** The peer is not connected or did not respond. */
   | 'peer-unreachable'
-  /** The caller's signal aborted the call. */
+  /** The call was cancelled, usually through its `AbortSignal`. */
   | 'aborted'
 
 /**
- * The only error class of Lampfield. Compare `code`, not the message.
+ * The class of all errors that Lampfield throws. Use `code` to identify an error, rather than its
+ * message.
  *
  * @example
  * ```ts
@@ -58,13 +61,12 @@ export class LampfieldError extends Error {
   }
 }
 
-/** An `invalid-argument` error. */
 export const invalidArgument = (message: string): LampfieldError =>
   new LampfieldError('invalid-argument', message)
 
-/** The message of anything that was thrown. */
+/** Returns a message for any thrown value, whether or not it is an `Error`. */
 export function messageOf(error: unknown): string {
   if (typeof error !== 'object' || error === null) return String(error)
-  // An error of another realm is no instance of this one's `Error`.
+  // Avoid `instanceof Error`, which is false for errors from another realm, such as a `vm` context.
   return 'message' in error ? String(error.message) : Object.prototype.toString.call(error)
 }

@@ -1,14 +1,19 @@
-/** Hints: the state of an extension follows from those of its devices. */
+/**
+ * Asterisk dialplan hints, which derive the state of an extension from the states of its devices.
+ */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 
-/** An extension and the devices whose cluster state it shows. */
+/** A parsed dialplan hint: the devices whose combined state an extension shows. */
 export interface Hint {
   readonly devices: readonly string[]
-  /** Presence providers, as in `CustomPresence:alice`. They are accepted, and have no effect. */
+  /** Presence providers, such as `CustomPresence:alice`. They are parsed but have no effect. */
   readonly presence: readonly string[]
 }
 
-/** The state of an extension as a phone sees it: Asterisk's number, a set of bits, and its text. */
+/**
+ * The state of an extension as phones see it: Asterisk's numeric code, which is a bit mask, and its
+ * display name.
+ */
 export interface ExtensionState {
   readonly code: number
   readonly text: string
@@ -26,17 +31,17 @@ const extensionStates: Readonly<Record<DeviceState, ExtensionState>> = {
   ONHOLD: { code: 16, text: 'Hold' },
 }
 
-/**
- * Reads the third field of a dialplan's `hint` priority, such as
- * `PJSIP/a&PJSIP/b,CustomPresence:x`.
- */
+/** Parses the third field of a dialplan `hint` line, such as `PJSIP/a&PJSIP/b,CustomPresence:x`. */
 export function parseHint(text: string): Hint {
   const comma = text.indexOf(',')
   const [devices, presence] = comma < 0 ? [text, ''] : [text.slice(0, comma), text.slice(comma + 1)]
   return { devices: splitHintList(devices), presence: splitHintList(presence) }
 }
 
-/** The extension state of a hint's devices. A device without a state counts as INVALID. */
+/**
+ * Returns the extension state for the states of a hint's devices. A device without a state is
+ * treated as INVALID.
+ */
 export function extensionStateOf(states: Iterable<DeviceState | undefined>): ExtensionState {
   return extensionStates[combineDeviceStates([...states].filter((state) => state !== undefined))]
 }

@@ -1,16 +1,19 @@
-/** The names of mailboxes, and their counts of messages. */
+/** Parses and validates voicemail mailbox names and message counts. */
 import { invalidArgument } from './error.ts'
 import { nameErrorMessage } from './name.ts'
 
-/** How many messages a mailbox holds. */
+/**
+ * The numbers of new and old voicemail messages in a mailbox. This is the value type of the `mwi`
+ * channel.
+ */
 export interface MailboxCounts {
   readonly newMessages: number
   readonly oldMessages: number
 }
 
-/** Asterisk counts messages in a C `int`. */
+/** The largest valid message count, because Asterisk stores counts in a C `int`. */
 export const maxMessageCount: number = 2 ** 31 - 1
-/** The limits of Asterisk for the name of a mailbox and for its context. */
+/** Asterisk's length limit for each half of a `mailbox@context` name. */
 const maxNamePartBytes = 79
 
 export function isMailboxCounts(value: unknown): value is MailboxCounts {
@@ -25,8 +28,8 @@ const isMessageCount = (value: unknown): boolean =>
   Number.isInteger(value) && (value as number) >= 0 && (value as number) <= maxMessageCount
 
 /**
- * States what is wrong with the name of a mailbox, or returns undefined. The last @ begins the
- * context: `alice@example.com@default`.
+ * Returns an error message if a mailbox name is invalid, and undefined otherwise. The context
+ * starts after the last `@`, so `alice@example.com@default` is valid.
  */
 export function mailboxErrorMessage(name: string): string | undefined {
   const atIndex = name.lastIndexOf('@')
@@ -37,8 +40,8 @@ export function mailboxErrorMessage(name: string): string | undefined {
 }
 
 /**
- * Reads `100@default`. A name without a context gets `default`, as in Asterisk's voicemail. Blanks
- * around it come with pasting, and are ignored.
+ * Parses a mailbox name such as `100@default`, ignoring surrounding whitespace picked up by
+ * pasting. A name without a context gets the context `default`, as in Asterisk's voicemail.
  */
 export function parseMailbox(input: string): string {
   const name = input.replaceAll('\u200b', '').trim()

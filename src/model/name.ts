@@ -1,28 +1,35 @@
 /**
- * Longer than any name that Asterisk makes itself (79 bytes). Names that arrive over SIP can be
- * longer.
+ * Validation, glob matching and shell quoting for the names of devices, mailboxes and other keys.
+ */
+/**
+ * The maximum length of a key. Names that Asterisk generates have at most 79 bytes, but names that
+ * arrive over SIP can be longer.
  */
 export const maxNameBytes = 512
 
-/** States what is wrong with the name of a device, mailbox or other key, or returns undefined. */
+/**
+ * Returns an error message if the name of a device, mailbox or other key is invalid, and undefined
+ * otherwise.
+ */
 export function nameErrorMessage(
   name: unknown,
   maxBytes: number = maxNameBytes,
 ): string | undefined {
   if (typeof name !== 'string' || name === '') return 'a name must not be empty'
-  // Nearly all names are plain ASCII.
+  // Fast path: nearly all names are printable ASCII.
   if (name.length <= maxBytes && /^[ -~]+$/.test(name)) return undefined
   if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes) {
     return `a name has at most ${maxBytes} bytes`
   }
-  // Control characters and line separators could forge lines in a listing or a log.
+  // Reject control characters and line separators, which could be used to forge lines in a listing
+  // or a log.
   if (/[\p{Cc}\u2028\u2029]/u.test(name)) return 'a name must not contain control characters'
   return name.isWellFormed() ? undefined : 'a name must be well-formed Unicode'
 }
 
 /**
- * A test for names that match one of the patterns. `*` matches any string; case matters, as in
- * Asterisk.
+ * Returns a function that tests whether a name matches any of the glob patterns. `*` matches any
+ * string, and matching is case-sensitive, as in Asterisk.
  */
 export function createGlobMatcher(...patterns: readonly string[]): (name: string) => boolean {
   if (patterns.includes('*')) return () => true
@@ -31,10 +38,13 @@ export function createGlobMatcher(...patterns: readonly string[]): (name: string
   return (name) => splitPatterns.some((literals) => matchesGlob(name, literals))
 }
 
-/** Whether it can match more than itself. */
+/** Returns whether a name contains a wildcard. */
 export const isGlobPattern = (name: string): boolean => name.includes('*')
 
-/** Searches the pieces from left to right and never goes back, so that no pattern is slow. */
+/**
+ * Matches a name against a glob pattern that has been split at each `*`. The literals are searched
+ * for from left to right without backtracking, so that no pattern can make matching slow.
+ */
 function matchesGlob(name: string, literals: readonly string[]): boolean {
   const prefix = literals[0] ?? ''
   const suffix = literals.at(-1) ?? ''
@@ -51,11 +61,11 @@ function matchesGlob(name: string, literals: readonly string[]): boolean {
 }
 
 /**
- * Whether people or programs set the state of this device, and not a channel driver. Asterisk reads
- * the prefix in any case.
+ * Returns whether a device is a `Custom:` device, whose state is set by users or applications
+ * rather than by a channel driver. Like Asterisk, this ignores the case of the prefix.
  */
 export const isCustomDevice = (device: string): boolean => /^custom:./i.test(device)
 
-/** A string as one word of a shell command, quoted only if it must be. */
+/** Formats a string as a single shell argument, quoting it only when necessary. */
 export const shellQuote = (text: string): string =>
   /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`

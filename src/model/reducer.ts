@@ -1,4 +1,7 @@
-/** Reducers combine the entries of all live nodes for one key. These are the built-in ones. */
+/**
+ * The `Reducer` interface and the built-in reducers. A reducer combines the entries that all live
+ * nodes publish for a key into a single value.
+ */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 import type { EntityId } from './entity-id.ts'
 import type { MailboxCounts } from './mailbox.ts'
@@ -7,35 +10,48 @@ import type { MailboxCounts } from './mailbox.ts'
 export interface Entry<Value = unknown> {
   readonly entity: EntityId
   readonly value: Value
-  /** Milliseconds since 1970. Later than the time of every entry that its node knew for the key. */
+  /**
+   * The timestamp of the write, in milliseconds since 1970. By default it is later than every entry
+   * for the key that the writing node knew of.
+   */
   readonly time: number
 }
 
-/** At least one entry, each from a different entity, sorted by entity ID. */
+/**
+ * The input of a reducer: one or more entries, each from a different server, sorted by entity ID.
+ */
 export type Entries<Value> = readonly [Entry<Value>, ...Entry<Value>[]]
 
 export const isNonEmpty = <Value>(entries: readonly Entry<Value>[]): entries is Entries<Value> =>
   entries.length > 0
 
 /**
- * Combines the entries of all live nodes for one key into its cluster state. `reduce` must be a
- * pure function of the entries: every node calls it for itself, and all must get the same result.
- * The result must be plain data.
+ * Combines the entries that all live nodes publish for a key into the key's cluster state. Every
+ * node runs the reducer independently and must get the same result, so `reduce` must be a pure
+ * function that returns plain data.
  */
 export interface Reducer<Value, Summary = Value> {
-  /** The display name. `check` reports nodes whose channel has a reducer of another name. */
+  /**
+   * The display name of the reducer. `Node.check` reports nodes that use a differently named
+   * reducer for the same channel.
+   */
   readonly name: string
+  /** Computes the cluster state of a key from its entries. */
   reduce(entries: Entries<Value>): Summary
-  /** One sentence that says why the result is what it is. */
+  /** Returns one sentence that explains the result, for `Node.explain`. */
   explain?(entries: Entries<Value>): string
   /**
-   * For lasting keys: of two values that were set in the same millisecond, the larger one wins.
-   * Default: that of the higher entity ID.
+   * Breaks ties between two values of a lasting key that have the same timestamp. Return a positive
+   * number if `a` should win, and a negative number if `b` should. Default: the value from the
+   * higher entity ID wins.
    */
   compare?(a: Value, b: Value): number
 }
 
-/** Whether a value of a lasting key wins against another one. */
+/**
+ * Returns whether entry `a` wins against entry `b` of a lasting key. The later timestamp wins, and
+ * ties are broken by the reducer's `compare`, then the entity ID, then the value's JSON.
+ */
 function isNewer<Value>(
   { compare }: Reducer<Value, any>,
   a: Entry<Value>,
@@ -54,7 +70,7 @@ export const newestOf = <TEntry extends Entry<any>>(
   entries: readonly TEntry[],
 ): TEntry => entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
 
-/** Asterisk's aggregation of device states. */
+/** Combines device states using Asterisk's aggregation rules. */
 export const deviceStateReducer: Reducer<DeviceState> = {
   name: 'asterisk',
   reduce: (entries) =>
@@ -72,7 +88,8 @@ export const deviceStateReducer: Reducer<DeviceState> = {
 }
 
 /**
- * Last writer wins, whichever node it is. It is the default of `defineChannel`.
+ * Returns a last-writer-wins reducer, which picks the newest entry from any node. This is the
+ * default reducer of `defineChannel`.
  *
  * @example
  * ```ts
@@ -89,7 +106,7 @@ export function latestReducer(): LatestReducer {
   return createLatestReducer(() => 0) as LatestReducer
 }
 
-/** The reducer of the newest entry, for values of any type. */
+/** A last-writer-wins reducer that accepts values of any type, as returned by `latestReducer()`. */
 export interface LatestReducer {
   readonly name: string
   reduce<Value>(entries: Entries<Value>): Value
@@ -97,9 +114,9 @@ export interface LatestReducer {
 }
 
 /**
- * The newest report of a mailbox counts, as in Asterisk. Reports of the same time differ only when
- * several servers reported the mailbox for the first time: then the one with waiting messages
- * counts.
+ * Picks the newest report for a mailbox, as Asterisk does. Reports with the same timestamp only
+ * differ when several servers report a mailbox for the first time, and then the report with the
+ * most waiting messages wins.
  */
 export const mailboxReducer: Reducer<MailboxCounts> = createLatestReducer(
   (a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages,
@@ -120,8 +137,8 @@ function createLatestReducer<Value>(compare: (a: Value, b: Value) => number): Re
 }
 
 /**
- * The sum of all entries. It adds them in the order of their size, because floating-point sums
- * depend on the order.
+ * Computes the sum of all values. They are added in ascending order, because floating-point
+ * addition depends on the order.
  */
 export const sumReducer: Reducer<number> = {
   name: 'sum',
@@ -132,8 +149,8 @@ export const sumReducer: Reducer<number> = {
 }
 
 /**
- * What all servers list together: each of them publishes an array, and the cluster state has each
- * item once.
+ * Merges the arrays that the servers publish into one array without duplicates. Items are compared
+ * by their JSON.
  */
 export const unionReducer: {
   readonly name: string
@@ -147,19 +164,21 @@ export const unionReducer: {
   ],
 }
 
-/** The largest entry. */
+/** Picks the largest value. */
 export const maxReducer: Reducer<number> = {
   name: 'max',
   reduce: (entries) => Math.max(...valuesOf(entries)),
 }
 
-/** The smallest entry. */
+/** Picks the smallest value. */
 export const minReducer: Reducer<number> = {
   name: 'min',
   reduce: (entries) => Math.min(...valuesOf(entries)),
 }
 
-/** The validator for channels of numbers. */
+/**
+ * Returns whether a value is a finite number. Use it as the `value` validator of a numeric channel.
+ */
 export const isFiniteNumber = (value: unknown): value is number => Number.isFinite(value)
 
 const valuesOf = <Value>(entries: Entries<Value>): Value[] => entries.map(({ value }) => value)

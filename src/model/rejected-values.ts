@@ -1,7 +1,7 @@
 /**
- * Applies the check and the reducer of a channel to what other nodes publish, and lists what these
- * refuse. Both can throw for a value that their author did not expect. Then this one value is left
- * out, and everything else goes on.
+ * Runs a channel's validator and reducer on values from other nodes, and records the values that
+ * they reject. Both are application code and may throw on unexpected input. In that case only the
+ * offending value is left out, and replication continues.
  */
 import { reducerOf, type AnyChannel, type KeyProblem } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
@@ -9,16 +9,23 @@ import { messageOf } from './error.ts'
 import { isNonEmpty, latestReducer, newestOf, type Entries, type Entry } from './reducer.ts'
 import { valueErrorMessage } from './value.ts'
 
-/** A value of another node that does not count here, and why. */
+/** A value from another node that this node ignores, with the reason. */
 export interface RejectedValue {
   readonly key: string
   readonly entity: EntityId
   readonly reason: string
 }
 
+/**
+ * Guards the calls to one channel's validator and reducer, and lists the values that are currently
+ * rejected.
+ */
 export class RejectedValues {
   readonly #rejectedByValidator = new Map<string, RejectedValue>()
-  /** By key, the winners of lasting keys for which a function of the channel throws. */
+  /**
+   * Winning values of lasting keys that are ignored because a channel callback throws for the key,
+   * indexed by key.
+   */
   readonly #rejectedWinners = new Map<string, RejectedValue>()
   readonly #rejectedByReducer = new Map<string, readonly RejectedValue[]>()
 
@@ -30,27 +37,37 @@ export class RejectedValues {
     for (const rejections of this.#rejectedByReducer.values()) yield* rejections
   }
 
-  /** Whether the check accepts the value of an entity. It is undefined when the entity has none. */
+  /**
+   * Runs the channel's validator on a server's value, records any rejection, and returns whether
+   * the value is valid. Pass `undefined` if the server no longer has a value, which clears its
+   * earlier rejection.
+   */
   validateValue(key: string, entity: EntityId, value: unknown): boolean {
     const reason = value === undefined ? undefined : valueErrorMessage(this.channel, value)
     this.#recordValidation(key, entity, reason)
     return value !== undefined && reason === undefined
   }
 
-  /** Call it when an entity has a new entry of an invalid key, or has none any more. */
+  /**
+   * Records that a server has an entry under an invalid key, or clears the record if `entry` is
+   * undefined. Only keys for which a channel callback threw are recorded.
+   */
   rejectEntry(key: string, entity: EntityId, entry: Entry | undefined, error: KeyProblem): void {
     if (error.wasThrown) this.#recordValidation(key, entity, entry && error.reason)
   }
 
-  /** Call it when the register of an invalid key has a new winner, or has none any more. */
+  /**
+   * Records that an invalid lasting key has a winning value, or clears the record if `winner` is
+   * undefined. Only keys for which a channel callback threw are recorded.
+   */
   rejectWinner(key: string, winner: Entry | undefined, { reason, wasThrown }: KeyProblem): void {
     if (winner === undefined) this.#rejectedWinners.delete(key)
     else if (wasThrown) this.#rejectedWinners.set(key, { key, entity: winner.entity, reason })
   }
 
   /**
-   * Combines the entries that count for a key. Undefined without any. If the reducer throws, the
-   * entries for which it throws also when they are alone are left out.
+   * Applies the reducer to a key's entries, and returns undefined if there are none. If the reducer
+   * throws, it is run again without the entries that make it throw on their own.
    */
   reduce(key: string, entries: readonly Entry[]): unknown {
     if (this.#rejectedByReducer.size > 0) this.#rejectedByReducer.delete(key)
@@ -63,8 +80,8 @@ export class RejectedValues {
   }
 
   /**
-   * Of different values with the same time, the one that counts. If the reducer cannot tell, that
-   * of the highest entity ID.
+   * Picks the winner among different values with the same timestamp. If the reducer cannot decide
+   * or throws, the entry with the highest entity ID wins.
    */
   breakTie<TEntry extends Entry>(key: string, tied: readonly TEntry[]): TEntry {
     const { result } = tryCall(() => newestOf(reducerOf(this.channel, key), tied))
@@ -99,7 +116,7 @@ export class RejectedValues {
 
 interface CallResult {
   readonly result?: unknown
-  /** The message of what was thrown. */
+  /** The error message, if the call threw. */
   readonly error?: string
 }
 

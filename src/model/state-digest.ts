@@ -1,14 +1,20 @@
-/** Checksums of the cluster state of one channel, by which two nodes compare what they show. */
+/**
+ * Checksums of one channel's cluster state, which two nodes compare to check that they computed the
+ * same values.
+ */
 import { checksumOf } from './checksum.ts'
 import { canonicalJson } from './value.ts'
 
-/** The keys are spread over this many checksums, which tells where to look for a difference. */
+/**
+ * The number of checksums that the keys are spread over. A mismatching checksum narrows a
+ * difference down to the keys in that slot.
+ */
 const slotCount = 256
 
 export const digestSlotOf = (key: string): number => checksumOf(key) % slotCount
 
 export class StateDigest {
-  /** Each one is the XOR of the checksums of its keys with their values. */
+  /** One checksum per slot: the XOR of the checksums of all key-value pairs in that slot. */
   readonly checksums: Uint32Array = new Uint32Array(slotCount)
 
   onChange(key: string, before: unknown, after: unknown): void {
@@ -18,13 +24,14 @@ export class StateDigest {
   }
 }
 
-/** The value of a key as two nodes compare it. */
+/** Converts a value to a canonical string, so that equal values compare equal across nodes. */
 export const toComparableString = (value: unknown): string =>
   typeof value === 'object' ? canonicalJson(value) : String(value)
 
 function entryChecksumOf(keyChecksum: number, value: unknown): number {
   if (value === undefined) return 0
-  // The product mixes both, or two keys could exchange their values unnoticed.
+  // Multiply to mix the key and the value. With XOR alone, two keys could swap values without
+  // changing the slot's checksum.
   return Math.imul(
     keyChecksum ^ (keyChecksum >>> 15) ^ checksumOf(toComparableString(value)),
     0x2c1b3c6d,

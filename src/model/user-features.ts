@@ -1,22 +1,27 @@
 /**
- * The features of a user that the setting `follow` can share. FreePBX routes calls by a key in
- * Asterisk's database (AstDB), and shows that key on BLF lamps. To share another feature, add a row.
+ * The per-user FreePBX features, such as do-not-disturb, that the `follow` setting can share
+ * between servers. FreePBX routes calls according to a key in Asterisk's database (AstDB), and
+ * mirrors that key on BLF lamps. To support another feature, add it to `userFeatures`.
  */
 import type { DeviceState } from './device-state.ts'
 
 export interface UserFeature<Name extends string = UserFeatureName> {
-  /** The word in the setting `follow`, and the extension in the node's dialplan. */
+  /**
+   * The feature's name in the `follow` setting, which is also its extension in the dialplan that
+   * Lampfield uses.
+   */
   readonly name: Name
   /**
-   * With `DND`, user 104 has the key `DND/104` and the lamp `Custom:DND104`, and her phone 5104
-   * has the lamp `Custom:DEVDND5104`. The key exists while the feature is on.
+   * The feature's AstDB family. For example, with `DND`, user 104 has the key `DND/104` and the BLF
+   * lamp `Custom:DND104`, and that user's phone 5104 has the lamp `Custom:DEVDND5104`. The key
+   * exists only while the feature is on.
    */
   readonly family: string
   readonly lamp: { readonly on: DeviceState; readonly off: DeviceState }
   /**
-   * Whether the value is a number to which calls are sent. It can cost money, so it needs a cluster
-   * key and a SIP password, and HTTP cannot set it. It can change while the lamp stays on, so it is
-   * polled.
+   * Whether the AstDB value is a phone number that calls are forwarded to. Forwarded calls can cost
+   * money, so such a feature requires a cluster key and a SIP password, and cannot be set over
+   * HTTP. The number can change while the lamp stays on, so it has to be polled.
    */
   readonly hasCallTarget: boolean
 }
@@ -39,6 +44,6 @@ export const userLampOf = ({ family }: UserFeature, user: string): string =>
 export const phoneLampOf = ({ family }: UserFeature, phone: string): string =>
   `Custom:DEV${family}${phone}`
 
-/** Whether the value of this AstDB key sends calls to a number. */
+/** Returns whether an AstDB key holds a phone number that calls are forwarded to. */
 export const isCallTargetKey = (key: string): boolean =>
   userFeatures.some(({ family, hasCallTarget }) => hasCallTarget && key.startsWith(`${family}/`))

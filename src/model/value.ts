@@ -1,16 +1,17 @@
-/** Checks and copies the values that programs publish. */
+/** Validates, copies, compares and freezes the JSON values that applications publish. */
 import type { AnyChannel } from './channel.ts'
 import { invalidArgument, LampfieldError, messageOf } from './error.ts'
 
-/** The longest JSON text of a value, in characters. */
+/** The maximum length of a value when serialized as JSON, in characters. */
 const maxValueJsonLength = 4096
 
 /**
- * Checks a value that the program publishes, and returns it as the other nodes get it: a copy that
- * the program does not have. Throws `invalid-argument` or `limit-reached`.
+ * Validates a value that the application publishes, and returns a private copy in the form in which
+ * other nodes will receive it. Throws `invalid-argument` or `limit-reached`.
  */
 export function validateAndCopyValue(channel: AnyChannel, value: unknown): unknown {
-  // A character takes at most six as JSON.
+  // Fast path for short strings. JSON escaping turns one character into at most six, so these
+  // cannot exceed the limit.
   if (
     typeof value === 'string' &&
     6 * value.length + 2 <= maxValueJsonLength &&
@@ -25,7 +26,7 @@ export function validateAndCopyValue(channel: AnyChannel, value: unknown): unkno
     )
   }
   const json = JSON.stringify(value)
-  // Other nodes apply the check to what arrives there.
+  // Validate the value after a JSON round trip, because that is what other nodes will validate.
   const copy = typeof value === 'object' ? (JSON.parse(json) as unknown) : value
   const errorMessage = valueErrorMessage(channel, copy)
   if (errorMessage !== undefined) {
@@ -41,8 +42,8 @@ export function validateAndCopyValue(channel: AnyChannel, value: unknown): unkno
 }
 
 /**
- * States why a channel does not accept a value, or returns undefined. A check can throw for a value
- * that its author did not expect.
+ * Returns why a channel rejects a value, or undefined if the value is valid. An exception from the
+ * application's validator is treated as a rejection.
  */
 export function valueErrorMessage(
   { value: isValue, valueFault }: AnyChannel,
@@ -55,7 +56,10 @@ export function valueErrorMessage(
   }
 }
 
-/** Plain data for a reader, who can change it. */
+/**
+ * Returns a deep copy of plain data, so that the application can modify what it reads without
+ * affecting the node's state.
+ */
 export function deepCopy<Value>(value: Value): Value {
   if (typeof value !== 'object' || value === null) return value
   if (Array.isArray(value)) return value.map(deepCopy) as Value
@@ -66,7 +70,10 @@ export function deepCopy<Value>(value: Value): Value {
     : value
 }
 
-/** JSON in which the fields of each object are sorted, so that equal data gives equal text. */
+/**
+ * Serializes a value as JSON with sorted object keys, so that equal data always produces the same
+ * string.
+ */
 export function canonicalJson(value: unknown): string {
   if (typeof value !== 'object') return JSON.stringify(value)
   return JSON.stringify(value, (_, field: unknown) => {
@@ -75,7 +82,7 @@ export function canonicalJson(value: unknown): string {
   })
 }
 
-/** Compares plain data. The order of the fields of an object does not matter. */
+/** Returns whether two plain values are deeply equal, ignoring the order of object keys. */
 export function isDeepEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true
   return typeof a === 'object' && typeof b === 'object' && canonicalJson(a) === canonicalJson(b)
@@ -86,7 +93,7 @@ interface JsonProblem {
   readonly description: string
 }
 
-/** Plain data that cannot be changed. */
+/** Recursively freezes plain data in place, and returns it. */
 export function deepFreeze<Value>(value: Value): Value {
   if (typeof value === 'object' && value !== null) {
     for (const field of Object.values(Object.freeze(value))) deepFreeze(field)
@@ -94,7 +101,10 @@ export function deepFreeze<Value>(value: Value): Value {
   return value
 }
 
-/** `Object.freeze` alone does not protect the content of a map. */
+/**
+ * Makes a map read-only by replacing its mutating methods, because `Object.freeze` alone does not
+ * protect a map's contents.
+ */
 export function freezeMap<Key, Value>(map: Map<Key, Value>): ReadonlyMap<Key, Value> {
   const throwingMethod = {
     value(): never {
@@ -110,8 +120,8 @@ export function freezeMap<Key, Value>(map: Map<Key, Value>): ReadonlyMap<Key, Va
 }
 
 /**
- * Finds the first part of a value that would be something else in JSON. `parents` are the objects
- * that contain the value.
+ * Finds the first part of a value that would not survive a JSON round trip. `ancestors` holds the
+ * enclosing objects, to detect cycles and excessive nesting.
  */
 function findJsonProblem(value: unknown, ancestors: unknown[]): JsonProblem | undefined {
   if (
@@ -137,7 +147,8 @@ function findJsonProblem(value: unknown, ancestors: unknown[]): JsonProblem | un
   if (!isPlainData) return { path: '', description: `a ${value.constructor.name}` }
   ancestors.push(value)
   for (const [name, field] of Object.entries(value)) {
-    // JSON leaves out a field that is undefined, which is the same for its readers.
+    // Allow undefined object properties: JSON omits them, and they still read as undefined on other
+    // nodes.
     const jsonProblem =
       field === undefined && !Array.isArray(value) ? undefined : findJsonProblem(field, ancestors)
     if (jsonProblem !== undefined) {
@@ -151,6 +162,6 @@ function findJsonProblem(value: unknown, ancestors: unknown[]): JsonProblem | un
   return undefined
 }
 
-/** Not a Date, a Map or another object whose content is not in its fields. */
+/** Returns whether an object stores its data in ordinary properties, unlike a Date or a Map. */
 const isPlainObject = (value: object): boolean =>
   Object.prototype.toString.call(value) === '[object Object]'

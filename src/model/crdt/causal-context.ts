@@ -1,29 +1,32 @@
 /**
- * The causal context of the registers: a set of dots that only grows. It is stored as ranges, so a
- * million dots can take one record.
+ * The causal context of the registers: a grow-only set of the dots (write IDs) that have been
+ * superseded. The set is stored as ranges, so a million consecutive dots take a single record.
  */
 
-/** The serial numbers of one writer from `first` to `last`. */
+/** A range of one writer's serial numbers, from `first` to `last` inclusive. */
 export interface DotRange {
   readonly writer: string
   readonly first: number
   readonly last: number
 }
 
-/** What adding a range has changed. */
+/** Describes how adding a range changed the causal context. */
 export interface RangeMerge {
-  /** The range that contains the added one now. */
+  /** The resulting range, which contains the added range. */
   readonly merged: DotRange
-  /** The earlier ranges that have become a part of it. */
+  /**
+   * The existing ranges that overlapped or adjoined the added range, and that `merged` replaces.
+   */
   readonly absorbed: readonly DotRange[]
 }
 
 export class CausalContext {
   /**
-   * The ranges of each writer.
+   * The ranges of superseded serial numbers, by writer.
    *
-   * Invariant: no range is empty, and they are sorted, with at least one serial number between two
-   * of them. So a set of dots has exactly one representation, and equal sets have equal checksums.
+   * Invariant: a writer's ranges are non-empty, sorted, and separated by at least one serial
+   * number. Every set of dots therefore has exactly one representation, and equal sets have equal
+   * checksums.
    */
   readonly #ranges = new Map<string, DotRange[]>()
 
@@ -37,7 +40,10 @@ export class CausalContext {
     return this.#ranges.get(writer)?.at(-1)?.last
   }
 
-  /** Returns undefined if the set had all of the range already. */
+  /**
+   * Adds a range, merging it with any ranges that it overlaps or adjoins. Returns undefined if the
+   * set already contained the whole range.
+   */
   add({ writer, first, last }: DotRange): RangeMerge | undefined {
     const ranges = this.#ranges.get(writer) ?? []
     const start = findRangeIndex(ranges, first - 1)
@@ -65,7 +71,7 @@ export class CausalContext {
     return [...this.#ranges.values()].flat()
   }
 
-  /** Describes each invariant of the fields that does not hold. Only tests call it. */
+  /** Yields a message for each field invariant that is violated. Only used by tests. */
   *invariantViolations(): Generator<string> {
     for (const [writer, ranges] of this.#ranges) {
       let previousLast = Number.NEGATIVE_INFINITY
@@ -78,7 +84,10 @@ export class CausalContext {
   }
 }
 
-/** The parts of a grown range that none of the absorbed ones had. Some of them can be empty. */
+/**
+ * Yields the parts of a merged range that were not in the set before the merge. Some of the yielded
+ * ranges may be empty.
+ */
 export function* newlyCoveredRanges({ merged, absorbed }: RangeMerge): Generator<DotRange> {
   const { writer } = merged
   let { first } = merged
@@ -89,7 +98,7 @@ export function* newlyCoveredRanges({ merged, absorbed }: RangeMerge): Generator
   yield { writer, first, last: merged.last }
 }
 
-/** The index of the first range that does not end before the serial number. */
+/** Returns the index of the first range that ends at or after `serial`, by binary search. */
 function findRangeIndex(ranges: readonly DotRange[], serial: number): number {
   let low = 0
   let high = ranges.length

@@ -1,23 +1,30 @@
 /**
- * Compares a list of checksums with that of another node, over several looks. A write in flight
- * makes a checksum differ for a moment. A fault keeps it from ever being equal.
+ * Compares a list of checksums with another node's list over several samples. A write in flight
+ * makes a checksum differ only briefly, whereas real divergence makes it differ in every sample.
  */
 
 export class ChecksumDifferences {
   /**
-   * For each index that has differed in all looks, the XOR of both checksums in each. A write that
-   * has reached both nodes does not change it. Undefined before the first look.
+   * For each index that has differed in every sample, the XOR of the local and remote checksums in
+   * each sample. A write that has reached both nodes leaves that XOR unchanged. Undefined before
+   * the first sample.
    */
   #differencesByIndex: Map<number, readonly number[]> | undefined
 
-  /** The indexes that have differed in all looks. Those with the steadiest difference come first. */
+  /**
+   * The indexes whose checksums differed in every sample. Those whose difference repeated most
+   * often come first.
+   */
   get differingIndexes(): number[] {
     return [...(this.#differencesByIndex?.keys() ?? [])].sort(
       (a, b) => this.#maxRepeatCount(b) - this.#maxRepeatCount(a),
     )
   }
 
-  /** Whether an index has differed in the same way in most looks, and in at least two. */
+  /**
+   * Returns whether the checksums at an index showed the same difference in most samples, and in at
+   * least two.
+   */
   isSteady(index: number): boolean {
     return (
       this.#maxRepeatCount(index) >
@@ -38,7 +45,7 @@ export class ChecksumDifferences {
     this.#differencesByIndex = stillDiffering
   }
 
-  /** How often the most frequent difference of an index was seen. */
+  /** Returns the number of samples that showed the most frequent difference at an index. */
   #maxRepeatCount(index: number): number {
     const differences = this.#differencesByIndex?.get(index) ?? []
     return Math.max(

@@ -1,7 +1,7 @@
 /**
- * A hash tree of three levels: the versions and retired ranges of one channel, in 64 groups of 64
- * buckets. The root, each group and each bucket have a checksum, so two nodes find their
- * differences from the top.
+ * A three-level Merkle tree that stores one channel's lasting versions and superseded dot ranges in
+ * 64 groups of 64 buckets. The root, each group and each bucket have a checksum, so two nodes can
+ * locate their differences by comparing from the root down.
  */
 import { checksumOf } from '../checksum.ts'
 import type { DotRange } from './causal-context.ts'
@@ -11,7 +11,10 @@ export const fanOut = 64
 
 export type KeyVersions = readonly [key: string, versions: readonly Version[]]
 
-/** The content of some buckets. Merge the versions first, so that no key is empty in between. */
+/**
+ * The contents of some buckets, to be sent to another node. The receiver must merge `versions`
+ * before `ranges`, so that no key loses its old version before the replacement is in place.
+ */
 export interface Delta {
   readonly versions: readonly KeyVersions[]
   readonly ranges: readonly DotRange[]
@@ -21,21 +24,21 @@ interface Bucket {
   readonly versions: Map<string, readonly Version[]>
   readonly ranges: Set<DotRange>
   checksum: number
-  /** The number of its last change. */
+  /** The tree's change counter at the time this bucket last changed. */
   lastChangeNumber: number
 }
 
 const noVersions: readonly Version[] = []
 
 export class MerkleTree {
-  /** The checksum of the whole. */
+  /** The XOR of the checksums of all buckets. */
   rootChecksum = 0
   readonly groupChecksums: Uint32Array = new Uint32Array(fanOut)
-  /** The number of the last change. */
+  /** A counter that is incremented on every change to the tree. */
   lastChangeNumber = 0
-  /** The number of the last change in each group. */
+  /** For each group, the value of `lastChangeNumber` when that group last changed. */
   readonly groupChangeNumbers: Float64Array = new Float64Array(fanOut)
-  /** How many keys have a version. */
+  /** The number of keys that have a value or a tombstone. */
   keyCount = 0
   readonly #buckets = new Map<number, Bucket>()
 
@@ -58,9 +61,11 @@ export class MerkleTree {
   }
 
   /**
-   * What a node may lack that has these bucket sums in some groups, and had the same as this one in
-   * all others at `mark`. The buckets that have changed since then are included, so that each
-   * retired version comes with the one that replaced it.
+   * Returns the contents of the buckets that a peer may be missing. For the groups in
+   * `remoteChecksumsByGroup`, these are the buckets whose checksums differ from the peer's. All
+   * other groups matched the peer's at `sinceChangeNumber`, so only their buckets that changed
+   * since then are included. Including those ensures that a superseded version is always
+   * accompanied by its replacement.
    */
   delta(
     remoteChecksumsByGroup: ReadonlyMap<number, readonly number[]>,
@@ -106,7 +111,10 @@ export class MerkleTree {
     )
   }
 
-  /** Applies a difference to all checksums above a bucket, and returns the bucket. */
+  /**
+   * XORs `checksumDelta` into the checksums of a bucket, its group and the root. Returns the
+   * bucket, which is created if necessary.
+   */
   #updateChecksums(bucketIndex: number, checksumDelta: number): Bucket {
     const bucket = this.#buckets.get(bucketIndex) ?? {
       versions: new Map(),

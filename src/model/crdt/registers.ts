@@ -1,21 +1,23 @@
 /**
- * The lasting keys of one channel, as a map of last-writer-wins registers: the newest versions of
- * each key, and the set of retired dots. That set is a causal context, and only grows.
+ * The lasting keys of one channel, as a CRDT map of last-writer-wins registers. The state consists
+ * of the newest versions of each key and a causal context, the grow-only set of superseded dots
+ * (write IDs).
  *
- * A version that loses against another one is retired, and never takes effect again. The absence of
- * a version means nothing: any part of one state can be merged into another one, and an empty disk
- * deletes nothing.
+ * A version that loses to another is superseded, and can never take effect again. The absence of a
+ * version carries no meaning, so any part of one state can be merged into another, and a node with
+ * an empty disk deletes nothing.
  *
- * A tombstone is a version too, so it also defeats older writes that its node never saw. It can be
- * forgotten, because its victims stay retired:
+ * A tombstone is a version too, so it also beats older writes that the deleting node never saw. A
+ * tombstone can eventually be discarded, because the writes that it beat remain superseded:
  *
- * 1. A writes `night` with the dot A:1. C stores it, and is switched off.
- * 2. B deletes the key. The tombstone wins, and A:1 is retired.
- * 3. After 10,000 newer tombstones, all running nodes forget this one.
- * 4. C returns with `night`. The others refuse A:1, and C drops it when it gets their range.
+ * 1. A writes `night` with the dot A:1. C stores the value, and is switched off.
+ * 2. B deletes the key. The tombstone wins, and A:1 is superseded.
+ * 3. After 10,000 newer tombstones, all running nodes discard this tombstone.
+ * 4. C returns with `night`. The others reject A:1, and C drops it on receiving their causal
+ *    context.
  *
- * The merge needs no definition of the channel, so every node can relay it. Different values with
- * the same time are all kept for the reader.
+ * Merging does not need the channel's definition, so any node can relay any channel. Different
+ * values with the same timestamp are all retained, and the reader's reducer picks one.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { MerkleTree } from './merkle-tree.ts'
@@ -27,42 +29,52 @@ import {
 } from './causal-context.ts'
 import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
-/** Deletions are retired by their time, as if that were a serial number of this writer. */
+/**
+ * A pseudo-writer under which the causal context records discarded tombstones. Its "serial numbers"
+ * are tombstone timestamps, so a single range covers all tombstones up to a given time.
+ */
 export const tombstoneWriter = '-'
 
+/**
+ * The last-writer-wins registers of one channel's lasting keys, whose values outlive the server
+ * that wrote them.
+ */
 export class Registers {
   /**
-   * The Merkle tree, which also stores the versions. Callers only read it.
+   * The Merkle tree, which also stores the versions. Callers must not modify it.
    *
-   * Invariant: the versions of a key tie with each other: they are different values with one time.
+   * Invariant: all versions of a key are tied, meaning that they are different values with the same
+   * timestamp.
    *
-   * Invariant: no version is retired, except while a call of `retire` is paused.
+   * Invariant: the tree contains no superseded version, except while `supersedeRange` is paused.
    */
   readonly merkleTree: MerkleTree = new MerkleTree()
   /**
-   * The causal context.
+   * The dots of all superseded writes.
    *
-   * Invariant: `buckets` contains exactly these ranges, so that a sync finds and sends them.
+   * Invariant: `merkleTree` contains exactly the same ranges, so that a sync can find and send
+   * them.
    */
   readonly #causalContext = new CausalContext()
   /**
-   * The key of each value, by its writer and serial number.
+   * An index from each value's dot (writer, then serial number) to its key.
    *
-   * Invariant: it lists exactly the values in `buckets`, and no writer without one. A missing dot
-   * would survive its retirement, and a surplus one would leak memory.
+   * Invariant: the index lists exactly the values in `merkleTree`, and has no writer without
+   * values. A value missing from the index would survive being superseded, and a stale item would
+   * leak memory.
    */
   readonly #keysByDot = new Map<string, Map<number, string>>()
   /**
-   * The time of each deletion, by its key.
+   * The timestamp of each tombstone, by key.
    *
-   * Invariant: it lists exactly the tombstones in `buckets`.
+   * Invariant: this map lists exactly the tombstones in `merkleTree`.
    */
   readonly #tombstoneTimes = new Map<string, number>()
   #rangeMerges: RangeMerge[] = []
 
   /**
-   * Versions up to this time can have been forgotten. A new write must be later, or a copy of one
-   * of them could defeat it.
+   * The timestamp up to which tombstones have been discarded. A new write must have a later
+   * timestamp, or it could lose to a forgotten version that another node still has.
    */
   get tombstoneHorizon(): number {
     return this.#causalContext.lastSerialOf(tombstoneWriter) ?? Number.NEGATIVE_INFINITY
@@ -76,7 +88,10 @@ export class Registers {
     return this.#tombstoneTimes.size
   }
 
-  /** The newest versions of a key. All have the same time. */
+  /**
+   * Returns the newest versions of a key. There are several only if different values have the same
+   * timestamp.
+   */
   get(key: string): readonly Version[] {
     return this.merkleTree.get(key)
   }
@@ -85,7 +100,10 @@ export class Registers {
     return this.#causalContext.has(writer, serial)
   }
 
-  /** The range that forgets all but the newest `count` deletions, if there are more. */
+  /**
+   * Returns the range to supersede in order to discard all but the newest `maxTombstones`
+   * tombstones, or undefined if the limit is not exceeded.
+   */
   excessTombstoneRange(maxTombstones: number): DotRange | undefined {
     if (this.#tombstoneTimes.size <= maxTombstones) return undefined
 
@@ -97,7 +115,7 @@ export class Registers {
     }
   }
 
-  /** Returns whether the key has other versions than before. */
+  /** Merges a version into a key's register. Returns whether the key's versions changed. */
   add(key: string, version: Version): boolean {
     const currentVersions = this.get(key)
     const winner = currentVersions.find((existing) =>
@@ -112,16 +130,21 @@ export class Registers {
     const losers = currentVersions.filter((existing) => !tied.includes(existing))
     for (const loser of losers) this.#supersedeLoser(loser, version)
 
-    // A retired version still defeats older ones, since what retired it was newer than both.
+    // An already superseded version is not stored, but it still removes older versions, because the
+    // write that superseded it is newer than both.
     const isSuperseded = this.#isSuperseded(version)
     if (isSuperseded && losers.length === 0) return false
 
-    // A spread would reserve room for 16 more versions of each key.
+    // Use `concat`, because spreading makes V8 over-allocate the array by 16 elements for every
+    // key.
     this.#setVersions(key, isSuperseded ? tied : tied.concat(version))
     return true
   }
 
-  /** Retires a range, and yields each key that loses a version by it. */
+  /**
+   * Adds a range to the causal context and removes the versions that it covers. Yields each key
+   * that lost a version.
+   */
   *supersedeRange(range: DotRange): Generator<string> {
     const merge = this.#addToCausalContext(range)
     if (merge === undefined) return
@@ -136,14 +159,17 @@ export class Registers {
     }
   }
 
-  /** How the retired ranges have changed since the last call, for the disk. */
+  /**
+   * Returns and clears the changes made to the causal context since the last call, so that the
+   * caller can persist them.
+   */
   drainRangeMerges(): RangeMerge[] {
     const merges = this.#rangeMerges
     if (merges.length > 0) this.#rangeMerges = []
     return merges
   }
 
-  /** Describes each invariant of the fields that does not hold. Only tests call it. */
+  /** Yields a message for each field invariant that is violated. Only used by tests. */
   *invariantViolations(): Generator<string> {
     yield* this.#causalContext.invariantViolations()
 
@@ -176,8 +202,9 @@ export class Registers {
 
   #supersedeLoser(loser: Version, winner: Version): void {
     if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
-    // A version without a stamp takes a range of its own. An earlier release that goes on writing
-    // would make these without end, so only a stamped winner retires it.
+    // A version without write metadata has a hash as its serial number, so superseding it costs a
+    // whole range. A node on an older release that keeps writing would add such ranges without
+    // bound, so only record the loser if the winner has metadata.
     if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
 
     this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })
@@ -199,7 +226,10 @@ export class Registers {
     return merge
   }
 
-  /** At least the keys that have a version whose dot is new in a range. */
+  /**
+   * Yields every key that has a version newly covered by a merged range, and possibly some other
+   * keys.
+   */
   *#keysAffectedBy(merge: RangeMerge): Generator<string> {
     const { writer } = merge.merged
     if (writer === tombstoneWriter) {
@@ -214,7 +244,8 @@ export class Registers {
 
     const keys = this.#keysByDot.get(writer) ?? new Map<number, string>()
     for (const { first, last } of newlyCoveredRanges(merge)) {
-      // A range can have far more dots than there are keys, and far fewer.
+      // Iterate over the range or over the writer's known dots, whichever is smaller, because
+      // either can be far larger than the other.
       const serials = last - first < keys.size ? serialsBetween(first, last) : [...keys.keys()]
       for (const serial of serials) {
         const key = first <= serial && serial <= last ? keys.get(serial) : undefined
@@ -252,7 +283,10 @@ export class Registers {
   }
 }
 
-/** One write can arrive under several entities, with a looser ceiling, or without its stamp. */
+/**
+ * Returns whether two versions are copies of the same write. Copies can differ in their entity ID,
+ * in how precisely their expiry is known, or in lacking write metadata.
+ */
 function isSameWrite(loser: Version, winner: Version): boolean {
   if (loser.writer === unknownWriter) return loser.hash === winner.hash
   return loser.writer === winner.writer && loser.serial === winner.serial

@@ -1,49 +1,74 @@
-/** One write of a lasting key: a value or a deletion, with all that decides between two of them. */
+/**
+ * Versions of lasting keys, and their last-writer-wins ordering. A version is a single write:
+ * either a value or a tombstone.
+ */
 import { hash } from 'node:crypto'
 import type { EntityId } from '../entity-id.ts'
 
-/** A timer of Node.js runs for less than 25 days. */
+/** The longest allowed time to live. It is 24 days because a Node.js timer cannot run for 25. */
 export const maxTtlMs: number = 24 * 86_400_000
 
-/** Identifies one write. */
+/** The unique ID of one write: who wrote it, and that writer's serial number for it. */
 export interface Dot {
-  /** One run of a node. It begins with the digits of its entity ID. */
+  /**
+   * Identifies the node incarnation that made the write. Starts with the hexadecimal digits of the
+   * node's entity ID.
+   */
   readonly writer: string
   readonly serial: number
 }
 
-/** The time to live of a value. Its author fixes it, and it travels unchanged. */
+/**
+ * A value's time to live. The node that writes the value sets it, and other nodes pass it on
+ * unchanged.
+ */
 export interface Ttl {
   readonly ms: number
-  /** Milliseconds since 1970. Releases up to 0.5 do not write it. */
+  /**
+   * The expiry time in milliseconds since 1970. Undefined for values written by release 0.5 or
+   * earlier.
+   */
   readonly expiresAt: number | undefined
 }
 
-/** What the entry of a lasting key has beside its value and time. */
+/** The metadata that an entry of a lasting key carries in addition to its value and timestamp. */
 export interface WriteMetadata extends Dot {
   readonly ttl: Ttl | undefined
-  /** Whether the value is deleted when the run of its writer is over. */
+  /**
+   * Whether the value is bound to the incarnation that wrote it (it was set with a `signal`), and
+   * must be deleted once that incarnation has ended.
+   */
   readonly isBound: boolean
 }
 
-/** An entry as its author wrote it. In a lasting key the value null is a deletion. */
+/**
+ * An entry in the form in which its author wrote it. For a lasting key, the value `null` marks a
+ * deletion.
+ */
 export interface WrittenEntry {
   readonly value: unknown
   readonly time: number
-  /** Entries of other keys have none, and neither have those of releases up to 0.4. */
+  /** Undefined for keys that are not lasting, and for entries written by release 0.4 or earlier. */
   readonly metadata: WriteMetadata | undefined
 }
 
-/** When a value expires. */
+/** What this node knows about when a lasting value expires. */
 export interface Expiry {
   readonly ttlMs: number
-  /** Milliseconds since 1970. Wall clocks judge it, so it only hides the value. */
+  /**
+   * The expiry time in milliseconds since 1970. Wall clocks can be wrong, so reaching this time
+   * only hides the value and does not delete it.
+   */
   readonly expiresAt: number
-  /** When the value has expired whatever wall clocks say, on this node's monotonic clock. */
+  /**
+   * The time on this node's monotonic clock by which the value has certainly expired, regardless of
+   * any wall clock.
+   */
   readonly upperBoundAt: number
   /**
-   * Whether the ceiling is a whole time to live after this node met the value, whose age it did not
-   * know. The copy of a node that knows better replaces such a version.
+   * Whether `upperBoundAt` is only a loose bound: this node did not know the value's age on
+   * receiving it, and so allowed a full time to live from then. A copy of the same write with a
+   * precise bound replaces a loose one.
    */
   readonly isLoose: boolean
 }
@@ -51,7 +76,7 @@ export interface Expiry {
 interface VersionBase extends Dot {
   readonly entity: EntityId
   readonly time: number
-  /** 32 bits of its key, value, time and entity. */
+  /** A 32-bit hash of the version's key, value, timestamp and entity ID. */
   readonly hash: number
 }
 
@@ -62,24 +87,27 @@ export interface ValueVersion extends VersionBase {
   readonly expiry: Expiry | undefined
 }
 
-/** A tombstone. */
+/** A version that records the deletion of a key. */
 export interface Tombstone extends VersionBase {
   readonly kind: 'deletion'
 }
 
 export type Version = ValueVersion | Tombstone
 
-/** The writer of a version without a stamp. Its serial number is a hash of its content. */
+/**
+ * The placeholder writer for versions that have no write metadata. Such versions use a hash of
+ * their content as the serial number.
+ */
 export const unknownWriter = ''
 
-/** `expiryOf` is called for a value with a time to live. */
+/** Converts an entry to a version. `expiryOf` is only called if the value has a time to live. */
 export function createVersion(
   key: string,
   entity: EntityId,
   { value, time, metadata }: WrittenEntry,
   expiryOf: (ttl: Ttl) => Expiry,
 ): Version {
-  // A digest as a string is cheaper than one as a buffer, which is allocated outside the heap.
+  // Request a hex string, because a Buffer would be allocated outside the V8 heap, which is slower.
   const digest = hash('sha1', JSON.stringify([key, value, time, entity]), 'hex')
   const contentHash = Number.parseInt(digest.slice(0, 8), 16) | 0
   const writer = metadata?.writer ?? unknownWriter
@@ -92,8 +120,9 @@ export function createVersion(
 }
 
 /**
- * The deletion that replaces a value which has expired for certain. Every node makes the same one.
- * It defeats no later write: that has at least the same time, and a deletion loses a tie.
+ * Creates the tombstone that replaces a value once it has certainly expired. Every node derives the
+ * same tombstone. Its timestamp is the value's plus 1, so it cannot beat a later write: that write
+ * has at least the same timestamp, and a tombstone loses a tie against a value.
  */
 export function createExpiryTombstone(key: string, { entity, time }: ValueVersion): Version {
   return createVersion(
@@ -108,7 +137,7 @@ function neverCalled(): never {
   throw new Error('a deletion has no time to live')
 }
 
-/** The reverse of `versionOf`. */
+/** Converts a version back to an entry. This is the inverse of `createVersion`. */
 export function toWrittenEntry(version: Version): WrittenEntry {
   const { time, writer, serial } = version
   const { value = null, isBound = false, expiry } = version.kind === 'value' ? version : {}
@@ -118,7 +147,7 @@ export function toWrittenEntry(version: Version): WrittenEntry {
   return { value, time, metadata: { writer, serial, ttl, isBound } }
 }
 
-/** Whether the entry of a feed is this version. */
+/** Returns whether a feed entry and a version represent the same write. */
 export function matchesEntry(version: Version, entry: WrittenEntry | undefined): boolean {
   if (entry?.time !== version.time) return false
 
@@ -129,16 +158,21 @@ export function matchesEntry(version: Version, entry: WrittenEntry | undefined):
   return entry.value === value || JSON.stringify(entry.value) === JSON.stringify(value)
 }
 
-/** Different values with the same time tie, and the reducer of each reader chooses one. */
+/**
+ * The result of comparing two versions. Different values with the same timestamp are a `tie`, which
+ * each reading node resolves with the channel's reducer.
+ */
 export type VersionComparison = 'wins' | 'loses' | 'same' | 'tie'
 
-/** How `a` fares against `b`, another version of its key. */
+/** Returns whether `a` wins or loses against `b`, another version of the same key. */
 export function compareVersions(a: Version, b: Version): VersionComparison {
   if (a.time !== b.time) return a.time > b.time ? 'wins' : 'loses'
   if (a.kind !== b.kind) return a.kind === 'value' ? 'wins' : 'loses'
   if (a.kind === 'value' && b.kind === 'value' && !haveSameValue(a, b)) return 'tie'
 
-  // As in earlier releases, the higher entity ID wins. One write can arrive under several.
+  // Both versions have the same timestamp and value, so pick one deterministically. As in earlier
+  // releases, the higher entity ID wins (a writer ID starts with its entity ID). `entity` is
+  // compared as well, because one write can arrive under several entity IDs.
   const order =
     compareStrings(a.writer || entityDigitsOf(a.entity), b.writer || entityDigitsOf(b.entity)) ||
     a.serial - b.serial ||
