@@ -1,13 +1,14 @@
-/** A test of a user's reducer. */
+/** A property-based test for application-defined reducers. */
 import assert from 'node:assert/strict'
 import type { Entries, Entry, Reducer } from '../model/reducer.ts'
 import { seededRandom } from './virtual-clock.ts'
 import { entityIdOf } from './virtual-cluster.ts'
 
 /**
- * Checks that a reducer can be used in a cluster: that it gives the same plain data for the same
- * entries, and does not change them. It tries random entries with the values that `value` returns.
- * A failure names the entries and the seed.
+ * Asserts that a reducer is safe to use in a cluster: it must be deterministic, return plain data,
+ * and leave its input unchanged. The reducer is run on `runs` (default: 200) random lists of
+ * entries, whose values come from the `value` callback. A failure message includes the entries and
+ * the seed.
  *
  * @example
  * ```ts

@@ -1,9 +1,11 @@
-/** Virtual time and seeded random numbers, with which a run repeats exactly. */
+/** Virtual time and seeded random numbers, which make simulations exactly reproducible. */
 import type { Cancel, Clock } from '../cluster/environment.ts'
 
 interface Task {
   readonly atMs: number
-  /** Tasks of the same time keep their order. */
+  /**
+   * Breaks ties, so that tasks due at the same time run in the order in which they were scheduled.
+   */
   readonly sequence: number
   run: (() => void) | undefined
 }
@@ -12,8 +14,8 @@ const isBefore = (a: Task, b: Task): boolean =>
   a.atMs < b.atMs || (a.atMs === b.atMs && a.sequence < b.sequence)
 
 /**
- * Random numbers from 0 to 1. The same seed gives the same numbers on every machine (Mulberry32).
- * Do not use them for secrets.
+ * Returns a pseudorandom number generator (Mulberry32) that works like `Math.random`. The same seed
+ * produces the same sequence on every machine. Do not use it for secrets.
  */
 export function seededRandom(seed: number): () => number {
   let state = seed
@@ -26,7 +28,8 @@ export function seededRandom(seed: number): () => number {
 }
 
 /**
- * Time that moves only when a test says so. Tasks run in the order of their time, without waiting.
+ * A clock that only moves when a test advances it. Scheduled tasks run in time order, without any
+ * real waiting.
  *
  * @example
  * ```ts
@@ -40,7 +43,10 @@ export function seededRandom(seed: number): () => number {
 export class VirtualClock implements Clock {
   #nowMs = 0
   #taskCount = 0
-  /** A binary heap: each task comes before those at twice its index plus 1 and plus 2. */
+  /**
+   * The scheduled tasks, as a binary min-heap ordered by due time. The children of index i are at
+   * 2i + 1 and 2i + 2.
+   */
   readonly #taskHeap: Task[] = []
 
   now(): number {
@@ -70,7 +76,10 @@ export class VirtualClock implements Clock {
     return () => (task.run = undefined)
   }
 
-  /** Lets time pass. `afterEach` is called after each task, for checks that must always hold. */
+  /**
+   * Advances the clock by `ms` milliseconds, and runs the tasks that become due. `afterEach` is
+   * called after every task, which is useful for checking invariants.
+   */
   async advance(ms: number, afterEach?: () => void): Promise<void> {
     const endMs = this.#nowMs + ms
     await flushMicrotasks()
@@ -86,7 +95,8 @@ export class VirtualClock implements Clock {
       await flushMicrotasks()
       afterEach?.()
     }
-    // An overlapping call can have advanced further.
+    // Never move the clock backwards: a concurrent `advance` call may already have gone past
+    // `endMs`.
     this.#nowMs = Math.max(this.#nowMs, endMs)
   }
 
@@ -110,7 +120,7 @@ export class VirtualClock implements Clock {
   }
 }
 
-/** Promises that depend on each other need a few turns. */
+/** Yields to the microtask queue several times, so that chains of dependent promises can settle. */
 async function flushMicrotasks(): Promise<void> {
   for (let turn = 0; turn < 16; turn += 1) await Promise.resolve()
 }

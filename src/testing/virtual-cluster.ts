@@ -1,4 +1,4 @@
-/** Whole clusters in one process: real nodes on virtual servers. */
+/** Runs a whole cluster in one process, with real nodes on simulated servers. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
@@ -11,14 +11,17 @@ import { seededRandom, VirtualClock } from './virtual-clock.ts'
 import { VirtualLan } from './virtual-lan.ts'
 import { VirtualNetwork } from './virtual-network.ts'
 
-/** The virtual time that a call of a node may take. */
+/** How much virtual time may pass while waiting for a call to a node, such as `start` or `stop`. */
 const virtualCallTimeoutMs = 10_000
 
-/** The real time that it gets after that, because virtual time does not wait for real I/O. */
+/**
+ * How much real time a call gets after its virtual timeout has expired. The call may depend on real
+ * I/O, which virtual time does not wait for.
+ */
 const realIoTimeoutMs = 2000
 
 /**
- * The entity ID of a virtual server by its number, from 1.
+ * Returns the entity ID of the virtual server with the given number. Servers are numbered from 1.
  *
  * @example
  * ```ts
@@ -31,10 +34,13 @@ export const entityIdOf = (number: number): string =>
   `02:00:00:00:${(number >> 8).toString(16).padStart(2, '0')}:${(number & 255).toString(16).padStart(2, '0')}`
 
 /**
- * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only
- * when the test advances it or awaits `stop` or `drain` of a node, and costs only the work that the
- * nodes do meanwhile: an idle hour of two nodes takes about 3 seconds. Servers are named `server1`,
- * `server2` and so on. The same seed gives the same run.
+ * A cluster of real nodes that runs in one process, on a simulated network and in virtual time.
+ * Servers are named `server1`, `server2` and so on, and the same seed always reproduces the same
+ * behaviour.
+ *
+ * Time passes only when the test advances it, or awaits a node's `stop` or `drain`. Advancing time
+ * costs only the work that the nodes do meanwhile: simulating an idle hour with two nodes takes
+ * about 3 seconds.
  *
  * @example
  * ```ts
@@ -53,10 +59,10 @@ export const entityIdOf = (number: number): string =>
 export class VirtualCluster {
   readonly clock: VirtualClock = new VirtualClock()
   readonly random: () => number
-  /** The network, with its partitions, packet loss and WAN links. */
+  /** The simulated network. Use it to create partitions, packet loss and WAN links. */
   readonly hub: VirtualLan
   readonly servers: VirtualServer[] = []
-  /** @internal The bugs that nodes have logged, each with its stack. */
+  /** @internal The internal errors that nodes have logged, each with its stack trace. */
   readonly internalErrors: string[] = []
 
   constructor({ seed }: { readonly seed: number }) {
@@ -64,7 +70,10 @@ export class VirtualCluster {
     this.hub = new VirtualLan(this.clock, this.random)
   }
 
-  /** Adds and starts servers. */
+  /**
+   * Adds `count` servers, starts a node with the given options on each, and resolves with the new
+   * servers.
+   */
   async add(count: number, options: NodeOptions = {}): Promise<VirtualServer[]> {
     const added = Array.from({ length: count }, (_, index) => {
       const number = this.servers.length + index + 1
@@ -78,15 +87,18 @@ export class VirtualCluster {
     return added
   }
 
-  /** Lets time pass. Rejects with an `AssertionError` if a node has logged an internal error. */
+  /**
+   * Advances virtual time by `ms` milliseconds. Rejects with an `AssertionError` if a node has
+   * logged an internal error.
+   */
   async pass(ms: number): Promise<void> {
     await this.clock.advance(ms)
     if (this.internalErrors.length > 0) assert.fail(this.internalErrors.splice(0)[0])
   }
 
   /**
-   * Lets time pass until the condition holds. If it does not hold within the limit, this rejects
-   * with an `AssertionError` that quotes the condition.
+   * Advances virtual time until the condition is true. If it is still false after `limitMs`,
+   * rejects with an `AssertionError` that quotes the condition's source code.
    */
   async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
     const elapsedMs = await this.until(condition, limitMs)
@@ -96,8 +108,9 @@ export class VirtualCluster {
   }
 
   /**
-   * Measures how long it takes until the condition holds. Returns 0 if it holds already, and
-   * undefined if it did not hold within the limit. To assert a condition, use `waitFor`.
+   * Advances virtual time until the condition is true, and resolves with the elapsed milliseconds.
+   * The result is 0 if the condition was already true, and `undefined` if it is still false after
+   * `limitMs`. To assert a condition, use `waitFor` instead.
    */
   async until(condition: () => boolean, limitMs: number, stepMs = 1): Promise<number | undefined> {
     const startMs = this.clock.now()
@@ -108,7 +121,10 @@ export class VirtualCluster {
     return this.clock.now() - startMs
   }
 
-  /** Lets time pass until all running nodes see each other alive. Returns the same as `until`. */
+  /**
+   * Advances virtual time until all running nodes see each other as alive. Resolves with the
+   * elapsed milliseconds, or `undefined` if that takes longer than `limitMs`.
+   */
   async settle(limitMs = 10_000): Promise<number | undefined> {
     const areSettled = (): boolean => {
       const running = this.servers.filter(({ node }) => node.status === 'running')
@@ -118,8 +134,9 @@ export class VirtualCluster {
   }
 
   /**
-   * Lets time pass until a promise of a node is settled. If it is still pending after 10 seconds,
-   * and after 2 real seconds for real I/O, this rejects with an `AssertionError`.
+   * Advances virtual time until a promise returned by a node settles, and passes on its result.
+   * Rejects with an `AssertionError` if the promise is still pending after 10 virtual seconds, plus
+   * 2 real seconds to allow for real I/O.
    */
   async letRun<Result>(promise: Promise<Result>): Promise<Result> {
     let isSettled = false
@@ -144,11 +161,12 @@ async function awaitRealIo<Result>(promise: Promise<Result>): Promise<Result> {
 }
 
 /**
- * Advances the clock while a call is pending, unless the test does so itself. A test that advances
- * the clock never yields to the event loop, so the clock stands still between two turns only if
- * nothing drives it.
+ * Advances the clock while a call is pending, unless the test is already advancing it. A test that
+ * advances the clock never yields to the event loop, so if the time is unchanged after one turn of
+ * the loop, nothing else is driving the clock.
  *
- * A node that is killed or suspended cannot finish the call, so the promise resolves without it.
+ * A killed or suspended node cannot finish the call, so in that case the promise resolves without
+ * waiting for it.
  */
 function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Promise<void> {
   const { clock } = network.lan
@@ -168,9 +186,12 @@ function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Prom
   return Promise.race([call.finally(() => (isPending = false)), advance()])
 }
 
-/** `stop` and `drain` wait for other nodes. This lets a test await them without `letRun`. */
+/**
+ * Wraps a node's `stop` and `drain` so that they advance virtual time themselves. Both wait for
+ * other nodes, so a test that awaited them without `letRun` would otherwise hang.
+ */
 function makeAwaitable(node: Node, network: VirtualNetwork): void {
-  // Releases before 0.7, which compatibility tests run here, have no `drain`.
+  // Compatibility tests run older releases here, and releases before 0.7 have no `drain`.
   if (typeof node.drain === 'function') {
     const drain = node.drain.bind(node)
     node.drain = () => advanceWhilePending(network, drain())
@@ -182,31 +203,46 @@ function makeAwaitable(node: Node, network: VirtualNetwork): void {
       return advanceWhilePending(network, stop(options))
     }
 
-    // Without timers, a node would wait for acknowledgements for ever.
+    // Skip the handoff on a killed or suspended node. Its timers do not fire, so it would wait for
+    // acknowledgements forever.
     return stop({ handOverMs: 0, ...(typeof options === 'object' ? options : {}) })
   }
 }
 
-/** A server of a virtual cluster. Its disk and its clock remain when its node stops or crashes. */
+/**
+ * A simulated server in a `VirtualCluster`. Its disk and clock survive when its node stops or
+ * crashes.
+ */
 export class VirtualServer {
-  /** What the node keeps. Clear it for a lost disk, or copy it to another server. */
+  /**
+   * The data that the node has saved. Clear the map to simulate a lost disk, or copy it to another
+   * server to simulate cloning.
+   */
   readonly disk = new Map<string, unknown>()
-  /** The error of its clock. */
+  /**
+   * How far this server's wall clock is ahead of the cluster's clock, in milliseconds. Negative if
+   * it is behind.
+   */
   clockOffsetMs = 0
   /**
-   * How long it works between two readings of its clock. With more than 0 it does long work in
-   * steps, as a real machine does.
+   * Simulated processing time: the milliseconds that pass each time the node reads its monotonic
+   * clock. A value above 0 makes the node split long-running work into steps, as it does on a real
+   * machine.
    */
   workMs = 0
   /**
-   * Its next node has the key of the last one, as on a virtual machine that was restored from a
-   * snapshot with its memory.
+   * Whether the next node started on this server reuses the previous node's key and peer ID, as
+   * happens when a virtual machine is restored from a snapshot that includes its memory.
    */
   isSetBack = false
+  /** The server's current node. Each call to `start` replaces it with a new one. */
   node: Node
   /** @internal */
   network!: VirtualNetwork
-  /** @internal Makes its next node. Tests put that of an earlier release here. */
+  /**
+   * @internal The factory for this server's next node. Compatibility tests replace it with the
+   * `createNode` of an earlier release.
+   */
   release: typeof createNode = createNode
   #identity: Identity | undefined
 
@@ -218,21 +254,24 @@ export class VirtualServer {
     this.node = this.#createNode()
   }
 
-  /** Starts a new node with what the disk holds. `onCreate` sees it before its first event. */
+  /**
+   * Creates and starts a new node from the contents of `disk`. `onCreate` receives the node before
+   * it starts, so that you can add listeners without missing an event.
+   */
   async start(options?: StartOptions, onCreate?: (node: Node) => void): Promise<void> {
     this.node = this.#createNode()
     onCreate?.(this.node)
     await this.cluster.letRun(this.node.start(options))
   }
 
-  /** Lets the node leave the cluster. */
+  /** Stops the node gracefully, advancing virtual time until it has left the cluster. */
   async stop(options?: Parameters<Node['stop']>[0]): Promise<void> {
     await this.cluster.letRun(this.node.stop(options))
   }
 
   /**
-   * Crashes the node like kill -9, or like a power failure: then its connections stay open at the
-   * other ends.
+   * Crashes the node, like `kill -9`. With `power: true`, simulates a power failure instead, which
+   * leaves the node's connections open at the other end.
    */
   kill({ power = false }: { readonly power?: boolean } = {}): void {
     this.network.kill(power)
@@ -282,7 +321,10 @@ export class VirtualServer {
   }
 }
 
-/** Signatures that are good enough for a test, at a hundredth of the cost of real ones. */
+/**
+ * Creates an identity with fake signatures, which are sufficient for tests and cost about a
+ * hundredth as much as real ones.
+ */
 function createVirtualIdentity(random: () => number): Identity {
   const peerId = `peer-${Math.floor(random() * 2 ** 32).toString(36)}`
   const computeSignature = (signer: string, data: Uint8Array): Uint8Array =>

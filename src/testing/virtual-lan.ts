@@ -1,16 +1,19 @@
-/** The virtual network, with cuts, packet loss, suspended hosts and lines between sites. */
+/**
+ * The simulated network of a virtual cluster, with partitions, packet loss, suspended hosts and WAN
+ * links between sites.
+ */
 import type { NetworkHandlers } from '../cluster/network/network.ts'
 import { invalidArgument } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
 
-/** After at most this time, each end of a connection notices a partition. */
+/** Each end of a LAN connection notices a partition after a random delay of up to this length. */
 const maxPartitionDetectionMs = 4000
 const partitionRetryIntervalMs = 400
-/** TCP sends a lost packet again after this time. */
+/** The delay before simulated TCP retransmits a lost packet. */
 const retransmitDelayMs = 200
 
-/** @internal What the network knows of a node on it. */
+/** @internal The interface through which the simulated network accesses an attached node. */
 export interface NetworkEndpoint {
   readonly name: string
   readonly peer: string
@@ -21,27 +24,30 @@ export interface NetworkEndpoint {
 }
 
 /**
- * The network of a virtual cluster. Connections deliver messages in order or lose them. A partition
- * stops messages at once, and each end notices it at a different time.
+ * The simulated network of a `VirtualCluster`. Connections may lose messages, but never reorder
+ * them. A partition blocks messages immediately, and each end of a connection notices it at a
+ * different time.
  */
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
-  /** The directions that lose all packets, and those in which no connection can be opened. */
+  /** The directed paths (`from>to`) on which all packets are dropped. */
   readonly #partitionedPaths = new Set<string>()
+  /** The directed paths (`from>to`) on which no new connection can be opened. */
   readonly #firewalledPaths = new Set<string>()
   readonly #lastDeliveryAtByPath = new Map<string, number>()
   readonly #wanLinksByHost = new Map<string, VirtualLine>()
   #loss = 0
   #messageCount = 0
-  /** When the loss or a partition changed last. */
+  /** The virtual time of the last change to `loss` or to the partitions. */
   changedAt = 0
   /**
-   * @internal Without forwarding, a published message reaches only the neighbours of its author.
+   * @internal Whether nodes forward gossip. If false, a published message only reaches the nodes
+   * directly connected to its author.
    */
   isForwarding = true
   /**
-   * @internal Gossipsub grafts peers until its mesh has this many, and forwards on the links that
-   * either end has grafted.
+   * @internal The target size of each node's gossipsub mesh. A node grafts (adds) peers until its
+   * mesh has this many, and forwards messages on every link that either end has grafted.
    */
   meshSize = 6
 
@@ -51,9 +57,9 @@ export class VirtualLan {
   ) {}
 
   /**
-   * Makes these hosts a site behind a WAN link. Call it before they start. Multicast does not cross
-   * the link, so one side needs the option `peers`, such as `['server1']`. All other hosts stay on
-   * one network.
+   * Places the given hosts in a separate site behind a WAN link, and returns the link. All other
+   * hosts stay on the same local network. Call this method before the hosts start. Multicast does
+   * not cross the link, so one side needs the `peers` option, for example `['server1']`.
    */
   line(hosts: readonly string[], options: LineOptions = {}): VirtualLine {
     const wanLink = new VirtualLine(options)
@@ -61,7 +67,10 @@ export class VirtualLan {
     return wanLink
   }
 
-  /** @internal Empty within a site. */
+  /**
+   * @internal Returns the WAN links that a packet crosses between two hosts. The route is empty if
+   * both are in the same site.
+   */
   route(from: string, to: string): Route {
     const uplink = this.#wanLinksByHost.get(from)
     const downlink = this.#wanLinksByHost.get(to)
@@ -74,7 +83,7 @@ export class VirtualLan {
   }
 
   /**
-   * Drops all packets between two hosts. With `oneWay`, packets from `b` still reach `a`, until the
+   * Drops all packets between two hosts. With `oneWay`, packets from `b` still reach `a` until the
    * connection times out.
    */
   cut(a: string, b: string, { oneWay = false }: { readonly oneWay?: boolean } = {}): void {
@@ -95,8 +104,8 @@ export class VirtualLan {
   }
 
   /**
-   * Drops all packets between the groups. Hosts that are not named form another group. Throws
-   * `invalid-argument` for an unknown name.
+   * Partitions the network by dropping all packets between the given groups of hosts. Hosts that
+   * are not listed form one more group. Throws `invalid-argument` for an unknown host name.
    */
   partition(...groups: readonly (readonly string[])[]): void {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
@@ -112,7 +121,7 @@ export class VirtualLan {
     }
   }
 
-  /** Ends all partitions. */
+  /** Removes all partitions created by `cut` or `partition`. */
   heal(): void {
     this.changedAt = this.clock.now()
     this.#partitionedPaths.clear()
@@ -121,6 +130,7 @@ export class VirtualLan {
     }
   }
 
+  /** Returns whether packets between two hosts are dropped in at least one direction. */
   isCut(a: string, b: string): boolean {
     return this.dropsPackets(a, b) || this.dropsPackets(b, a)
   }
@@ -131,8 +141,8 @@ export class VirtualLan {
   }
 
   /**
-   * From now on one host cannot open connections to another. Open ones stay, and `heal` does not
-   * change it.
+   * Prevents the host `from` from opening new connections to the host `to`. Existing connections
+   * stay open, and `heal` does not remove the rule.
    */
   firewall(from: string, to: string): void {
     this.#firewalledPaths.add(pathKeyOf(from, to))
@@ -144,8 +154,8 @@ export class VirtualLan {
   }
 
   /**
-   * The share of packets that are lost, from 0 to 1. A published message is lost with its packet,
-   * and everything else arrives later.
+   * The fraction of packets that are lost, from 0 to 1. A gossip message in a lost packet is
+   * dropped, while all other traffic is retransmitted and arrives late.
    */
   get loss(): number {
     return this.#loss
@@ -156,11 +166,15 @@ export class VirtualLan {
     this.#loss = share
   }
 
-  /** Suspends a host as SIGSTOP does: nothing runs there, and messages wait. */
+  /**
+   * Suspends a host, like SIGSTOP. Its timers and incoming messages are held back until you call
+   * `resume`.
+   */
   pause(name: string): void {
     this.host(name).pause()
   }
 
+  /** Resumes a host that was suspended with `pause`. */
   resume(name: string): void {
     this.host(name).resume()
   }
@@ -172,7 +186,10 @@ export class VirtualLan {
     return host
   }
 
-  /** @internal Multicast DNS. */
+  /**
+   * @internal Simulates multicast DNS: the node and all reachable nodes in its site discover each
+   * other.
+   */
   announce(network: NetworkEndpoint): void {
     for (const { network: other } of this.#hosts.values()) {
       if (other === undefined || other === network || this.isCut(network.name, other.name)) continue
@@ -186,7 +203,11 @@ export class VirtualLan {
     }
   }
 
-  /** @internal With `onLost` it is sent again after a short cut, as TCP does. */
+  /**
+   * @internal Delivers a message within a site, in order and after a small random delay. If
+   * `onLost` is given, the message is retransmitted through packet loss and partitions, as with
+   * TCP, and `onLost` is called if the connection closes first.
+   */
   deliver(
     from: NetworkEndpoint,
     to: NetworkEndpoint,
@@ -220,10 +241,10 @@ export class VirtualLan {
 
 const pathKeyOf = (from: string, to: string): string => `${from}>${to}`
 
-/** One computer: it runs at most one node. */
+/** A simulated machine, which runs at most one node at a time. */
 class VirtualHost {
   network: NetworkEndpoint | undefined
-  /** After a power failure it answers no packet. */
+  /** Whether the host has had a power failure, and therefore responds to no packets. */
   isPoweredOff = false
   #deferredTasks: (() => void)[] | undefined
 

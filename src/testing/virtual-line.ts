@@ -1,26 +1,37 @@
 /**
- * The line of a virtual site, and TCP over it: delay, a rate with a buffer, and outages after which
- * lost packets are sent again ever later.
+ * Simulates a site's WAN link and the TCP connections that cross it: latency, limited bandwidth
+ * with a buffer, and outages that cause retransmission with exponential backoff.
  */
 import type { VirtualClock } from './virtual-clock.ts'
 
+/** Options for a simulated WAN link. See `VirtualLan.line`. */
 export interface LineOptions {
-  /** The round-trip time of the idle link. Default 40. */
+  /** The round-trip time of the idle link, in milliseconds. Default: `40`. */
   readonly roundTripMs?: number
-  /** In each direction. Default: any. */
+  /** The bandwidth in each direction. Default: unlimited. */
   readonly kbitPerSecond?: number
-  /** How long a packet can wait in the queue of the link. Default 300. */
+  /**
+   * The size of the link's buffer, as the longest time in milliseconds that a packet can be queued.
+   * Default: `300`.
+   */
   readonly bufferMs?: number
-  /** Its servers can connect with others, and others cannot connect with them. Default false. */
+  /**
+   * Whether the site is behind NAT, so that its servers can open connections to other sites but
+   * cannot accept connections from them. Default: `false`.
+   */
   readonly nat?: boolean
 }
 
 const packetSize = { payloadBytes: 1400, headerBytes: 100 }
-/** TCP sends a lost packet again after a round trip and this time, and then doubles the pause. */
+/**
+ * Simulated TCP retransmits a lost packet after one round trip plus this delay, and doubles the
+ * wait after each further loss.
+ */
 const retransmitDelayMs = 200
 
 /**
- * The WAN link that connects the servers of a site with all others. `VirtualLan.line` makes it.
+ * A simulated WAN link that connects the servers of one site to all other servers. Create one with
+ * `VirtualLan.line`.
  *
  * @example
  * ```ts
@@ -37,13 +48,16 @@ const retransmitDelayMs = 200
  * ```
  */
 export class VirtualLine {
-  /** No packet passes. */
+  /** Set to `true` to simulate an outage, during which the link drops all packets. */
   isOut = false
-  /** A backup fills the buffer of the upload. */
+  /**
+   * Set to `true` to simulate a saturated uplink, as during a backup. Every packet that leaves the
+   * site is then delayed by an extra `bufferMs`.
+   */
   isFull = false
-  /** It is added to the round trip. */
+  /** Extra latency in milliseconds, which is added to the round-trip time. */
   delayMs = 0
-  /** The bytes that it has carried in both directions, with the headers of packets. */
+  /** The total bytes that the link has carried in both directions, including packet headers. */
   bytes = 0
   readonly roundTripMs: number
   readonly nat: boolean
@@ -63,12 +77,15 @@ export class VirtualLine {
     this.#bufferMs = bufferMs
   }
 
-  /** @internal From when on the buffer has room for a packet. */
+  /** @internal Returns the earliest time at which the link's buffer has room for another packet. */
   bufferFreeAt(direction: Direction): number {
     return this.#busyUntil[direction] - this.#bufferMs
   }
 
-  /** @internal Takes a packet now, and returns how long it needs. */
+  /**
+   * @internal Queues a packet on the link, and returns the milliseconds until it reaches the other
+   * end.
+   */
   transmitPacket(direction: Direction, bytes: number, now: number): number {
     this.bytes += bytes
     this.#busyUntil[direction] =
@@ -83,7 +100,7 @@ export class VirtualLine {
 }
 
 type Direction = 'up' | 'down'
-/** The lines between two hosts, in the direction of the packets. */
+/** The WAN links that a packet crosses between two hosts, each with the direction of travel. */
 export type Route = readonly (readonly [VirtualLine, Direction])[]
 
 interface Packet {
@@ -92,16 +109,19 @@ interface Packet {
 }
 
 /**
- * @internal One direction of a TCP connection over lines. All arrives in order, until the pipe is
- * closed.
+ * @internal One direction of a simulated TCP connection across WAN links. All data is delivered in
+ * order, until the pipe is closed.
  */
 export class TcpPipe {
-  /** Packets that have not arrived. The first `#sentCount` of them are on their way. */
+  /** The packets that have not arrived yet. The first `#inFlightCount` of them are in flight. */
   #packets: Packet[] = []
   #inFlightCount = 0
   #lastArrivalAt = 0
   #isWaiting = false
-  /** Grows when the packets on their way are lost. */
+  /**
+   * Incremented when the packets in flight are lost or the pipe is closed, so that their scheduled
+   * arrivals are ignored.
+   */
   #generation = 0
   #consecutiveLosses = 0
 
