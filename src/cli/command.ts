@@ -1,11 +1,12 @@
 /**
- * What a command of `lampfield` consists of. It is plain data, from which the parser, the help, the
- * man page and the completion are built. The types of its input follow from its usage and flags.
+ * Types and helpers for defining the commands of the `lampfield` CLI. A command is plain data, from
+ * which the argument parser, the help, the man page and shell completion are all generated. The
+ * types of its arguments and options are inferred from its usage string and flags.
  */
 import type { ApiClient } from '../api/client/client.ts'
 import type { Output, Terminal } from '../user-io/terminal.ts'
 
-/** The flags that every command takes. */
+/** The flags that every command accepts, with their help texts. */
 export const commonFlags = {
   '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
   '--node <address>':
@@ -14,22 +15,28 @@ export const commonFlags = {
 }
 
 interface CommandDescription<Usage extends string, Flag extends string> {
-  /** As it is typed, such as `mwi get <mailbox>`. */
+  /** The command's name and arguments as a user types them, such as `mwi get <mailbox>`. */
   readonly usage: Usage
-  /** The line in the list of commands, which must fit 80 columns. */
+  /**
+   * One-line description for the command list in `--help`. The whole line must fit in 80 columns.
+   */
   readonly summary: string
   readonly help: string
-  /** Help by flag, such as `--channel <event>`. */
+  /** Maps each flag, such as `--channel <event>`, to its help text. */
   readonly options?: Readonly<Record<Flag, string>>
   readonly examples?: readonly string[]
   /**
-   * A `local` command works on this machine, and so refuses `--node`. A `daemon` command also runs
-   * nodes there. Default: the command is a client of any node.
+   * Where the command can run. A `local` command acts on this machine and therefore rejects
+   * `--node`. A `daemon` command is a local command that also starts nodes. Without a scope, the
+   * command is an API client that can query any node.
    */
   readonly scope?: 'local' | 'daemon'
 }
 
-/** `mwi set <mailbox> <new> [old]` gives `[string, string, string | undefined]`. */
+/**
+ * Infers the tuple of positional arguments from a usage string. For example, `mwi set <mailbox>
+ * <new> [old]` yields `[string, string, string | undefined]`.
+ */
 type ArgumentsOf<Usage> = Usage extends `${infer Word} ${infer Rest}`
   ? [...ArgumentsOf<Word>, ...ArgumentsOf<Rest>]
   : Usage extends `[${infer Name}]`
@@ -40,7 +47,10 @@ type ArgumentsOf<Usage> = Usage extends `${infer Word} ${infer Rest}`
 
 type OptionalArgument<Name> = Name extends `${string}...` ? string[] : [string | undefined]
 
-/** `--dry-run` and `--user <name>` give `{ dryRun?: true, user?: string }`. */
+/**
+ * Infers the type of the parsed options from a command's flags. For example, `--dry-run` and
+ * `--user <name>` yield `{ dryRun?: true, user?: string }`.
+ */
 export type OptionsOf<Flag extends string> = {
   readonly [TFlag in Flag as OptionName<TFlag>]?: TFlag extends `${string}>` ? string : true
 }
@@ -59,7 +69,10 @@ export interface CommandContext<Options = unknown, Arguments = readonly unknown[
   readonly args: Arguments
   readonly options: Options & OptionsOf<keyof typeof commonFlags>
   readonly terminal: Terminal
-  /** Asks the node of the chosen data directory, or the one that --node names. */
+  /**
+   * API client for the local node that uses the selected data directory, or for the remote node
+   * given with `--node`.
+   */
   readonly client: ApiClient
 }
 
@@ -67,19 +80,20 @@ type CommandContextOf<Usage, Flag extends string> = NoInfer<
   CommandContext<OptionsOf<Flag>, ArgumentsOf<Usage>>
 >
 
-/** False if there is a problem: the exit code is then 1. */
+/** A command resolves with `false` to report a problem, which makes the CLI exit with code 1. */
 type CommandResult = Promise<boolean | void>
 
 export interface Command extends CommandDescription<string, string> {
   readonly run: (context: CommandContext) => CommandResult
 }
 
+/** Defines a command, inferring the types of its arguments and options from its description. */
 export function command<Usage extends string, Flag extends string = never>(
   definition: CommandDescription<Usage, Flag> & {
     readonly run: (context: CommandContextOf<Usage, Flag>) => CommandResult
   },
 ): Command {
-  // The parser accepts only input that matches the usage and the flags.
+  // The cast is safe because the parser only accepts input that matches the usage and the flags.
   return {
     ...definition,
     run: (context) => definition.run(context as CommandContextOf<Usage, Flag>),
@@ -92,7 +106,10 @@ interface QueryDefinition<TContext, Result> {
   readonly isSuccess?: (result: Result) => boolean
 }
 
-/** A command that prints a response of the node, for people or with `--json`. */
+/**
+ * Defines a command that sends a request to the node and prints the response, either formatted for
+ * people or, with `--json`, as JSON.
+ */
 export function query<Result, Usage extends string, Flag extends string = never>({
   request,
   show,

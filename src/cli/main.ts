@@ -1,11 +1,12 @@
 #!/usr/bin/env node
-/** The entry of the program. */
+/** Entry point of the `lampfield` executable. */
 import { openStandardOutput } from './output.ts'
 import { run } from './program.ts'
 
 process.exitCode = await run(process.argv.slice(2), {
   env: process.env,
-  // Node.js opens the standard input at its first use, and most commands never need it.
+  // Use a getter, because Node.js opens standard input on first access and most commands never need
+  // it.
   get stdin() {
     return process.stdin
   },

@@ -1,17 +1,19 @@
 /**
- * The standard output of commands. A command whose output was not written whole must fail, or a
- * backup would lack its end.
+ * Standard output for CLI commands. A command must fail if its output cannot be written completely,
+ * because otherwise a backup could be truncated without notice.
  */
 import { fstatSync, writeFileSync } from 'node:fs'
 import { Writable } from 'node:stream'
 import type { Output } from '../user-io/terminal.ts'
 
-/** Returns the standard output. The process exits with 1 when a write fails. */
+/**
+ * Returns the standard output stream, set up so that a failed write exits the process with code 1.
+ */
 export function openStandardOutput(): Output {
   const output: Output = fstatSync(1).isFile() ? createFullWriteStream(1) : process.stdout
 
   output.on('error', ({ code, message }: NodeJS.ErrnoException) => {
-    // The reader has seen enough, as in "lampfield devices | head".
+    // Exit quietly if the reader closed the pipe, as in "lampfield devices | head".
     if (code === 'EPIPE') process.exit()
     process.stderr.write(
       `lampfield: the output cannot be written: ${code === 'ENOSPC' ? 'the disk is full' : message}\n`,
@@ -21,7 +23,10 @@ export function openStandardOutput(): Output {
   return output
 }
 
-/** `process.stdout` makes one system call for a file, and drops what that call did not take. */
+/**
+ * Returns a stream that writes every chunk to a file completely. When redirected to a file,
+ * `process.stdout` makes a single system call per chunk and drops the rest after a short write.
+ */
 function createFullWriteStream(descriptor: number): Writable {
   return new Writable({
     write(chunk: Buffer, _encoding, done) {

@@ -1,4 +1,7 @@
-/** The command line: the list of all commands, their parser, and the exit code. */
+/**
+ * The `lampfield` CLI: lists all commands, parses the command line, and turns the outcome into an
+ * exit code.
+ */
 import { readFileSync } from 'node:fs'
 import { Command as Parser, CommanderError, Help } from 'commander'
 import { isBug } from '../cluster/telemetry.ts'
@@ -31,12 +34,18 @@ import { readDataDirectory, allSettings } from '../daemon/configuration/configur
 import { delayRestart, isJournalStream, withJournalPriority } from '../daemon/systemd.ts'
 import type { Terminal } from '../user-io/terminal.ts'
 
-/** `package.json` is two directories above `src/cli` and `dist/cli`. */
+/**
+ * The package version. The relative path to `package.json` is the same from `src/cli` and
+ * `dist/cli`.
+ */
 const { version } = JSON.parse(
   readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
 ) as { readonly version: string }
 
-/** The flags of the settings in `[general]`. `--data-dir` is known to all commands. */
+/**
+ * A flag of `lampfield start` for each setting in `[general]`, except for `--data-dir`, which all
+ * commands already accept.
+ */
 const settingFlags = Object.fromEntries(
   allSettings
     .filter(({ section, name }) => section === 'general' && name !== 'dataDir')
@@ -46,7 +55,7 @@ const settingFlags = Object.fromEntries(
     ]),
 )
 
-/** The commands that ask the running node. */
+/** The commands that talk to a running node. They are also available in the console. */
 const nodeQueryCommands: readonly Command[] = [
   statusCommand,
   ...memberCommands,
@@ -57,7 +66,7 @@ const nodeQueryCommands: readonly Command[] = [
   ...healthCommands,
 ]
 
-/** All commands, in the order of the help. */
+/** All public commands, in the order in which the help lists them. */
 export const commands: readonly Command[] = sortForHelp([
   command({
     usage: 'start',
@@ -67,7 +76,8 @@ export const commands: readonly Command[] = sortForHelp([
     options: { ...configFlag, ...settingFlags, '--no-mdns': 'the same as --mdns no' },
     examples: ['start --http 127.0.0.1:8090', 'start --data-dir /tmp/second --name second'],
     async run({ options, terminal }) {
-      // Its libraries need longer to load than other commands to run.
+      // Import the daemon lazily, because loading its libraries takes longer than running most
+      // other commands.
       const { runDaemon } = await import('../daemon/start.ts')
       await runDaemon(options, terminal, version)
     },
@@ -138,8 +148,9 @@ export const commands: readonly Command[] = sortForHelp([
 ])
 
 /**
- * Verbs of other daemons, and what does their work here. By their spelling, the parser would
- * suggest `start` or `db get`.
+ * Commands that users may expect but that do not exist, each with advice on what to run instead.
+ * Without this table, the parser would suggest a similarly spelled command such as `start` or `db
+ * get`.
  */
 const remedyByUnsupportedVerb = {
   stop: 'run "systemctl stop lampfield", or send SIGTERM to the node',
@@ -159,14 +170,15 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     isSuccess = (await command.run(context)) !== false
   })
   try {
-    // Administrators of Asterisk are used to "asterisk -rx COMMAND".
+    // Treat "-rx" and its variants as "console", because administrators are used to "asterisk -rx
+    // COMMAND".
     const [first = '', ...remainingArgs] = args
     await parser.parseAsync(/^-(r[vx]*|x)$/.test(first) ? ['console', ...remainingArgs] : args, {
       from: 'user',
     })
     return isSuccess ? 0 : 1
   } catch (error) {
-    // The parser has printed the reason.
+    // Commander has already printed its error message or the help.
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
 
     const message = (isBug(error) ? (error as Error).stack : undefined) ?? messageOf(error)
@@ -196,7 +208,8 @@ function createCommandContext(subcommand: Parser, terminal: Terminal): CommandCo
     args: subcommand.args,
     options,
     terminal,
-    // Only commands that ask the node need its directory.
+    // Create the client lazily, because only commands that talk to the node need its data
+    // directory.
     get client() {
       if (node !== undefined) return new ApiClient('', parseRemoteNode(node, tokenFile), onWait)
 
@@ -210,15 +223,17 @@ function assertInScope({ usage, scope }: Command, { options }: CommandContext): 
   if (scope !== undefined && options.node !== undefined) {
     throw invalidArgument(`"${usage}" works on this machine only: leave out --node`)
   }
-  // Node.js has no unix sockets in files there, so the daemon could not open its control socket.
+  // On Windows, Node.js has no Unix domain socket files, so the daemon could not open its control
+  // socket.
   if (scope === 'daemon' && process.platform === 'win32') {
     throw new CommandError('the daemon does not run on Windows: use WSL')
   }
 }
 
 /**
- * The commands that the parser must know for a command line. It takes milliseconds to declare all of
- * them, which only the main help and the suggestions for an unknown command need.
+ * Returns the commands to register with the parser: those that match the first argument, or all if
+ * none does. Registering all of them costs milliseconds, and is only needed for the main help and
+ * for suggestions after an unknown command.
  */
 function commandsFor([first]: readonly string[]): readonly Command[] {
   const all = [...commands, completeCommand, packageFilesCommand]
@@ -277,7 +292,10 @@ function createParser(
     .helpCommand('help [command]', 'Show the help of a command')
 }
 
-/** Returns the parser that a command such as `db get <key>` belongs to, and its usage there. */
+/**
+ * Returns the parent parser for a subcommand, creating it if necessary, and the usage relative to
+ * that parent. For example, `db get <key>` yields the `db` parser and `get <key>`.
+ */
 function ensureParentCommand(
   program: Parser,
   usage: string,
@@ -291,7 +309,7 @@ function ensureParentCommand(
   return { parent, localUsage }
 }
 
-/** The Debian package calls it. */
+/** Hidden command that the Debian package runs from its `postinst` script. */
 const packageFilesCommand = command({
   usage: 'package-files',
   scope: 'local',
@@ -304,7 +322,7 @@ const packageFilesCommand = command({
   },
 })
 
-/** Completion scripts call it. */
+/** Hidden command that the shell completion scripts call to get their candidates. */
 const completeCommand = command({
   usage: 'complete <line>',
   summary: 'Complete a command line',

@@ -1,4 +1,7 @@
-/** Nodes up to release 0.7 have no list of conditions, and a command can query them with --node. */
+/**
+ * Derives the list of conditions (alarms and notes) for a node of release 0.7 or older. These
+ * releases do not report the list, but the CLI can still query them with `--node`.
+ */
 import type { Member, NodeInfo } from '../../api/schemas.ts'
 import {
   conditionKinds,
@@ -25,7 +28,7 @@ function* deriveSymptoms(node: NodeInfo, members: readonly Member[]): Generator<
 
   for (const { name, entity, alarms, alarmDetails = [] } of members) {
     for (const [index, message] of alarms.entries()) {
-      // The earliest releases send only the sentences.
+      // The earliest releases send only an alarm's message, without the details that give its kind.
       const kind = (alarmDetails[index]?.kind ?? 'alone') as ConditionKind
       yield { kind, server: name, entity, message, remedy: '' }
     }

@@ -1,18 +1,18 @@
-/** Completes commands, flags and names in a shell. */
+/** Tab completion of commands, flags, devices and mailboxes, for shells and the console. */
 import type { ApiClient } from '../../api/client/client.ts'
 import { deviceStates } from '../../model/device-state.ts'
 import { commonFlags } from '../command.ts'
 
 /**
- * A command as completion sees it: `devstate change <device> <state>`, with flags such as
- * `--since <duration>`.
+ * The parts of a command that tab completion needs: the usage, such as `devstate change <device>
+ * <state>`, and the flags, such as `--since <duration>`.
  */
 export interface CompletableCommand {
   readonly usage: string
   readonly options?: Readonly<Record<string, string>>
 }
 
-/** The completions of the last word of a command line. */
+/** Returns the sorted completions for the last word of a command line. */
 export async function complete(
   commands: readonly CompletableCommand[],
   words: readonly string[],
@@ -57,14 +57,16 @@ async function listCandidates(
 }
 
 /**
- * Names come from other servers: what a shell would execute or divide is not put on a command line.
+ * Whether a completion can be inserted into a shell command line without quoting. Device and
+ * mailbox names come from other servers, so a name that the shell would execute or split must not
+ * be offered.
  */
 export const isShellSafe = (word: string): boolean => /^[\w.,:/@%+=^-]+$/.test(word)
 
 /**
- * What a shell must read to complete the commands of `lampfield`; each script asks the program. The
- * packages that write such scripts cannot complete words with colons in Bash, and device names have
- * them.
+ * The completion script for each supported shell. Each script calls `lampfield complete` to get the
+ * candidates. The scripts are written by hand because the packages that generate them cannot
+ * complete words with colons in Bash, and device names contain colons.
  */
 export const completionScripts: Readonly<Record<string, string>> = {
   bash: `# Load it with: source <(lampfield completion bash)

@@ -1,4 +1,7 @@
-/** The commands of `-rx`, in the words and the layout of Asterisk's console. */
+/**
+ * Implements `lampfield console` and `-rx`, which mimic the commands and the output format of
+ * Asterisk's console.
+ */
 import { createInterface } from 'node:readline/promises'
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Hint } from '../../api/schemas.ts'
@@ -9,17 +12,20 @@ import { complete, type CompletableCommand } from './completion.ts'
 import { formatAsteriskListing } from '../import/asterisk-listing.ts'
 import type { Terminal } from '../../user-io/terminal.ts'
 
-/** A command in the words of Asterisk's console. */
+/** A console command that uses Asterisk's syntax, such as `core show hints`. */
 interface ConsoleCommand extends CompletableCommand {
   readonly help: string
-  /** Returns the output. */
+  /** Runs the command and returns its output lines. */
   readonly run: (client: ApiClient, args: readonly string[]) => Promise<readonly string[]>
 }
 
 const thickSeparator = '='.repeat(61)
 const thinSeparator = `=== ${'-'.repeat(57)}`
 
-/** The layout of `res_ais`, which scripts of administrators may read. */
+/**
+ * Formats a titled list in the banner layout of Asterisk's `res_ais` module, because administrators
+ * may have scripts that parse this layout.
+ */
 const formatBanner = (title: string, sections: readonly (readonly string[])[]): string[] => [
   '',
   thickSeparator,
@@ -36,7 +42,7 @@ const formatBanner = (title: string, sections: readonly (readonly string[])[]): 
   '',
 ]
 
-/** The columns of Asterisk 22. */
+/** Formats one row of `core show hints`, with the column widths of Asterisk 22. */
 function formatHintLine({ extension, devices, state, watchers }: Hint): string {
   const fitToWidth = (text: string, width: number): string => text.slice(0, width).padEnd(width)
   const names = devices.map(({ name }) => name).join('&')
@@ -238,27 +244,31 @@ const consoleCommands: readonly ConsoleCommand[] = [
 ]
 
 /**
- * Splits a line as Asterisk's console does: quotation marks keep spaces together anywhere in a
- * word, and a backslash makes the next character literal.
+ * Splits a line into words as Asterisk's console does: quotation marks protect spaces anywhere in a
+ * word, and a backslash escapes the next character.
  */
 function splitWords(line: string): string[] {
   const words = line.match(/(?:\\.|"(?:\\.|[^"\\])*"?|[^\s"\\])+/g) ?? []
   return words.map((word) => word.replaceAll(/\\(.)|"/g, '$1'))
 }
 
-/** Understands lines in Asterisk's words, and the commands of `lampfield` that ask a node. */
+/**
+ * A console that accepts Asterisk-style commands, as well as the regular `lampfield` commands that
+ * query a node.
+ */
 export class AsteriskStyleConsole {
   constructor(
     readonly terminal: Terminal,
     readonly client: ApiClient,
     /**
-     * The commands of `lampfield`, and a function that runs one and resolves with its exit code.
+     * The regular `lampfield` commands that the console also accepts. `runCliCommand` runs one of
+     * them and resolves with its exit code.
      */
     readonly cliCommands: readonly CompletableCommand[],
     readonly runCliCommand: (words: readonly string[]) => Promise<number>,
   ) {}
 
-  /** Runs one line, and resolves with an exit code. */
+  /** Runs one command line and resolves with its exit code. */
   async execute(line: string): Promise<number> {
     const { stdout } = this.terminal
     const words = splitWords(line)
@@ -292,7 +302,8 @@ export class AsteriskStyleConsole {
   }
 
   /**
-   * Reads lines until "exit" or the end of the input. Resolves with the exit code of the last one.
+   * Runs the interactive prompt until the user types "exit" or the input ends. Resolves with the
+   * exit code of the last command.
    */
   async interact(): Promise<number> {
     const { stdin, stdout } = this.terminal
@@ -305,7 +316,8 @@ export class AsteriskStyleConsole {
         words,
         this.client,
       ).catch((error: unknown) => {
-        // The command itself reports why the node refuses it.
+        // Offer no completions if the request fails. The user will see the error on running the
+        // command.
         if (error instanceof LampfieldError) return []
         throw error
       })
@@ -317,7 +329,7 @@ export class AsteriskStyleConsole {
       completer,
       prompt: `${name}*CLI> `,
     })
-    // Ctrl-C also ends a command that waits, such as "watch".
+    // Exit the process on Ctrl-C, so that it also stops a long-running command such as "watch".
     lineReader.on('SIGINT', () => process.exit())
     if (isTerminal) {
       stdout.write(

@@ -96,7 +96,8 @@ export const deviceCommands: readonly Command[] = [
     help: 'Withdraws the state that this server reports for a device. States of other servers stay, unless the device is under "latest": then its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device], terminal }) {
-      // Only a lasting value has an author. A node need not subscribe to devices.
+      // `setBy` is only present for a lasting state, which unsetting deletes on all servers. The
+      // lookup fails on a node that does not subscribe to device states, and that is not an error.
       const { setBy } = await client
         .explain('device_state', device)
         .catch(ifUnsubscribed({ setBy: undefined }))
@@ -125,8 +126,9 @@ export const deviceCommands: readonly Command[] = [
 interface ReportedDevice {
   readonly name: string
   readonly state: string
-  /** Since when one server has reported it, and what this server is. */
+  /** When the server began to report this state. Only present with `--server`. */
   readonly time?: number
+  /** Member status of the reporting server, such as `dead`. Only present with `--server`. */
   readonly status?: string
 }
 

@@ -1,11 +1,11 @@
-/** Reads the durations that people type. */
+/** Parses the durations given on the command line, such as the value of `--for`. */
 import { invalidArgument } from '../../model/error.ts'
 import { maxTtlMs } from '../../model/crdt/version.ts'
 import type { OptionsOf } from '../command.ts'
 
 const msPerUnit = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
-/** Reads `90s`, `30m`, `2d`, or several parts such as `1h30m`. */
+/** Converts a duration such as `90s`, `30m`, `2d` or `1h30m` to milliseconds. */
 export function parseDurationMs(duration: string): number {
   const text = duration.trim().toLowerCase()
   if (!/^(\d{1,5} ?[smhd] *){1,4}$/.test(text)) {
@@ -18,7 +18,7 @@ export function parseDurationMs(duration: string): number {
   )
 }
 
-/** Reads the value of `--for`. */
+/** Parses the value of `--for`, and checks that it is within the allowed range for a TTL. */
 function parseTtlMs(duration: string): number {
   const ms = parseDurationMs(duration)
   if (ms > 0 && ms <= maxTtlMs) return ms
@@ -27,7 +27,7 @@ function parseTtlMs(duration: string): number {
   )
 }
 
-/** The flag of the commands whose value can expire. */
+/** The `--for` flag, shared by the commands that can write a value with a time to live (TTL). */
 export const ttlFlag = {
   '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again',
 }

@@ -1,4 +1,7 @@
-/** The commands that show how a key of any channel gets its state: `explain` and `watch`. */
+/**
+ * The `explain` and `watch` commands, which show why a device, mailbox or shared value has its
+ * current state, and how that state changes.
+ */
 import type { ApiClient } from '../../api/client/client.ts'
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import type { ChangeEvent, EntryEvent, History } from '../../api/schemas.ts'
@@ -34,7 +37,8 @@ export const explainAndWatchCommands: readonly Command[] = [
     ],
     async request({ client, args: [name], options: { channel: chosenChannel, since } }) {
       const channel = chosenChannel ?? (await guessChannel(name, client))
-      // Only the node knows the spellings of a device, so it corrects them.
+      // Leave the letter case of a device name as typed. Only the node knows which spellings exist,
+      // so the node corrects the name itself.
       const key = findBuiltInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined
@@ -103,8 +107,9 @@ export const explainAndWatchCommands: readonly Command[] = [
 ]
 
 /**
- * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such
- * as `100@default` has neither, and a shared value such as `desk/104` looks like a device.
+ * Guesses which channel a key belongs to when the user gave no `--channel`. Device names start with
+ * a driver or provider, as in `PJSIP/100` and `Custom:door`, and a mailbox such as `100@default`
+ * has neither. A shared value such as `desk/104` looks like a device, so it has to be looked up.
  */
 async function guessChannel(name: string, client: ApiClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
@@ -115,7 +120,10 @@ async function guessChannel(name: string, client: ApiClient): Promise<string> {
   return entries.length > 0 ? 'device_state' : isMailbox ? 'mwi' : 'shared_db'
 }
 
-/** What the servers reported for a key, and how the cluster state followed. */
+/**
+ * Formats the history of a key: what each server reported, and the resulting changes of the cluster
+ * state.
+ */
 function formatHistory({ since, events }: History, output: Output): string[] {
   return [
     `complete since ${formatTime(since)}`,

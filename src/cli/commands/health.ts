@@ -1,4 +1,4 @@
-/** The commands that show whether the cluster, this node and its bridge work as they should. */
+/** The diagnostic commands `check`, `bench`, `settings` and `asterisk status`. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import { ifNotFound } from '../../api/client/fallbacks.ts'
@@ -76,12 +76,15 @@ export const healthCommands: readonly Command[] = [
   }),
 ]
 
-/** Undefined for a node without a bridge to Asterisk. */
+/** Fetches the status of the node's bridge to Asterisk, or undefined if the node has no bridge. */
 export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | undefined> {
   return client.asterisk<BridgeStatus>().catch(ifNotFound(undefined))
 }
 
-/** The daemon may not read the files of Asterisk, so the command finds these conditions itself. */
+/**
+ * Returns the conditions (alarms and notes) that concern Asterisk's configuration. The CLI looks
+ * for them itself because the daemon is not allowed to read Asterisk's files.
+ */
 export async function findSetupConditions(
   { entity, name }: NodeInfo,
   bridge: BridgeStatus | undefined,
@@ -100,10 +103,13 @@ export async function findSetupConditions(
   }))
 }
 
-/** The result of a check, and the conditions of the node, which give each problem its severity. */
+/**
+ * The result of `lampfield check`, plus the node's conditions, which determine the severity that
+ * each problem is printed with.
+ */
 interface CheckResult extends Check {
   readonly conditions: readonly Condition[]
-  /** The output of `--json` does not include the conditions. */
+  /** Returns the result without `conditions`, which are not part of the `--json` output. */
   toJSON(): Check
 }
 
@@ -112,7 +118,8 @@ async function runCheck(
 ): Promise<CheckResult> {
   const { client, options } = context
   const report = await client.check()
-  // A check waits for a starting node, so the conditions are read after it.
+  // Fetch the node's conditions only after the check, because the check waits for a node that is
+  // still starting.
   const [node, bridge] = await Promise.all([client.node(), fetchBridgeStatus(client)])
 
   const requiredCount = parseWholeNumber(options.others ?? '0', 0, 1000)
@@ -121,7 +128,7 @@ async function runCheck(
     agreeingCount < requiredCount
       ? [`${requiredCount} other servers should agree, ${agreeingCount} did`]
       : []
-  // The report of a node up to release 0.7 lacks the problems of its Asterisk.
+  // Add `node.problems`, because up to release 0.7 the check report omits problems with Asterisk.
   const problems = [...node.problems, ...quorumProblems]
   const setup = await findSetupConditions(node, bridge, context)
 
@@ -134,7 +141,10 @@ async function runCheck(
   return { ...check, conditions: [...(node.conditions ?? []), ...setup], toJSON: () => check }
 }
 
-/** A live server behind a relay cannot be compared, but counts because its states arrive. */
+/**
+ * Counts the servers that satisfy `--others`. A live server behind a relay cannot be compared
+ * directly, but is included because its states reach this node.
+ */
 async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
   const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees')
   const unreachable = members.filter(({ verdict }) => verdict === 'unreachable')
@@ -156,11 +166,13 @@ function checkText(result: CheckResult, output: Output): string {
       `${name} (${entity}) ${colourize(output, verdict)}`,
       ...findings.map((finding) => `  ${finding}`),
     ]),
-    // A check passes only if its one alarm is that this server may be the only one.
+    // The only alarm that a passing check can have says that this server may be the only one in the
+    // cluster, so print it as a note.
     ...alarms.map((alarm) =>
       agreed ? `note: ${alarm}` : formatProblemLine(output, alarm, conditions),
     ),
-    // Maintenance is among the notes, because it does not fail a check.
+    // Maintenance tasks arrive as notes because they do not fail a check, but they are printed with
+    // their own severity.
     ...notes.map((note) =>
       severityOf(note, conditions) === 'maintenance'
         ? formatProblemLine(output, note, conditions)
@@ -170,7 +182,7 @@ function checkText(result: CheckResult, output: Output): string {
   ].join('\n')
 }
 
-/** The last line of a check. */
+/** Formats the summary that `lampfield check` prints as its last line. */
 function formatConclusion({ agreed, members, conditions }: CheckResult): string {
   if (members.length === 0) {
     const kinds = conditions.map(({ kind }) => kind)

@@ -1,7 +1,9 @@
-/** The layout of `lampfield --help`. */
+/** Defines how `lampfield --help` groups and orders the commands. */
 import type { Command } from '../command.ts'
 
-/** The first word of each command, by task. */
+/**
+ * Maps each heading in the help to the commands listed under it, identified by their first word.
+ */
 const commandsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Monitor and troubleshoot:': [
     'status',
@@ -20,7 +22,7 @@ const commandsByHeading: Readonly<Record<string, readonly string[]>> = {
 
 export const otherCommandsHeading = 'Other commands:'
 
-/** The summaries of the commands that only have subcommands. */
+/** Help summaries for command groups such as `db`, which do nothing without a subcommand. */
 export const parentSummaries: Readonly<Record<string, string>> = {
   mwi: 'Read or change the message counts of a mailbox',
   db: 'Read, change, import or export shared values',

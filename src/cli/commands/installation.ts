@@ -1,4 +1,4 @@
-/** The commands that connect this server with its cluster, its Asterisk and systemd. */
+/** The commands that connect this server to its cluster, to Asterisk and to systemd. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { CommandError } from '../../user-io/command-error.ts'
@@ -53,7 +53,8 @@ export const installationCommands: readonly Command[] = [
     help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file], terminal }) {
-      // A new key would lock this server out of its cluster.
+      // Never overwrite an existing key, because a new key would lock this server out of its
+      // cluster.
       if (existsSync(file)) {
         throw new CommandError(
           `${file} exists, and a key is never overwritten: give another name, or move the file away`,

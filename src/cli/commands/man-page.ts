@@ -1,8 +1,8 @@
-/** Writes the manual page from the tables of commands and settings. */
+/** Generates the `lampfield(1)` man page from the command definitions. */
 import type { Command } from '../command.ts'
 import { systemConfFile } from '../../daemon/configuration/configuration.ts'
 
-/** The manual page, in the language of man(7). */
+/** Returns the source of the man page, as roff with the man(7) macros. */
 export function formatManPage(commands: readonly Omit<Command, 'run'>[], version: string): string {
   const commandSections = commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
     `.SS ${escapeRoff(`lampfield ${usage}`)}`,
@@ -47,7 +47,7 @@ The data directory of the service.
 `
 }
 
-/** A line of text, in which nothing is a request of the formatter. */
+/** Escapes a line of text so that roff prints it literally instead of interpreting it as markup. */
 const escapeRoff = (line: string): string =>
   line
     .replaceAll('\\', '\\e')

@@ -1,4 +1,4 @@
-/** The commands for the servers of the cluster and their channels. */
+/** The `members`, `channels` and `forget` commands, which list and manage the cluster's servers. */
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import type { Member } from '../../api/schemas.ts'
 import { formatDuration, colourize, formatTable, type Output } from '../../user-io/terminal.ts'
@@ -21,7 +21,7 @@ export const memberCommands: readonly Command[] = [
         LINK: ({ status, connected }) => (status === 'self' ? '-' : connected ? 'direct' : 'none'),
         TRIP: ({ roundTripMs }) => (roundTripMs === null ? '-' : `${roundTripMs.toFixed(1)} ms`),
         ENTRIES: ({ entries }) => entries,
-        // Release 0.2.0 does not tell it.
+        // Nodes of release 0.2.0 do not report their version.
         VERSION: ({ version }) => version ?? '-',
         DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
         PATIENCE: ({ status, silenceMaxMs }) =>
@@ -68,7 +68,7 @@ export const memberCommands: readonly Command[] = [
     help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If it returns, it joins as before.',
     examples: ['forget pbx3'],
     async run({ client, args: [server], terminal }) {
-      // A node need not subscribe to mailboxes.
+      // A node that does not subscribe to the mailbox channel is treated as having no mailboxes.
       const fetchMailboxNames = async (): Promise<string[]> =>
         (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
       const mailboxesBefore = await fetchMailboxNames()
@@ -87,9 +87,12 @@ export const memberCommands: readonly Command[] = [
   }),
 ]
 
-/** A server that has heard no other one may be the only one, which is no fault. */
+/**
+ * Formats a member's alarms, one per line. The `unheard` alarm (no other server has been seen) is
+ * printed as a mere note, because the cluster may really consist of one server.
+ */
 function formatAlarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
-  // Releases up to 0.5 give no details.
+  // Releases up to 0.5 send no `alarmDetails`, so none of their alarms becomes a note.
   const notes = alarmDetails
     .filter(({ kind }) => kind === 'unheard')
     .map(({ sentence }) => sentence)

@@ -1,9 +1,11 @@
 /**
- * The code that only a few commands need. They load it with `import()`, so that commands such as
- * `get`, which scripts call in loops, do not compile it.
+ * Re-exports the code that only a few commands need. These commands load this module with
+ * `import()`, so that commands such as `get`, which scripts call in loops, do not spend time
+ * compiling it.
  *
- * Add exports here instead of importing another module dynamically. The bundler splits the shared
- * code once more for each such module, and every command pays for each file that it has to load.
+ * Add new exports here instead of importing another module dynamically. Each dynamically imported
+ * module makes the bundler split the shared code into more files, and every extra file slows down
+ * the start of all commands.
  */
 export { formatPjsipConf } from '../../asterisk/link/pjsip-conf.ts'
 export { findStartErrors } from '../../daemon/start-checks.ts'

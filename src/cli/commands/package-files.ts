@@ -1,6 +1,7 @@
 /**
- * The files that the Debian package writes outside its archive. Root writes them, and
- * /etc/lampfield can belong to the user of the service.
+ * Writes the files that the Debian package creates at installation time instead of shipping them.
+ * This code runs as root while /etc/lampfield may belong to the service user, so it writes through
+ * `Draft`, which guards against unsafe symlinks.
  */
 import { LampfieldError } from '../../model/error.ts'
 import { systemConfFile } from '../../daemon/configuration/configuration.ts'
@@ -12,7 +13,8 @@ const dropInFile = '/etc/systemd/system/lampfield.service.d/old-systemd.conf'
 
 export function writePackageFiles(isFirstInstallation: boolean): void {
   const draft = new Draft()
-  // People and "lampfield asterisk setup" change the configuration, so no upgrade touches it.
+  // Only create the configuration on first installation. An upgrade must not touch the file,
+  // because administrators and "lampfield asterisk setup" edit it.
   if (isFirstInstallation && draft.read(systemConfFile) === undefined) {
     draft.write(systemConfFile, draft.read(sampleFile), `copy ${sampleFile}`)
   }

@@ -1,4 +1,4 @@
-/** `lampfield status`: the cluster on one screen, as one node sees it. */
+/** Implements `lampfield status`, a one-screen summary of the cluster as one node sees it. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { Member } from '../../api/schemas.ts'
 import { formatConditions, type Condition, type Severity } from '../../model/condition.ts'
@@ -8,27 +8,32 @@ import { query, type CommandContext, type Command } from '../command.ts'
 import { deriveConditionsFor07 } from './compat-0.7.ts'
 import { fetchBridgeStatus, findSetupConditions } from './health.ts'
 
-/** The output of `--json`. */
+/** The data behind `lampfield status`, which `--json` prints as is. */
 interface StatusReport {
   readonly healthy: boolean
   readonly name: string
   readonly version: string
   readonly uptimeMs: number
   readonly cluster: string
-  /** Null: releases up to 0.6 do not report it. */
+  /**
+   * Whether the node has joined its cluster. Null for releases up to 0.6, which do not report it.
+   */
   readonly joined: boolean | null
   readonly keyed: boolean
-  /** The names of the servers. This one is among those that are alive. */
+  /** Server names, grouped by status. The queried node is listed under `alive`. */
   readonly servers: Readonly<Record<'alive' | 'suspect' | 'dead' | 'left', readonly string[]>>
   readonly asterisk: Pick<BridgeStatus, 'asterisk' | 'connected' | 'standby' | 'link'> | null
   readonly devices: number
   readonly mailboxes: number
   readonly values: number
   readonly page: string | null
-  /** All that needs attention, including pending conditions and maintenance. */
+  /**
+   * Messages about everything that needs attention, including pending conditions and maintenance
+   * tasks.
+   */
   readonly alarms: readonly string[]
   readonly notes: readonly string[]
-  /** The alarms and notes as data. */
+  /** The alarms and notes in structured form. */
   readonly conditions: readonly Condition[]
 }
 

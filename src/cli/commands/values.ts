@@ -1,4 +1,4 @@
-/** The commands for shared values: `lampfield db`. */
+/** The `lampfield db` commands, which read, write, import and export shared values. */
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Progress } from '../../api/schemas.ts'
 import { invalidArgument } from '../../model/error.ts'
@@ -194,7 +194,10 @@ function parseColumnOptions(
   )
 }
 
-/** Repeats the other options, so that the suggested command writes to the same node. */
+/**
+ * Builds the command line to suggest for importing the file as a phone book. The user's other
+ * options are repeated, so that the suggested command writes to the same node.
+ */
 function formatPhoneBookCommand(
   path: string,
   family: string | undefined,
@@ -208,7 +211,7 @@ function formatPhoneBookCommand(
   return `lampfield db import ${[path, family ?? 'cidname', ...flags].map(shellQuote).join(' ')}`
 }
 
-/** Resolves with whether the family had a value. */
+/** Deletes all values of a family (a key prefix), and resolves with whether there were any. */
 async function deleteFamily(
   client: ApiClient,
   family: string,
@@ -220,7 +223,10 @@ async function deleteFamily(
   return total > 0
 }
 
-/** Small work is silent. */
+/**
+ * Returns a callback that prints a progress line every `valuesPerProgressLine` values, so a small
+ * job prints nothing.
+ */
 function createProgressPrinter(output: Output): (progress: Progress) => void {
   let lastPrintedCount = 0
   return ({ done, total }) => {

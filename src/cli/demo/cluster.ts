@@ -1,4 +1,7 @@
-/** The three servers of the demo. It performs a step on them, and prints what each then shows. */
+/**
+ * The three-server cluster behind `lampfield demo`. It performs one demo step at a time, waits for
+ * the servers to converge, and prints what each server shows.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -10,13 +13,21 @@ import { generateClusterKeyFile } from '../../daemon/configuration/cluster-key.t
 import { colourOf, formatDuration, colourize, type Output } from '../../user-io/terminal.ts'
 import { DemoServer } from './server.ts'
 
-/** The device and the shared value that both sides of a partition change. */
+/**
+ * The demo changes this device, and the shared value below, on both sides of a network partition.
+ */
 export const demoDevice = 'Custom:lamp'
 export const demoValueKey = 'desk/100'
 
-/** Nodes start within two seconds, and a silent one is dead after four. A slow machine needs more. */
+/**
+ * How long a demo step may take. Nodes normally start within two seconds and declare a silent peer
+ * dead after four, so the rest is a margin for slow machines.
+ */
 const stepTimeoutMs = 60_000
-/** A node pings a new neighbour at least once in this time. */
+/**
+ * How long to wait for the nodes to measure their round-trip times. A node pings a new neighbour at
+ * least once within this time.
+ */
 const linkMeasurementTimeoutMs = 2500
 const pollIntervalMs = 50
 const columnWidth = 24
@@ -24,16 +35,19 @@ const columnWidth = 24
 export interface DemoStep {
   readonly description: string
   readonly action: () => void | Promise<void>
-  /** The lamp on each running server afterwards. Without it, each side must only agree. */
+  /**
+   * The state of the demo device that each running server must show after the step. If omitted, the
+   * servers on each side of a partition only have to agree with each other.
+   */
   readonly expectedStates?: readonly DeviceState[]
 }
 
-/** What one server shows. */
+/** What one server currently shows for the demo device, the shared value and the member list. */
 interface ServerView {
   readonly server: DemoServer
   readonly state: DeviceState
   readonly value: string | undefined
-  /** The names of the servers that it does not take for dead, with its own. */
+  /** Names of the servers that this server does not consider dead, including itself. */
   readonly liveNames: readonly string[]
 }
 
@@ -41,7 +55,10 @@ export class DemoCluster {
   readonly servers: readonly [DemoServer, DemoServer, DemoServer]
   readonly #directory = mkdtempSync(join(tmpdir(), 'lampfield-demo-'))
 
-  /** The servers and their files are removed when this process exits. */
+  /**
+   * Creates the servers without starting them. Their processes and files are removed when the demo
+   * exits.
+   */
   constructor(
     private readonly output: Output,
     webUiPorts: readonly number[] = [],
@@ -53,8 +70,9 @@ export class DemoCluster {
     ]
 
     process.once('exit', () => this.dispose())
-    // SIGHUP: the terminal was closed. It can come twice, and without a handler the second one
-    // would end the process at once.
+    // Exit cleanly on signals, so that the cleanup runs. Use `on` rather than `once`: closing the
+    // terminal can send SIGHUP twice, and an unhandled second signal would kill the process at
+    // once.
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
       process.on(signal, () => process.exit(130))
     }
@@ -62,7 +80,10 @@ export class DemoCluster {
     writeFileSync(join(this.#directory, 'key'), generateClusterKeyFile(), { mode: 0o600 })
   }
 
-  /** Resolves with false if the servers do not show the result of the step in time. */
+  /**
+   * Runs one step and prints its outcome. Resolves with false if the servers do not show the
+   * expected result in time.
+   */
   async performStep({ description, action, expectedStates }: DemoStep): Promise<boolean> {
     const output = this.output
     output.write(`${description}\n`)
@@ -85,8 +106,9 @@ export class DemoCluster {
   }
 
   /**
-   * After a slow handshake, a link has the long timeout of a WAN until a ping has measured it. A
-   * partition before that would be noticed late. A machine under load continues without it.
+   * Waits until no node classifies a live peer as far (WAN). After a slow handshake, a link has the
+   * long WAN timeout until a ping has measured it, so a partition would be detected late. On a
+   * loaded machine the wait times out, and the demo continues anyway.
    */
   async waitUntilLinksAreNear(): Promise<void> {
     const deadline = performance.now() + linkMeasurementTimeoutMs
@@ -103,7 +125,7 @@ export class DemoCluster {
 
   dispose(): void {
     for (const server of this.servers) server.kill()
-    // A killed node can still finish the creation of a file.
+    // Retry the removal, because a node that was just killed may still finish creating a file.
     rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 })
   }
 
@@ -114,7 +136,7 @@ export class DemoCluster {
     const deadline = performance.now() + stepTimeoutMs
 
     while (performance.now() < deadline) {
-      // A node that starts does not answer yet.
+      // A node that is still starting is unreachable, so keep polling.
       const views = await Promise.all(running.map(fetchServerView)).catch(ifUnreachable(undefined))
       const states = views?.map(({ state }) => state)
       const hasExpectedStates =
@@ -136,7 +158,10 @@ async function fetchServerView(server: DemoServer): Promise<ServerView> {
   return { server, state, value: sharedValue?.value, liveNames: liveNames.sort() }
 }
 
-/** Whether each server sees exactly those on its side of a partition, and shows what they show. */
+/**
+ * Whether every server sees exactly the servers on its own side of the partition as alive, and
+ * shows the same device state and shared value as they do.
+ */
 function eachSideAgrees(views: readonly ServerView[]): boolean {
   return views.every(({ server, state, value, liveNames }) => {
     const side = views.filter((other) => other.server.isPartitioned === server.isPartitioned)
@@ -148,7 +173,7 @@ function eachSideAgrees(views: readonly ServerView[]): boolean {
 
 function formatServerView(view: ServerView | undefined): string {
   if (view === undefined) return 'x'
-  // A device that no server reports is INVALID, which reads as a failure.
+  // A device that no server reports is INVALID. Viewers would mistake that word for a failure.
   const state = view.state === 'INVALID' ? '○ no state yet' : `● ${view.state}`
   return view.value === undefined ? state : `${state}, ${view.value}`
 }

@@ -1,18 +1,22 @@
 /**
- * A network partition without the rights of root. The demo preloads this module into its nodes,
- * where it resets their TCP connections. The daemon knows nothing of it.
+ * Simulates a network partition without root privileges. The demo preloads this module into each
+ * node process, where it destroys the node's TCP connections on request. The daemon itself is
+ * unaware of the module.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
 
-/** The message that the demo sends to the process of a node. */
+/** The IPC message with which the demo switches a node's firewall on or off. */
 export interface FirewallRules {
   readonly isBlocking: boolean
-  /** Browsers always reach this port. */
+  /** Port of the node's web UI. The firewall never blocks it, so that browsers stay connected. */
   readonly webUiPort: number | undefined
 }
 
-/** The argument for `node --import`. Only a module with this query installs the firewall. */
+/**
+ * URL to pass to `node --import`. The firewall is only installed when this module is loaded with
+ * the `?preload` query, so a normal import has no side effects.
+ */
 export const firewallUrl = new URL('?preload', import.meta.url).href
 
 function installFirewall(): void {
@@ -22,7 +26,8 @@ function installFirewall(): void {
   const trackSocket = (socket: Socket): void => {
     sockets.add(socket)
     socket.once('close', () => sockets.delete(socket))
-    // Node.js announces an outgoing socket before it connects, which would undo the reset.
+    // Defer the reset by one tick. Node.js announces an outgoing socket before connecting it, and
+    // connecting would undo an immediate reset.
     if (rules?.isBlocking === true) process.nextTick(resetSocket, socket)
   }
 
@@ -37,7 +42,8 @@ function installFirewall(): void {
     rules = message
     if (rules.isBlocking) sockets.forEach(resetSocket)
   })
-  // The node must not outlive a demo that was killed, and the channel must not keep it alive.
+  // Exit when the IPC channel closes, so that the node does not outlive a killed demo. The channel
+  // is unreferenced so that it does not keep the node alive.
   process.on('disconnect', () => process.exit())
   process.channel?.unref()
 }

@@ -1,4 +1,7 @@
-/** A simulated office: each server reports twelve phones, on which calls come and go. */
+/**
+ * Simulates an office for the web demo: each server reports twelve phones that make and receive
+ * calls.
+ */
 import { randomInt } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -6,10 +9,14 @@ import { LampfieldError } from '../../model/error.ts'
 import type { DemoServer } from './server.ts'
 
 const phonesPerServer = 12
-/** One phone of a server changes in this time, which an eye can follow. */
+/**
+ * Each server changes the state of one phone per interval, which is slow enough to follow by eye.
+ */
 const changeIntervalMs = 1000
 
-/** The states of a phone in turn. It is idle most of the time. */
+/**
+ * The sequence of states that a simulated phone cycles through. A phone is idle most of the time.
+ */
 const stateCycle: readonly DeviceState[] = [
   ...Array<DeviceState>(5).fill('NOT_INUSE'),
   'RINGING',
@@ -18,7 +25,10 @@ const stateCycle: readonly DeviceState[] = [
   'INUSE',
 ]
 
-/** Reports the phones from the extension `first` on, until the process exits. */
+/**
+ * Reports changing states for one server's phones, numbered from `firstExtension`, until the
+ * process exits.
+ */
 export async function simulatePhones(
   { client }: DemoServer,
   firstExtension: number,
@@ -33,12 +43,13 @@ export async function simulatePhones(
     if (changingPhone !== undefined) changingPhone.phase += 1
 
     try {
-      // As Asterisk does, it reports all phones, so that a restarted node learns them again.
+      // Report all phones every time, as Asterisk would, so that a restarted node learns their
+      // states again.
       for (const { device, phase } of phones) {
         await client.setDeviceState(device, stateCycle[phase % stateCycle.length] ?? 'NOT_INUSE')
       }
     } catch (error) {
-      // The server was killed, or still starts.
+      // Ignore API errors, which occur while the server is killed or still starting.
       if (!(error instanceof LampfieldError)) throw error
     }
     await setTimeout(changeIntervalMs)

@@ -1,4 +1,4 @@
-/** One server of the demo: the daemon in a process of its own, behind a firewall. */
+/** One server of the demo: a daemon in a child process, behind a simulated firewall. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { basename, join } from 'node:path'
 import { ApiClient } from '../../api/client/client.ts'
@@ -9,7 +9,9 @@ export class DemoServer {
   #process: ChildProcess | undefined
   #rules: FirewallRules
 
-  /** All servers share `directory`, which has the cluster key in the file `key`. */
+  /**
+   * All demo servers share `directory`, which must contain the cluster key in a file named `key`.
+   */
   constructor(
     readonly name: string,
     private readonly directory: string,
@@ -43,7 +45,8 @@ export class DemoServer {
       ...(webUiPort !== undefined && { '--http': String(webUiPort), '--page-url': this.webUiUrl }),
     }
     const nodeArgs = [...process.execArgv, '--import', firewallUrl, process.argv[1] ?? '']
-    // Settings of the user's own node must not matter here.
+    // Remove the LAMPFIELD_* variables, so that the settings of the user's real node do not affect
+    // the demo.
     const env = Object.entries(process.env).filter(([name]) => !name.startsWith('LAMPFIELD_'))
 
     this.#process = spawn(
@@ -62,7 +65,7 @@ export class DemoServer {
     this.#process = undefined
   }
 
-  /** Separates this server from all others. It keeps running. */
+  /** Disconnects this server from all other servers, while its process keeps running. */
   partition(): void {
     this.#rules = { ...this.#rules, isBlocking: true }
     this.#sendRules()
@@ -74,7 +77,8 @@ export class DemoServer {
   }
 
   #sendRules(): void {
-    // The step that waits for a crashed node reports the failure.
+    // Ignore send errors. If the node has crashed, the demo step that waits for it reports the
+    // failure.
     this.#process?.send(this.#rules, () => {})
   }
 }

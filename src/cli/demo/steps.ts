@@ -5,7 +5,10 @@
 import type { Terminal } from '../../user-io/terminal.ts'
 import { DemoCluster, demoValueKey, demoDevice, type DemoStep } from './cluster.ts'
 
-/** Performs and checks each step. Resolves with false if one was not seen. */
+/**
+ * Runs the demo's steps in order. Resolves with false if a step does not produce its expected
+ * result in time.
+ */
 export async function runTerminalDemo({ stdout }: Terminal): Promise<boolean> {
   const cluster = new DemoCluster(stdout)
   const steps = Object.values(createSteps(cluster))
@@ -23,7 +26,7 @@ export async function runTerminalDemo({ stdout }: Terminal): Promise<boolean> {
   }
 }
 
-/** The steps in the order of the story. */
+/** Returns the demo's steps by name, in the order in which the terminal demo runs them. */
 export function createSteps(cluster: DemoCluster) {
   const { servers } = cluster
   const [pbx1, pbx2, pbx3] = servers

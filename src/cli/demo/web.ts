@@ -1,4 +1,7 @@
-/** `lampfield demo --web`: three nodes serve their pages, and keys cause faults. */
+/**
+ * `lampfield demo --web`: three nodes serve their web UIs, and the user presses keys to inject
+ * crashes and network partitions.
+ */
 import { on, once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'
 import { ReadStream } from 'node:tty'
@@ -10,11 +13,15 @@ import { createSteps } from './steps.ts'
 const keysHelp = 'Keys: p partitions pbx3, h heals, k kills pbx1, r restarts it, Ctrl-C quits.'
 const ctrlC = '\u0003'
 
-/** Runs until Ctrl-C. The process exits with 1 if a step was not seen. */
+/**
+ * Runs the web demo until the user presses Ctrl-C. The process exits with code 1 if a step times
+ * out.
+ */
 export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
   const cluster = new DemoCluster(stdout, await findFreePorts(3))
   const performOrExit = async ({ description, action }: DemoStep): Promise<void> => {
-    // The lamps of the story do not apply, because keys come in any order.
+    // Leave out the step's `expectedStates`. They assume the scripted order of steps, whereas the
+    // user can press keys in any order.
     if (!(await cluster.performStep({ description, action }))) process.exit(1)
   }
 
@@ -35,12 +42,15 @@ export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
       if (steps.length === 0 && key.trim() !== '') stdout.write(`${keysHelp}\n\n`)
     }
   } finally {
-    // After an error, the phones would keep the process alive.
+    // Exit explicitly, because after an error the simulated phones would keep the process alive.
     setImmediate(() => process.exit())
   }
 }
 
-/** A key that does not apply now, such as `h` without a partition, has no steps. */
+/**
+ * Returns the demo steps that a key press triggers. The list is empty if the key does not apply at
+ * the moment, such as `h` (heal) without a partition.
+ */
 function stepsForKey(key: string, cluster: DemoCluster): DemoStep[] {
   const [pbx1, , pbx3] = cluster.servers
   const { partition, diverge, heal, kill, restart } = createSteps(cluster)
@@ -52,9 +62,13 @@ function stepsForKey(key: string, cluster: DemoCluster): DemoStep[] {
   return []
 }
 
-/** Keys wait until the step before them is over, but Ctrl-C takes effect at once. */
+/**
+ * Yields the keys that the user presses. Keys are queued while a step is running, but Ctrl-C exits
+ * immediately.
+ */
 function readKeys(stdin: Terminal['stdin']): AsyncIterable<string> {
-  // In raw mode a key needs no Enter, and Ctrl-C sends no signal.
+  // Raw mode delivers keys without Enter. It also stops Ctrl-C from raising SIGINT, so Ctrl-C is
+  // handled below.
   if (stdin instanceof ReadStream) stdin.setRawMode(true)
   stdin.setEncoding('utf8')
   stdin.on('data', (text: string) => {
@@ -67,7 +81,10 @@ function readKeys(stdin: Terminal['stdin']): AsyncIterable<string> {
   })()
 }
 
-/** The ports are chosen beforehand, so that a page keeps its address when its node restarts. */
+/**
+ * Finds unused TCP ports for the web UIs. Choosing them in advance lets a web UI keep its address
+ * when its node restarts.
+ */
 async function findFreePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))

@@ -1,4 +1,4 @@
-/** Reads and writes the listing of Asterisk's `database show`. */
+/** Parses and formats the output of Asterisk's `database show` command (a "listing"). */
 import type { DatabaseValue } from '../../api/schemas.ts'
 import type { RowHandler } from './row.ts'
 
@@ -6,7 +6,10 @@ const keyColumnWidth = 50
 const separatorPattern = /:(?=\s|$)/g
 const listingEndPattern = /^\s*(\d+)\s+results\s+found/i
 
-/** The lines of Asterisk's `database show`, which scripts of administrators read. */
+/**
+ * Formats values exactly as Asterisk's `database show` does, because administrators' scripts parse
+ * this output.
+ */
 export function formatAsteriskListing(values: readonly DatabaseValue[]): string[] {
   return [
     ...values.map(({ key, value }) => `${`/${key}`.padEnd(keyColumnWidth)}: ${value.padEnd(25)}`),
@@ -16,13 +19,17 @@ export function formatAsteriskListing(values: readonly DatabaseValue[]): string[
 
 export const isListingValueLine = (line: string): boolean => /^\s*\/.*:(\s|$)/.test(line)
 
-/** A first value that has lost its slash begins a listing too, so it is not skipped as a title. */
+/**
+ * Whether a line can be the first line of a `database show` listing. A value that lacks its leading
+ * slash also qualifies, so that it is not silently skipped as a title.
+ */
 export const beginsListing = (line: string): boolean =>
   isListingValueLine(line) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEndPattern.test(line)
 
 /**
- * Reads one listing or several. Asterisk drops lines that its reader does not take within 100 ms,
- * so the values are counted. People also remove lines, so a wrong count is only a warning.
+ * Parses one or more `database show` listings, and compares the number of values in each with its
+ * "N results found" line, because Asterisk drops output that is not read within 100 ms. People also
+ * delete lines on purpose, so a mismatch is not treated as an outright error.
  */
 export function readListing(lines: readonly string[], firstLine: number, onRow: RowHandler): void {
   const remedy = 'Asterisk drops lines that wait in a pipe, so write the listing to a file'
@@ -54,8 +61,10 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
 }
 
 /**
- * Only the padding of the key tells the separator from a colon in the key. Asterisk counts its
- * bytes, which are as many as its characters in a code page.
+ * Splits a `/family/key : value` line into key and value. A key can contain colons, so the
+ * separator is recognised by its position after the padded key column. Asterisk pads by bytes, so
+ * the position is tried both in UTF-8 bytes and in characters (for files in a single-byte code
+ * page).
  */
 function parseValueLine(text: string): DatabaseValue {
   const colonOffsets = Array.from(text.matchAll(separatorPattern), ({ index }) => index)

@@ -1,23 +1,32 @@
-/** Reads and writes shared values as CSV, also after a spreadsheet has saved the file. */
+/**
+ * Reads and writes shared values as CSV, in a form that survives being opened and saved in a
+ * spreadsheet.
+ */
 import { CsvError, parse } from 'csv-parse/sync'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { parseFieldName, parseRow, type RowProblem, type RowField, type RowHandler } from './row.ts'
 
-/** In English, German, French and Spanish. */
+/**
+ * Words that spreadsheets convert to booleans, in English, German, French and Spanish. The month
+ * names below cover the same languages.
+ */
 const booleanWords = 'true|false|wahr|falsch|vrai|faux|verdadero|falso'
 const monthPrefixes =
   'jan|ene|f[eé][bv]|m[aä]r|a[pvb]r|ma[yi]|ju[nli]|aug|aoû|ago|sep|o[ck]t|nov|d[eéi][cz]'
 
 /**
- * A spreadsheet runs `=A1`, and makes numbers, dates and truth values of `007`, `+4930123`, `may/1`
- * and `true`. An apostrophe prevents that, and is still there when the sheet is saved. Each of
- * these places gets one more, so the import can tell it from those of the text.
+ * Patterns that add and remove the apostrophes which protect a cell from spreadsheets. A
+ * spreadsheet would evaluate `=A1`, and convert `007`, `+4930123`, `may/1` and `true` to numbers,
+ * dates and booleans. An apostrophe prevents that and survives saving. Where the text already has
+ * apostrophes in such a position, the export adds one more, so that the import can always remove
+ * exactly one.
  */
 const spreadsheetEscapes: readonly (readonly [add: RegExp, remove: RegExp])[] = [
   ['^', String.raw`'*(?:[^\p{L}']|(?:${booleanWords})\s*$|(?:${monthPrefixes})\p{L}*[\s./-]*\d)`],
-  // Where the separator is a semicolon, a cell begins behind it.
+  // Escape a formula after a semicolon, because spreadsheets that split on semicolons start a new
+  // cell there.
   ['(?<=;)', String.raw`'*\s*[=+@-]`],
-  // The import drops spaces around a cell.
+  // Protect trailing whitespace, because the import trims each cell.
   [String.raw`(?<=\s)`, "'*$"],
 ].map(([before, after]) => [
   new RegExp(`${before}(?=${after})`, 'giu'),
@@ -29,7 +38,10 @@ const escapeForSpreadsheet = (text: string): string =>
 export const unescapeFromSpreadsheet = (cell: string): string =>
   spreadsheetEscapes.reduceRight((result, [, remove]) => result.replace(remove, ''), cell)
 
-/** With a byte-order mark, without which Excel does not read UTF-8. */
+/**
+ * Formats values as a CSV file. The file starts with a byte-order mark, because Excel does not
+ * recognise UTF-8 without one.
+ */
 export function formatCsv(values: readonly DatabaseValue[]): string {
   const quoteCell = (text: string): string =>
     /[",;]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
@@ -41,18 +53,26 @@ export function formatCsv(values: readonly DatabaseValue[]): string {
   return `\ufeff${['key,value,expires', ...lines].join('\n')}\n`
 }
 
-/** Far above a key and a value, because other columns can have long comments. */
+/**
+ * Maximum size of a CSV row. It is far larger than a key plus a value, because other columns can
+ * hold long comments.
+ */
 const maxRowBytes = 1e6
 const rowTooLongMessage = `this row has more than ${maxRowBytes / 1e6} MB: shorten it, or close its quotation marks`
 
-/** The header and the rows are parsed alike. */
+/** Options for `csv-parse`, shared so that the header and the rows are parsed the same way. */
 const dialect = { record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true }
 export const delimiters = [',', ';', '\t', '|']
 
-/** A quoted title of a column can have line breaks. */
+/**
+ * Maximum number of lines that a CSV header may span. Quoted column titles can contain line breaks.
+ */
 const maxHeaderLines = 10
 
-/** Spreadsheets write a long number as `4.93012E+11` or `4,93012345678901E+018`. */
+/**
+ * Matches a long number that a spreadsheet has rounded to scientific notation, such as
+ * `4.93012E+11` or `4,93012345678901E+018`.
+ */
 const roundedNumberPattern = /^[+-]?\d([.,]\d+)?E\+\d{2,3}$/i
 
 interface CsvHeader {
@@ -60,7 +80,10 @@ interface CsvHeader {
   readonly fields: readonly (RowField | undefined)[]
 }
 
-/** Returns the header that begins at this index of the lines, if there is one. */
+/**
+ * Tries to parse a CSV header that starts at `lines[index]`. Returns undefined unless some
+ * delimiter yields both a `key` and a `value` column.
+ */
 export function parseHeaderAt(lines: readonly string[], index: number): CsvHeader | undefined {
   const line = lines[index] ?? ''
   if (line.length > maxRowBytes) return undefined
@@ -86,7 +109,9 @@ function parseFirstRecord(text: string, delimiter: string): string[] {
   }
 }
 
-/** Reads lines that begin with their header. */
+/**
+ * Parses CSV lines, the first of which is the header, and passes each row or problem to `onRow`.
+ */
 export function readCsv(
   lines: readonly string[],
   firstLine: number,
@@ -118,25 +143,30 @@ export function readCsv(
 }
 
 export interface CsvRecord {
-  /** The line on which it begins. */
+  /** Line number at which this record starts. */
   readonly line: number
   readonly cells: readonly string[]
 }
 
-/** Reads the records that are not empty. Returns the error at which it has stopped, if any. */
+/**
+ * Passes each non-empty CSV record to `onRecord`. If parsing stops at a syntax error or an
+ * oversized row, returns that problem.
+ */
 export function readRecords(
   lines: readonly string[],
   firstLine: number,
   delimiter: string,
   onRecord: (record: CsvRecord) => void,
 ): RowProblem | undefined {
-  // The limit of the parser does not count separators and spaces.
+  // Check the line length here, because the parser's `max_record_size` ignores delimiters and
+  // spaces.
   const longLineIndex = lines.findIndex(({ length }) => length > maxRowBytes)
   if (longLineIndex >= 0) return { line: firstLine + longLineIndex, message: rowTooLongMessage }
 
   let line = firstLine
   const onParsed = (record: string[]): null => {
-    // Spaces are also dropped inside quotation marks, which a spreadsheet sets around some cells.
+    // Trim inside quotation marks too, because a spreadsheet adds quotation marks to some cells
+    // when it saves.
     const cells = record.map((cell) => cell.trim())
     if (cells.some(Boolean)) onRecord({ line, cells })
 
@@ -163,7 +193,10 @@ export function readRecords(
   }
 }
 
-/** States what is wrong with a row of a table of this width. `used` has the indexes that matter. */
+/**
+ * Returns an error message if a row has more cells than the header, or if a spreadsheet has rounded
+ * a number in one of the `usedColumns` (the indexes of the imported columns).
+ */
 export function cellsErrorMessage(
   cells: readonly string[],
   columnCount: number,

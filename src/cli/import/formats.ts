@@ -1,4 +1,7 @@
-/** Finds the format of a file with shared values from its content. */
+/**
+ * Detects the format of an import file (CSV, JSON or an Asterisk listing) from its content, and
+ * runs the matching parser.
+ */
 import { beginsListing, isListingValueLine, readListing } from './asterisk-listing.ts'
 import { parseHeaderAt, readCsv } from './csv.ts'
 import { readJson } from './json.ts'
@@ -7,12 +10,15 @@ import { maxTitleLines, type RowHandler } from './row.ts'
 const jsonStartPattern = /^\s*(\[\s*([{\]]|$)|\{)/
 
 interface DetectedFormat {
-  /** The index of its first line. Lines above it are a title. */
+  /** Index of the line at which the data starts. Earlier lines are skipped as a title. */
   readonly startIndex: number
   readonly read: (lines: readonly string[], firstLine: number, onRow: RowHandler) => void
 }
 
-/** Reads any of the formats. Returns how many lines at the top belong to none. */
+/**
+ * Parses a file in any supported format and passes each row to `onRow`. Returns the number of
+ * leading lines that were not recognised, which is all lines if the format is unknown.
+ */
 export function readRows(text: string, onRow: RowHandler): number {
   const lines = text.split('\n')
   const format = detectFormat(lines)
@@ -28,12 +34,13 @@ export function readRows(text: string, onRow: RowHandler): number {
   return lines.length
 }
 
-/** Recognizes the formats that phone books often have, but that cannot be imported. */
+/** Detects vCard and XML, which are common formats for phone books but cannot be imported. */
 export function unsupportedFormatOf(text: string): 'vCard' | 'XML' | undefined {
   const content = text.trim()
   if (/^BEGIN\s*:\s*VCARD\b/i.test(content)) return 'vCard'
 
-  // A table can begin with a cell such as `<unknown>`, but it does not also end with a closing tag.
+  // Require a closing tag at the end, because a CSV file can also start with `<`, in a cell such as
+  // `<unknown>`.
   const isElement = content.startsWith('<') && /<\/[^<>]+>$/.test(content)
   return isElement || /^<\?xml\b/i.test(content) ? 'XML' : undefined
 }

@@ -1,4 +1,7 @@
-/** Reads the file of `db import`, and checks all of it before the node gets any value. */
+/**
+ * Reads the input file of `lampfield db import`, and validates all of it before any value is sent
+ * to the node.
+ */
 import { createReadStream } from 'node:fs'
 import { importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
@@ -14,25 +17,43 @@ import {
 import { sanitizeForTerminal, importRefusedError, type RowProblem } from './row.ts'
 import { RowCollector } from './row-collector.ts'
 
-/** A file with more errors mostly has the same one on each line. */
+/**
+ * Maximum number of problems printed for a file. A file with more usually repeats the same mistake
+ * on every line.
+ */
 const maxProblemsShown = 10
 
-/** The export of Outlook has some 90 columns. */
+/**
+ * Maximum number of columns listed in the hint for importing a phone book. An Outlook export has
+ * about 90.
+ */
 const maxColumnsShown = 200
 
 interface ImportFileOptions {
-  /** Only the values of this family are read. Keys take it if the file has no families. */
+  /**
+   * Import only the keys in this family (key prefix). If no key in the file has a family, this one
+   * is prepended to every key.
+   */
   readonly family: string | undefined
   readonly encoding: string | undefined
-  /** Whether values that the file lacks will be deleted. */
+  /**
+   * Whether the import will delete the family's existing values that are not in the file
+   * (`--replace`).
+   */
   readonly replacesFamily: boolean
-  /** With these, the file is read as a phone book. */
+  /** The columns that hold numbers and names. If set, the file is read as a phone book. */
   readonly columns: PhoneBookColumns | undefined
-  /** The command to suggest for a phone book whose columns are not chosen right. */
+  /**
+   * The command line to suggest if the file looks like a phone book, but its columns were not
+   * selected or were selected wrongly.
+   */
   readonly phoneBookCommand: string
 }
 
-/** Returns the values of a file, or throws `file-invalid`. The path `-` is standard input. */
+/**
+ * Returns the values in an import file, or throws a `file-invalid` error. The path `-` means
+ * standard input.
+ */
 export async function readImportFile(
   path: string,
   { family, encoding, replacesFamily, columns, phoneBookCommand }: ImportFileOptions,
@@ -80,7 +101,10 @@ export async function readImportFile(
   return { values, skipped }
 }
 
-/** Returns the end of a message about a missing family, if these keys have it in another case. */
+/**
+ * Returns a hint to append to a "no such family" message if one of `keys` has that family in a
+ * different letter case. Returns an empty string otherwise.
+ */
 export function formatFamilyCaseHint(family: string, keys: readonly string[]): string {
   const similarKey = keys.find((key) => isInFamily(key.toLowerCase(), family.toLowerCase()))
   return similarKey === undefined
@@ -105,8 +129,10 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
 }
 
 /**
- * Lists the columns of a table that begins in the lines of no known format. It can go on below
- * them, because a contact's note such as `Tel/Fax: 030` looks like a listing of Asterisk.
+ * Returns a hint that lists the file's columns and shows how to import it as a phone book, provided
+ * that a table starts within the unrecognised lines at the top. The table may continue beyond those
+ * lines, because a contact's note such as `Tel/Fax: 030` can be mistaken for the start of an
+ * Asterisk listing.
  */
 function formatColumnsHint(text: string, unrecognisedLineCount: number, command: string): string[] {
   const record = findLikelyHeader(text)

@@ -1,4 +1,4 @@
-/** Reads the output of `db show --json`. */
+/** Parses import files in the JSON format that `lampfield db show --json` prints. */
 import {
   parseFieldName,
   parseRow,
@@ -9,7 +9,10 @@ import {
 
 const formatRemedy = 'write each value as {"key": "desk/104", "value": "5001"}'
 
-/** Parses each object by itself, because `JSON.parse` does not tell lines. */
+/**
+ * Passes each object in the JSON text to `onRow`. The objects are parsed one by one, because
+ * `JSON.parse` does not report the line numbers that messages need.
+ */
 export function readJson(text: string, firstLine: number, onRow: RowHandler): void {
   let line = firstLine
   for (const [token, objectJson, unexpectedCharacter] of text.matchAll(

@@ -1,4 +1,7 @@
-/** Reads the CSV of another system's phone book, from the columns that the user has chosen. */
+/**
+ * Parses a phone book that another system exported as CSV, using the columns that the user
+ * selected.
+ */
 import { createGlobMatcher } from '../../model/name.ts'
 import {
   cellsErrorMessage,
@@ -10,34 +13,40 @@ import {
 import { parseCallerId, splitNumbers } from './phone-number.ts'
 import { sanitizeForTerminal, maxTitleLines, type RowHandler } from './row.ts'
 
-/** Each is a list of headings, which can contain `*`, or of positions from 1, separated by commas. */
+/**
+ * The user's choice of columns. Each field is a comma-separated list of headings, which may contain
+ * `*` wildcards, or of 1-based column positions.
+ */
 export interface PhoneBookColumns {
   readonly numbers: string
   readonly names: string
 }
 
-/** How many rows were skipped, by what they lack. */
+/** Counts of the rows that were skipped because they have no number or no name. */
 export interface SkippedRowCounts {
   number: number
   name: number
 }
 
-/** The first records of a file, as one delimiter splits them. */
+/** The first records of a file, parsed with one candidate delimiter. */
 interface DelimiterSample {
   readonly delimiter: string
   readonly records: readonly CsvRecord[]
 }
 
-/** Where the chosen columns are. Their indexes count from 0. */
+/** Where the selected number and name columns were found in the file, as 0-based indexes. */
 interface ColumnLayout {
   readonly delimiter: string
-  /** Undefined if all columns are chosen by position. */
+  /** The header row, or undefined if all columns were selected by position. */
   readonly header: CsvRecord | undefined
   readonly numbers: readonly number[]
   readonly names: readonly number[]
 }
 
-/** Reports each number as a key without a family, with the name as its value. */
+/**
+ * Parses a phone book and passes one row per phone number to `onRow`. The row's key is the number,
+ * without a family prefix, and its value is the contact's name.
+ */
 export function readPhoneBook(
   text: string,
   columns: PhoneBookColumns,
@@ -71,7 +80,10 @@ export function readPhoneBook(
   return skipped
 }
 
-/** Returns the header of a table, or else its fullest row. Undefined if the text is no table. */
+/**
+ * Guesses the header of a CSV table by picking the row with the most non-empty cells near the top.
+ * Returns undefined if no row has more than one cell.
+ */
 export function findLikelyHeader(text: string): CsvRecord | undefined {
   const countFilledCells = ({ cells }: CsvRecord): number => cells.filter(Boolean).length
   const [bestSample] = sampleDelimiters(text)
@@ -94,16 +106,20 @@ function extractCallerIds(cells: readonly string[], line: number, onRow: RowHand
 
 const hasSeveralCells = ({ cells }: CsvRecord): boolean => cells.length > 1
 
-/** The delimiter that splits the largest share of the records comes first. */
+/**
+ * Parses the first lines with each candidate delimiter. The samples are sorted best first, by the
+ * share of records that the delimiter splits into several cells.
+ */
 function sampleDelimiters(text: string): DelimiterSample[] {
   const lines = text.split('\n', maxTitleLines)
   const splitShareOf = ({ records }: DelimiterSample): number =>
     records.filter(hasSeveralCells).length / Math.max(1, records.length)
 
-  // The comma loses a tie, because each name can have one: `Smith, Jo;5551234`.
+  // Reverse the list so that the comma loses a tie, because every name may contain a comma, as in
+  // `Smith, Jo;5551234`.
   const samples = delimiters.toReversed().map((delimiter) => {
     const records: CsvRecord[] = []
-    // A sample can end inside a cell, so its syntax errors mean nothing.
+    // Ignore syntax errors, because the sample may end in the middle of a quoted cell.
     readRecords(lines, 1, delimiter, (record) => records.push(record))
     return { delimiter, records }
   })
@@ -141,19 +157,25 @@ function formatMissingColumns(text: string, { numbers, names }: PhoneBookColumns
 
 const isPosition = (name: string): boolean => /^\s*\d+\s*$/.test(name)
 
-/** Splits a list of columns, unless it is one heading with a comma. */
+/**
+ * Splits a comma-separated list of column names, unless the whole string is a single heading that
+ * contains a comma.
+ */
 const splitColumnList = (list: string, header: CsvRecord): string[] =>
   exactIndexesOf(list, header).length > 0 ? [list] : list.split(',')
 
-/** A column that several of the names match is used once. */
+/** Returns the indexes of the columns that match any of `names`, without duplicates. */
 const distinctIndexesOf = (names: readonly string[], header: CsvRecord): number[] => [
   ...new Set(names.flatMap((name) => findColumnIndexes(name, header))),
 ]
 
-/** `*` matches any string, unless a heading has exactly this name, as in `Name*`. */
+/**
+ * Returns the indexes of the columns that `name` selects. `*` is a wildcard, unless a heading
+ * matches the name literally, as `Name*` might.
+ */
 function findColumnIndexes(name: string, header: CsvRecord): number[] {
   const exact = exactIndexesOf(name, header)
-  // A pattern could also match the only cell of a title above the header.
+  // Do not apply wildcards to a row with a single cell, which may be a title above the real header.
   const isTitle = header.cells.filter(Boolean).length < 2
   if (exact.length > 0 || isTitle) return exact
 
@@ -163,7 +185,10 @@ function findColumnIndexes(name: string, header: CsvRecord): number[] {
   )
 }
 
-/** Several columns can have one heading. */
+/**
+ * Returns the indexes of the columns whose heading or 1-based position equals `name`. Several
+ * columns can share a heading.
+ */
 function exactIndexesOf(name: string, { cells }: CsvRecord): number[] {
   return cells.flatMap((cell, index) => {
     const isMatch = isPosition(name)
@@ -173,7 +198,10 @@ function exactIndexesOf(name: string, { cells }: CsvRecord): number[] {
   })
 }
 
-/** Case, spaces and underscores do not matter in a heading. */
+/**
+ * Normalises a heading for comparison, ignoring case, whitespace, underscores and invisible
+ * characters.
+ */
 const normalizeHeading = (heading: string): string =>
   heading
     .normalize()

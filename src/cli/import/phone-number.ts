@@ -1,12 +1,21 @@
-/** Turns phone numbers as people write them into the form of a caller ID. */
+/** Normalises human-formatted phone numbers to the plain form that a caller ID has. */
 
-/** E.164 allows 15 digits, and the prefix for international calls has up to 3. */
+/**
+ * Matches a caller ID: at most 15 digits, as in E.164, after an optional international prefix (`+`,
+ * `00` or `011`).
+ */
 const callerIdPattern = /^(\+\d{1,15}|(00|011)?[\d*#]{1,15})$/
 
-/** Fewer digits beside a slash or a comma are an area code, an extension or a PIN. */
+/**
+ * Minimum number of digits for the text next to a slash or comma to be a phone number of its own.
+ * Anything shorter is an area code, an extension or a PIN.
+ */
 const minCompleteNumberDigits = 8
 
-/** Returns `+49305550101` for `+49 (0)30 555-0101`, and undefined for anything but one number. */
+/**
+ * Converts a formatted phone number to a caller ID, for example `+49 (0)30 555-0101` to
+ * `+49305550101`. Returns undefined unless the input is exactly one phone number.
+ */
 export function parseCallerId(input: string): string | undefined {
   const isDecimal = /^\d+\.\d\d?$/.test(input)
   const number = input
@@ -18,7 +27,10 @@ export function parseCallerId(input: string): string | undefined {
   return callerIdPattern.test(number) && /\d/.test(number) && !isDecimal ? number : undefined
 }
 
-/** Splits a cell that has several numbers. Google Contacts writes `:::` between them. */
+/**
+ * Splits a CSV cell that contains several phone numbers. `:::` is the separator that Google
+ * Contacts uses.
+ */
 export function splitNumbers(cell: string): string[] {
   const isCompleteNumber = (part: string): boolean =>
     part.replaceAll(/\D/g, '').length >= minCompleteNumberDigits

@@ -1,16 +1,22 @@
-/** Collects the values that an import will write, and what is wrong with the rows of its file. */
+/** Collects the values that an import will write, and the problems found in the file's rows. */
 import { importErrorMessage, importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { formatCount } from '../../user-io/terminal.ts'
 import { parseCallerId } from './phone-number.ts'
 import { sanitizeForTerminal, importRefusedError, type RowProblem, type ImportRow } from './row.ts'
 
-/** The values of one family or of all, each key once. Throws at the first value beyond a limit. */
+/**
+ * Accumulates the rows of an import file, optionally filtered by family (key prefix), and stores
+ * each key once. Throws as soon as a value exceeds the import's count or size limit.
+ */
 export class RowCollector {
   readonly #family: string | undefined
   readonly #rowsByKey = new Map<string, ImportRow>()
   readonly #problems: RowProblem[] = []
-  /** Rows without a family. Only the whole file shows what they mean. */
+  /**
+   * Rows whose key has no family. They are held back until `finish`, because they are only valid if
+   * no other key in the file has a family.
+   */
   readonly #rowsWithoutFamily: ImportRow[] = []
   #hasFamilies = false
   #requestBytes = JSON.stringify({ values: [] }).length
@@ -22,7 +28,7 @@ export class RowCollector {
     this.#family = family?.replaceAll(/^\/|\/$/g, '')
   }
 
-  /** Takes a row of a file with keys and values. */
+  /** Adds a row of a key-value file, or records the problem that the parser found in it. */
   addRow(row: ImportRow | RowProblem): void {
     if ('message' in row) return void this.#problems.push(row)
 
@@ -39,7 +45,10 @@ export class RowCollector {
     }
   }
 
-  /** Takes a number of a phone book. Contacts often share one, so a second name is no error. */
+  /**
+   * Adds a phone book entry. Contacts often share a number, so a second name for the same number
+   * only causes a warning, and the first name wins.
+   */
   addContact(contact: ImportRow | RowProblem): void {
     if ('message' in contact) return void this.#problems.push(contact)
 
@@ -53,7 +62,10 @@ export class RowCollector {
     }
   }
 
-  /** Call it once, after the last row. */
+  /**
+   * Resolves the rows without a family, and returns all values and problems. Call this once, after
+   * the last row.
+   */
   finish(): { values: DatabaseValue[]; problems: RowProblem[] } {
     for (const row of this.#rowsWithoutFamily) {
       if (this.#hasFamilies) {
@@ -123,7 +135,10 @@ function conflictErrorMessage(firstRow: ImportRow, laterRow: ImportRow): string 
   return `line ${firstRow.line} has the same key with another value: remove one of them`
 }
 
-/** States why a dialplan would not find a key or could not dial a value, though it looks right. */
+/**
+ * Returns a warning for a row that looks correct, but whose key a dialplan would not find or whose
+ * value it could not dial, because of invisible characters or punctuation.
+ */
 function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
   const invisibleInKey = findInvisibleCharacter(key.slice(key.lastIndexOf('/') + 1))
   if (invisibleInKey !== undefined) {
@@ -142,11 +157,12 @@ function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
 }
 
 /**
- * Returns the first invisible character of a number, such as the U+202D of one copied from a phone.
- * Other strings need such characters, for right-to-left scripts and emoji.
+ * If `text` is a phone number, returns the code of its first invisible character, such as the
+ * U+202D that comes with a number copied from a phone. Other strings are not checked, because
+ * right-to-left scripts and emoji need these characters.
  */
 function findInvisibleCharacter(text: string): string | undefined {
-  // U+FEFF is white space, which the CSV reader drops around a cell.
+  // Skip U+FEFF: it counts as whitespace, so the CSV parser trims it from the ends of a cell.
   const codePoint = /(?!\s)\p{Cf}/u.exec(text)?.[0].codePointAt(0)
   if (codePoint === undefined || parseCallerId(text) === undefined) return undefined
 

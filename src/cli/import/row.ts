@@ -1,30 +1,40 @@
-/** What the readers of all formats return, and the named fields that CSV and JSON share. */
+/**
+ * The row types that all import parsers produce, and the parsing of named fields that CSV and JSON
+ * share.
+ */
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { LampfieldError } from '../../model/error.ts'
 
-/** A value of a file. Lines count from 1. */
+/** A key and value read from an import file, with its 1-based line number. */
 export interface ImportRow extends DatabaseValue {
   readonly line: number
 }
 
 export interface RowProblem {
   readonly line: number
-  /** What is wrong, and the remedy. */
+  /** Describes what is wrong with the row and how to fix it. */
   readonly message: string
   /**
-   * Default: an error, which refuses the file. A `warning` is only printed. So is `incomplete`,
-   * which suggests that values are missing, but it refuses a replacement, which would delete them.
+   * Without a severity, the problem is an error and the whole file is rejected. A `warning` is only
+   * printed. `incomplete` means that values may be missing from the file: it is normally a warning
+   * too, but an error with `--replace`, which would delete those values.
    */
   readonly severity?: 'warning' | 'incomplete'
 }
 
-/** Receives each row as soon as it is parsed. It throws to stop the reader. */
+/**
+ * Callback that receives each row or problem as soon as it is parsed. It can throw to abort
+ * parsing.
+ */
 export type RowHandler = (row: ImportRow | RowProblem) => void
 
-/** A CSV header or the beginning of JSON is among this many lines. */
+/** How many lines at the top of a file are searched for a CSV header or the start of JSON. */
 export const maxTitleLines = 100
 
-/** Text from a file must not send control sequences to the terminal, or reorder its line. */
+/**
+ * Makes text from a file safe to quote in a message, by truncating it and removing characters that
+ * could control the terminal or reorder the line.
+ */
 export const sanitizeForTerminal = (text: string): string =>
   text
     .replaceAll(/[\s\p{Cc}\p{Bidi_Control}]+/gu, ' ')
@@ -36,7 +46,10 @@ export const importRefusedError = (...reasons: readonly string[]): LampfieldErro
 
 export type RowField = 'family' | 'key' | 'value' | 'expires'
 
-/** The field that a column or a property names, in any case and spelling. Others are comments. */
+/**
+ * Maps the name of a CSV column or JSON property to a row field, ignoring case and punctuation.
+ * Returns undefined for any other name, so extra columns can hold comments.
+ */
 export function parseFieldName(name: string): RowField | undefined {
   const letters = name.toLowerCase().replaceAll(/[^a-z]/g, '')
   return letters.startsWith('expir')
@@ -75,8 +88,8 @@ export function parseRow(
 }
 
 /**
- * Reads ISO 8601, or milliseconds since 1970. Anything else is NaN: 01/02 is another day in each
- * country, and seconds would look expired.
+ * Parses an ISO 8601 date and time, or milliseconds since 1970. Returns NaN for anything else,
+ * because a date such as 01/02 differs by country, and a time in seconds would look long expired.
  */
 function parseTimestamp(text: string): number {
   if (/^\d{13}(\.\d+)?$/.test(text)) return Number(text)
@@ -84,7 +97,7 @@ function parseTimestamp(text: string): number {
     /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?)$/.exec(
       text.toUpperCase(),
     ) ?? []
-  // Date takes February 30 for a day in March.
+  // Check the day of the month, because `Date` silently turns February 30 into a day in March.
   return day !== undefined && new Date(day).getUTCDate() === Number(day.slice(-2))
     ? Date.parse(`${day}T${time}`)
     : Number.NaN
