@@ -1,9 +1,12 @@
-/** Runs the console of Asterisk, and other programs. */
+/** Runs external programs, in particular Asterisk's console (`asterisk -rx`). */
 import { spawn } from 'node:child_process'
 import { stripVTControlCharacters } from 'node:util'
 import { CommandError } from '../user-io/command-error.ts'
 
-/** A reload with thousands of phones ends within this time. */
+/**
+ * Default timeout for an Asterisk console command. It is long enough for a reload with thousands of
+ * phones.
+ */
 export const consoleTimeoutMs = 30_000
 
 export type ProgramResult =
@@ -11,7 +14,10 @@ export type ProgramResult =
   | { readonly kind: 'timed-out' }
   | { readonly kind: 'not-started'; readonly error: NodeJS.ErrnoException }
 
-/** Ctrl-C does not reach the program, so that no step is left half done. */
+/**
+ * Runs a program and collects its output. The program is detached from the terminal, so that Ctrl-C
+ * cannot kill it and leave a step half done.
+ */
 export function runProgram(
   program: string,
   args: readonly string[],
@@ -37,7 +43,10 @@ export function runProgram(
   })
 }
 
-/** Returns the output of `asterisk -rx`. */
+/**
+ * Runs a command with `asterisk -rx` and returns its output. Throws a `CommandError` if the console
+ * fails or times out.
+ */
 export async function runAsteriskCommand(
   command: string,
   timeoutMs: number = consoleTimeoutMs,

@@ -1,8 +1,11 @@
-/** The systemd unit of the node, for the commands that restart it. */
+/** Queries and controls the node's systemd unit, for the commands that need to restart the node. */
 import { CommandError } from '../user-io/command-error.ts'
 import { runProgram, type ProgramResult } from './subprocess.ts'
 
-/** systemd itself waits for 90 seconds. */
+/**
+ * Timeout for a `systemctl` call, slightly longer than the 90 seconds that systemd itself waits for
+ * a unit.
+ */
 const systemctlTimeoutMs = 100_000
 const unitNotFoundExitCode = 5
 
@@ -11,7 +14,10 @@ export type UnitVerb = 'start' | 'stop' | 'restart'
 const systemctl = (...args: readonly string[]): Promise<ProgramResult> =>
   runProgram('systemctl', [...args, 'lampfield'], systemctlTimeoutMs)
 
-/** Resolves with false if there is no such unit, or no systemd. */
+/**
+ * Starts, stops or restarts the `lampfield` unit. Resolves with false if the unit or systemd does
+ * not exist, and throws on any other failure.
+ */
 export async function controlUnit(verb: UnitVerb): Promise<boolean> {
   const result = await systemctl(verb)
   if (lacksUnit(result)) return false
@@ -21,7 +27,10 @@ export async function controlUnit(verb: UnitVerb): Promise<boolean> {
   throw new CommandError(`"systemctl ${verb} lampfield" failed. ${remedy}`)
 }
 
-/** The process ID is 0 unless the unit runs. */
+/**
+ * Returns whether the `lampfield` unit is installed, and its process ID, which is 0 unless the unit
+ * is running.
+ */
 export async function readUnit(): Promise<{ isLoaded: boolean; pid: number }> {
   const result = await systemctl('show', '--property=LoadState,MainPID')
   const output = result.kind === 'exited' ? result.output : ''

@@ -1,9 +1,12 @@
-/** Waits for Asterisk and the node, which commands can only poll. */
+/**
+ * A polling helper for commands that wait for Asterisk or the node, neither of which can notify
+ * them.
+ */
 import { setTimeout } from 'node:timers/promises'
 
 const pollIntervalMs = 250
 
-/** Resolves with false if the condition is still false after the timeout. */
+/** Polls `condition` until it is true. Resolves with false if the timeout expires first. */
 export async function pollUntil(
   condition: () => Promise<boolean>,
   timeoutMs: number,

@@ -1,4 +1,4 @@
-/** What the setup prints, and what it asks. */
+/** The messages and prompts of `lampfield asterisk setup`. */
 import { formatProblemLine } from '../../user-io/severity.ts'
 import { colourize, withPrompt, type Output, type Terminal } from '../../user-io/terminal.ts'
 import type { SetupPlan, PlanOptions } from './plan/plan.ts'
@@ -23,7 +23,10 @@ export function printPlan(stdout: Output, { draft, modules }: SetupPlan): void {
   stdout.write('Then Asterisk reloads, and the node restarts. Calls are not interrupted.\n')
 }
 
-/** Returns the administrator's choices, or undefined without a yes. */
+/**
+ * Asks the administrator to confirm the plan and, if necessary, whether voicemail storage is
+ * shared. Resolves with the choices, or with undefined if the plan was not confirmed.
+ */
 export function confirmPlan(
   { stdin, stdout }: Terminal,
   plan: SetupPlan,
@@ -71,7 +74,7 @@ export function printSuccess(stdout: Output, plan: SetupPlan, cluster: ClusterRe
   }
 }
 
-/** There is no report on the cluster while the node is down. */
+/** Prints the notes about the cluster and the plan. `cluster` is undefined if the node is down. */
 export function printNotes(
   output: Output,
   plan: SetupPlan,

@@ -1,16 +1,16 @@
 /**
- * How the setup marks what it writes into files of the administrator, so that `--undo` finds it
- * without keeping a record.
+ * Marker comments that identify the setup's edits in the administrator's configuration files, so
+ * that `--undo` can find and revert the edits without a separate record.
  */
 
 const signature = 'by "lampfield asterisk setup"'
 
-/** The first line of a file that was missing. */
+/** First line of a configuration file that the setup had to create because it did not exist. */
 export const createdFileMarker: string = `; This file was made ${signature}`
 
 const commentPrefix = `; Switched off ${signature}: `
 
-/** The first lines of a file that belongs to the setup alone. */
+/** Header of a file that the setup generates in full, such as pjsip_lampfield.conf. */
 export const generatedHeader: string = `; Written ${signature}. "lampfield asterisk setup --undo" removes it.\n\n`
 
 export const markLine = (line: string): string => `${line} ; ${signature}`
@@ -20,8 +20,8 @@ export const isMarked = (line: string): boolean => line.trimEnd().endsWith(`; ${
 export const commentOutLine = (line: string): string => commentPrefix + line
 
 /**
- * The lines as they were before the setup. Undefined for a file that it made, and to which nothing
- * was added.
+ * Reverts the setup's edits, and returns the file's original lines. Returns undefined if the file
+ * should be deleted, because the setup created it and nobody has added to it.
  */
 export function revertMarkedLines(lines: readonly string[]): string[] | undefined {
   const originalLines = lines
@@ -33,8 +33,8 @@ export function revertMarkedLines(lines: readonly string[]): string[] | undefine
 }
 
 /**
- * Adds a line at the end. A last line without a line feed gets one only while the new line is
- * there.
+ * Appends a line to a file's lines. If the file did not end with a newline, the new line gets none
+ * either, so that removing the line later restores the file exactly.
  */
 export const appendLine = (lines: readonly string[], line: string): string[] =>
   lines.at(-1) === '' ? lines.toSpliced(-1, 0, line) : [...lines, line]

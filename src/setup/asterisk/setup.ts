@@ -1,10 +1,10 @@
 /**
- * The command "lampfield asterisk setup". Each of its steps has a folder:
+ * Implements `lampfield asterisk setup`. Each of its phases has its own folder:
  *
- * 1. `inspect` reads what Asterisk has loaded, its files and those of the node.
- * 2. `check` finds what only the administrator can change.
- * 3. `plan` writes the new files into a draft.
- * 4. `apply` writes the draft to the disk, reloads Asterisk and restarts the node.
+ * 1. `inspect` reads what Asterisk has loaded, and the configuration of Asterisk and the node.
+ * 2. `check` finds problems that only the administrator can fix.
+ * 3. `plan` writes the new files into an in-memory draft.
+ * 4. `apply` writes the draft to disk, reloads Asterisk and restarts the node.
  * 5. `verify` tests the result. If it finds a problem, `apply` rolls back.
  */
 import type { ApiClient } from '../../api/client/client.ts'
@@ -44,13 +44,14 @@ type SetupOptions = Readonly<{
 interface SetupContext {
   readonly options: SetupOptions
   readonly terminal: Terminal
-  /** The client for the daemon on this server. */
+  /** API client for the daemon on this server. */
   readonly client: ApiClient
 }
 
 /**
- * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It is
- * idempotent. Resolves with false if it has changed nothing because it failed, or got no yes.
+ * Connects the Asterisk on this machine to its node, or disconnects it with `--undo`. Running it
+ * again is safe. Resolves with false if nothing was changed, because the setup was rolled back or
+ * the user declined.
  */
 export async function setUpAsterisk(context: SetupContext): Promise<boolean> {
   const nodeConf = new NodeConf(context.options, context.terminal.env)
@@ -67,7 +68,8 @@ async function connect(
   assertApplicable(plan)
   printPlan(stdout, plan)
 
-  // Scripts compare the standard output of a dry run with "No file needs a change."
+  // In a dry run, send advice to standard error, because scripts compare standard output with "No
+  // file needs a change."
   const adviceOutput = options.dryRun ? terminal.stderr : stdout
   printOldMechanisms(adviceOutput, await checkOldMechanisms(plan.pbx, nodeConf))
   if (options.dryRun) {
@@ -83,7 +85,7 @@ async function connect(
       return false
     }
 
-    // The files may have changed while the prompt was open.
+    // Plan again, because the files may have changed while the prompt was open.
     const currentNodeConf = new NodeConf(options, terminal.env)
     plan = await planSetup(await inspectAsterisk(), currentNodeConf, { boundAddress, ...choices })
     assertApplicable(plan)
@@ -142,7 +144,10 @@ function assertApplicable({ findings: { blockers } }: SetupPlan): void {
   if (blockers.length > 0) throw new CommandError([...blockers, 'Nothing was changed.'].join('\n'))
 }
 
-/** The first confirmation also covers what later runs change in the files of the setup. */
+/**
+ * Whether the user must confirm the plan. No confirmation is needed to update the setup's generated
+ * files or lampfield.conf, because the consent to the first run covers that.
+ */
 function needsConfirmation(
   { pbx, draft, isStorageUnknown }: SetupPlan,
   nodeConf: NodeConf,

@@ -1,6 +1,6 @@
 /**
- * What "lampfield asterisk status" reports: the view of the node, and the causes that only the
- * Asterisk on this machine and its files show.
+ * Collects the report of `lampfield asterisk status`: the node's view of its link to Asterisk, plus
+ * causes of problems that can only be found by inspecting the local Asterisk and its files.
  */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -19,9 +19,15 @@ import { NodeConf } from './inspect/node-conf.ts'
 import { planSetup, type SetupPlan } from './plan/plan.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
-/** The node already says so if Asterisk hangs. */
+/**
+ * Timeout for Asterisk's console during diagnosis. It can be short, because the node already
+ * reports a hung Asterisk.
+ */
 const consoleTimeoutMs = 5000
-/** A refused node retries every few seconds, so the reason is this near the end of the log. */
+/**
+ * How much of the end of Asterisk's log to search for the reason that it refuses the node. The node
+ * retries every few seconds, so the reason is always recent.
+ */
 const logLookbackBytes = 50_000
 
 export async function readAsteriskStatus(
@@ -36,7 +42,7 @@ export async function readAsteriskStatus(
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
 
-  // If Asterisk hangs, each of the two waits for its timeout.
+  // Run both inspections concurrently, because each waits for its full timeout if Asterisk hangs.
   const [causes, hintProblems] = await Promise.all([
     diagnose(status, flags, env),
     ifInspectable(async () => {
@@ -47,7 +53,10 @@ export async function readAsteriskStatus(
   return { ...status, problems: [...causes, ...hintProblems, ...status.problems] }
 }
 
-/** What the configuration of Asterisk needs, such as another setup, for "lampfield check". */
+/**
+ * Returns advice about the local Asterisk's configuration for `lampfield check` and `lampfield
+ * status`, for example that the setup must run again.
+ */
 export async function findSetupAdvice(
   status: BridgeStatus | undefined,
   flags: Flags,
@@ -65,7 +74,10 @@ export async function findSetupAdvice(
   ]
 }
 
-/** A node that only observes sends no states to Asterisk, so res_corosync cannot delete any. */
+/**
+ * Warns if res_corosync is active next to a node in bridge mode. A node that only observes sends no
+ * states to Asterisk, so res_corosync has none to delete.
+ */
 function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
   return ifInspectable(async () => {
     const isHarmful = mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
@@ -81,7 +93,10 @@ function diagnose(
   return ifInspectable(() => diagnoseConnection(status, new NodeConf(flags, env)))
 }
 
-/** Finds nothing if this user cannot inspect Asterisk, which is usual without root. */
+/**
+ * Runs an inspection, and returns no problems if this user cannot access Asterisk, which is normal
+ * without root.
+ */
 async function ifInspectable(inspect: () => Promise<string[]>): Promise<string[]> {
   try {
     return await inspect()
@@ -97,7 +112,8 @@ async function diagnoseConnection(
   nodeConf: NodeConf,
 ): Promise<string[]> {
   const isHealthy = status?.problems.length === 0
-  // A connection that was configured by hand, and works, need not be what the setup would write.
+  // Accept a working link that was configured by hand, even if it differs from what the setup would
+  // write.
   if (isHealthy && !nodeConf.isSetUp) return []
 
   const running = await inspectAsterisk(consoleTimeoutMs)
@@ -126,9 +142,10 @@ function describeNeededSteps(
 ): string[] {
   const withoutPort = (content = ''): string => content.replace(/^(asterisk = \S+):\d+/m, '$1')
   const isNeeded = ({ file, before, after }: PlannedChange): boolean => {
-    // The node learns a new port from Asterisk.
+    // Ignore a change of Asterisk's port alone, because the node learns the new port from Asterisk.
     if (isHealthy && file === nodeConf.file) return withoutPort(before) !== withoutPort(after)
-    // FreePBX resets the permissions of all files of Asterisk at each start.
+    // Ignore permission-only changes on FreePBX, which resets the permissions of Asterisk's files
+    // at every start.
     return before !== after || !pbx.isFreepbx
   }
 

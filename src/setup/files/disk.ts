@@ -1,8 +1,8 @@
 /**
- * Changes one file so that the change can be taken back. The caller is often root, and the
- * directory often belongs to another user, who can put a link in place of any name at any moment.
- * So links are resolved here and not by the kernel, the directory is held open, and no step follows
- * a link or writes into a file that existed before.
+ * Changes a single file atomically and reversibly, with protection against symlink attacks. The
+ * caller is often root, while the directory often belongs to another user, who can replace any name
+ * with a symlink at any moment. This module therefore resolves symlinks itself and holds the
+ * directory open, and no step follows a symlink or writes into an existing file.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -29,12 +29,12 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { isBug } from '../../cluster/telemetry.ts'
 
 /**
- * The content of a file with one character for each byte, since people write names in any encoding.
- * Undefined if there is no such file.
+ * A file's bytes as a Latin-1 string (one character per byte), which preserves whatever encoding
+ * the file uses. Undefined means that the file does not exist.
  */
 export type FileContent = string | undefined
 
-/** An ID of -1 leaves the file to the caller. */
+/** Owner, group and mode of a file. An ID of -1 means the current process's user or group. */
 export interface FilePermissions {
   readonly uid: number
   readonly gid: number
@@ -45,24 +45,42 @@ export interface FileChange {
   readonly file: string
   readonly before: FileContent
   readonly after: FileContent
-  /** The rights of a file with a secret. Any other file keeps its attributes. */
+  /**
+   * Owner and mode to enforce on a file that contains a secret. Without this field, an existing
+   * file retains its attributes.
+   */
   readonly secretPermissions?: FilePermissions | undefined
-  /** A new file gets the attributes of this one. Default: everyone can read it. */
+  /**
+   * File whose owner, mode and other attributes a newly created file copies. By default, a new file
+   * is world-readable.
+   */
   readonly templateFile?: string | undefined
-  /** A user who can have chosen the path, as with an `#include`. */
+  /**
+   * ID of a user who may have chosen this path, for example through an `#include`. The change is
+   * refused unless that user owns the file or its directory.
+   */
   readonly pathChosenByUid?: number | undefined
-  /** The earlier file stays beside the new one, with this ending. */
+  /**
+   * If set, committing preserves the old file next to the new one, with this suffix added to its
+   * name.
+   */
   readonly backupSuffix?: string | undefined
 }
 
-/** A change on the disk. One of the two must be called. */
+/**
+ * A change that has been made on disk but is not final yet. Either `undo` or `commit` must be
+ * called.
+ */
 export interface UndoableStep {
-  /** Brings back the earlier file itself, with all its attributes. */
+  /**
+   * Reverts the change. A replaced file is moved back rather than rewritten, so all its attributes
+   * survive.
+   */
   undo(): void
   commit(): void
 }
 
-/** As in Linux. */
+/** Maximum number of symlinks followed in one path, the same limit as in Linux. */
 const maxSymlinks = 40
 const { O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, W_OK } = constants
 const hasProc = existsSync('/proc/self/fdinfo')
@@ -73,7 +91,10 @@ const reasonByErrorCode: Readonly<Record<string, string>> = {
   EPERM: 'it is immutable',
 }
 
-/** Why a change cannot be made. It writes nothing. */
+/**
+ * Checks whether a change can be applied, without writing anything. Returns the reason if it
+ * cannot.
+ */
 export function changeErrorMessage(change: FileChange): string | undefined {
   try {
     const { path, requiredOwners } = resolveSymlinks(change)
@@ -98,8 +119,8 @@ export function changeErrorMessage(change: FileChange): string | undefined {
 }
 
 /**
- * Replaces, creates or deletes a file in one step, and adds to `steps` what it has done, also if it
- * throws.
+ * Atomically replaces, creates or deletes a file. Each completed action is appended to `steps`, so
+ * that the caller can undo partial work if this function throws.
  */
 export function applyChange(change: FileChange, steps: UndoableStep[]): void {
   const { path, requiredOwners } = resolveSymlinks(change)
@@ -121,7 +142,8 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
         }
       } else {
         withOpenFile(name, O_NOFOLLOW, (oldDescriptor) => {
-          // The plan can also have read another file, through a link that is gone now.
+          // Make sure that this is still the content that was planned with. The file may have been
+          // edited, or the plan may have read a different file through a symlink that is now gone.
           if (readFileSync(oldDescriptor, 'latin1') !== before) {
             throw new Error(`${file} has changed meanwhile`)
           }
@@ -134,7 +156,8 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
       rmSync(temporaryPath, { force: true })
     }
   })
-  // A file that is deleted no longer shows who owns it.
+  // Undo and commit skip the ownership check, because a deleted file no longer has an owner to
+  // check.
   const deferInDirectory = (action: (name: string) => void) => (): void =>
     withPinnedDirectory(path, [], action)
   if (before === undefined) {
@@ -154,7 +177,7 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
   }
 }
 
-/** Adds bits to the mode of a directory. */
+/** Adds permission bits to a directory, with the same protection against symlinks as for files. */
 export function addDirectoryModeBits(directory: string, bits: number): void {
   const { path, requiredOwners } = resolveSymlinks({ file: directory, after: '' })
   withPinnedDirectory(join(path, 'any'), requiredOwners, (_, descriptor) =>
@@ -163,8 +186,9 @@ export function addDirectoryModeBits(directory: string, bits: number): void {
 }
 
 /**
- * The path without links, and the other users who have a say in where it leads. A link that is
- * deleted is not followed.
+ * Resolves the symlinks in a path. Also returns `requiredOwners`: the users, other than root and
+ * the caller, who could influence where the path leads. If the file is to be deleted and is itself
+ * a symlink, that link is not followed.
  */
 function resolveSymlinks({
   file,
@@ -209,8 +233,9 @@ function resolveSymlinks({
 }
 
 /**
- * Acts on a path without links, by a name that stays in its directory. Each of `users` must own the
- * directory or the file.
+ * Opens the parent directory of a symlink-free `path`, and calls `action` with a name that goes
+ * through the open descriptor, so that the directory cannot be swapped meanwhile. Throws unless
+ * each of `requiredOwners` owns the directory or the file.
  */
 function withPinnedDirectory(
   path: string,
@@ -252,11 +277,15 @@ function makeDirectory(
     undo: () => withPinnedDirectory(path, [], (name) => rmdirSync(name)),
     commit: () => {},
   })
-  // Whatever the umask is, all users must reach the files that they have rights for.
+  // Make the directory searchable regardless of the umask, so that every user can reach the files
+  // that they may read.
   addDirectoryModeBits(path, 0o011)
 }
 
-/** `like` is an open file whose attributes the new one gets, or its rights. */
+/**
+ * Creates a file and flushes it to disk. `attributeSource` is either the descriptor of a file whose
+ * attributes are copied, or an explicit owner and mode.
+ */
 function createFile(
   name: string,
   content: string,
@@ -265,8 +294,8 @@ function createFile(
   rmSync(name, { force: true })
   const descriptor = openSync(name, 'wx', 0o600)
   try {
-    // Node.js has no call for access control lists and security labels. Without GNU cp, the file
-    // gets only owner and mode.
+    // Use GNU cp to copy ACLs and security labels, because Node.js has no API for them. Without GNU
+    // cp, only the owner and mode are copied.
     if (typeof attributeSource === 'number' && hasProc) {
       const args = [
         '--attributes-only',
@@ -288,8 +317,8 @@ function createFile(
 }
 
 /**
- * Gives a file a second name. On a file system without hard links, it lacks the first one for a
- * moment.
+ * Hard-links a file to `backupPath`. On a file system without hard links the file is renamed
+ * instead, so its original name is briefly missing.
  */
 function createBackupLink(name: string, backupPath: string): void {
   rmSync(backupPath, { force: true })
@@ -301,7 +330,10 @@ function createBackupLink(name: string, backupPath: string): void {
   }
 }
 
-/** No wildcard of an #include matches a hidden file. */
+/**
+ * Returns the name for a temporary or backup file next to `name`. The name starts with a dot, so
+ * that no wildcard `#include` in Asterisk picks the file up.
+ */
 const hiddenSiblingOf = (name: string, suffix: string): string =>
   join(dirname(name), `.${basename(name)}.${suffix}`)
 
@@ -315,7 +347,7 @@ function withOpenFile<Result>(
   flags: number,
   use: (descriptor: number) => Result,
 ): Result {
-  // A named pipe would block.
+  // O_NONBLOCK prevents the call from hanging if the path is a named pipe.
   const descriptor = openSync(path, O_RDONLY | O_NONBLOCK | flags)
   try {
     return use(descriptor)
@@ -324,7 +356,9 @@ function withOpenFile<Result>(
   }
 }
 
-/** Whether all users can read a file, or its reader cannot. */
+/**
+ * Whether a secret file is accessible to all users, or is not readable by the user who needs it.
+ */
 export function hasWrongPermissions(file: string, reader: FilePermissions): boolean {
   const { uid, gid, mode } = statSync(file)
   const isOpenToAll = (mode & 0o007) !== 0

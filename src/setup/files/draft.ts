@@ -1,6 +1,7 @@
 /**
- * Files as they will be after a command. Its plan is written into a draft and checked there, before
- * anything on the disk changes.
+ * An in-memory overlay of planned file changes. A command writes its changes to a `Draft` and
+ * validates them there, before anything on disk is touched. The draft is then applied, and either
+ * committed or rolled back.
  */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
@@ -15,11 +16,11 @@ import {
 } from './disk.ts'
 
 export interface PlannedChange extends FileChange {
-  /** What changes and why, for the administrator. */
+  /** Descriptions of what changes in the file and why, shown to the administrator. */
   readonly reasons: readonly string[]
 }
 
-/** The content that a text has in UTF-8. */
+/** Encodes text as UTF-8, in the one-character-per-byte form of `FileContent`. */
 export const toUtf8Content = (text: string): string => Buffer.from(text).toString('latin1')
 
 const isFile = (path: string): boolean =>
@@ -27,21 +28,24 @@ const isFile = (path: string): boolean =>
 
 export class Draft {
   readonly #changes = new Map<string, PlannedChange>()
-  /** Each file is read once, so that a change follows from exactly the content that it replaces. */
+  /**
+   * Cache of each file's content on disk. A file is read only once, so that a change is derived
+   * from exactly the content that it will replace.
+   */
   readonly #originalContents = new Map<string, FileContent>()
   readonly #appliedSteps: UndoableStep[] = []
 
   constructor(
     /**
-     * A new file beside these gets the attributes of the first that exists, so that Asterisk can read
-     * it and others cannot.
+     * A new file copies the owner and mode of the first of these files that exists in the same
+     * directory, so that Asterisk can read it and other users cannot.
      */
     private readonly templateFiles: readonly string[] = [],
   ) {}
 
   /**
-   * Asterisk does not load a file that includes a missing one. So new files come first, and files
-   * are deleted last.
+   * The planned changes in a safe order: new files first and deletions last, because Asterisk does
+   * not load a file that includes a missing one.
    */
   get changes(): PlannedChange[] {
     const rankOf = ({ before, after }: PlannedChange): number =>
@@ -51,7 +55,10 @@ export class Draft {
     return [...this.#changes.values()].filter(isNeeded).sort((a, b) => rankOf(a) - rankOf(b))
   }
 
-  /** A message for each change that cannot be made. */
+  /**
+   * An error message for each planned change that cannot be applied, for example for lack of
+   * permissions.
+   */
   get blockers(): string[] {
     return this.changes.flatMap((change) => {
       const errorMessage = changeErrorMessage(change)
@@ -71,13 +78,13 @@ export class Draft {
     return this.#originalContents.get(file)
   }
 
-  /** The text of a file in any encoding that editors save. */
+  /** Reads a file as text, detecting any of the encodings that editors commonly save. */
   readText(file: string): string | undefined {
     const content = this.read(file)
     return content && decodeText(Buffer.from(content, 'latin1')).text
   }
 
-  /** The names in a directory, sorted. */
+  /** Returns the sorted names in a directory, including files that exist only in the draft. */
   list(directory: string): string[] {
     const plannedNames = [...this.#changes.keys()]
       .filter((file) => dirname(file) === directory)
@@ -90,8 +97,8 @@ export class Draft {
   }
 
   /**
-   * Without content, the file is deleted. A secret with wrong rights is written again, also with
-   * the same content.
+   * Plans to write a file, or to delete it if `after` is undefined. A secret file with wrong
+   * permissions is rewritten even if its content is unchanged.
    */
   write(
     file: string,
@@ -127,19 +134,22 @@ export class Draft {
   }
 
   /**
-   * Writes the changes to the disk. Asterisk could start after each step. `commit` or `restore`
-   * must follow.
+   * Writes the planned changes to disk, in an order that leaves Asterisk able to start after every
+   * step. The caller must then call `commit` or `restore`.
    */
   apply(): void {
     for (const change of this.changes) applyChange(change, this.#appliedSteps)
   }
 
-  /** Drops the earlier files. */
+  /**
+   * Makes the applied changes final, by discarding the copies of the old files that were held for a
+   * rollback.
+   */
   commit(): void {
     for (const step of this.#appliedSteps.splice(0)) step.commit()
   }
 
-  /** Takes back what `apply` has written, also if it failed on the way. */
+  /** Rolls back everything that `apply` has written, even if `apply` failed partway. */
   restore(): void {
     for (const step of this.#appliedSteps.splice(0).reverse()) step.undo()
   }

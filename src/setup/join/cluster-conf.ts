@@ -1,6 +1,6 @@
 /**
- * Writes a cluster's key and settings into the files of this server. All other lines of the
- * configuration stay.
+ * Writes a cluster's key and settings from an invitation to this server's key file and
+ * lampfield.conf, leaving all other lines of the configuration unchanged.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, realpathSync, statSync } from 'node:fs'
@@ -17,7 +17,10 @@ import type { Invitation } from './invitation.ts'
 
 const keyFileName = 'cluster.key'
 
-/** Writes all files or none. Returns a message for each one. */
+/**
+ * Writes the cluster key and the configuration file, either both or neither. Returns messages that
+ * tell the user what was changed.
+ */
 export function writeClusterConf(
   configFile: string,
   dataDirectory: string,
@@ -79,8 +82,8 @@ export function writeClusterConf(
 }
 
 /**
- * Lets the user of the node reach the files of a directory, with as few new rights as possible.
- * Returns a message if it changed any.
+ * Lets the node's user reach the files in a directory, by adding the narrowest search (x)
+ * permission that suffices. Returns a message if the mode was changed.
  */
 function grantAccess(directory: string, user: Pick<FilePermissions, 'uid' | 'gid'>): string[] {
   const { uid, gid, mode } = statSync(directory)
@@ -126,7 +129,10 @@ function hasOtherKeys(file: string, keys: readonly Uint8Array[]): boolean {
 const findEntries = (text: string, section: string, key: string): ConfEntry[] =>
   parseConf('', text, []).filter((entry) => entry.section === section && entry.key === key)
 
-/** The text with these lines for a setting. Lines with other values become comments. */
+/**
+ * Returns the configuration text with `key` set to `values`, one line for each. Existing lines with
+ * other values are commented out.
+ */
 function withSetting(
   text: string,
   section: string,
@@ -144,8 +150,8 @@ function withSetting(
     .filter((value) => !entries.some((entry) => entry.value === value))
     .map((value) => `${key} = ${value.replaceAll(';', '\\;')}`)
   if (addedLines.length === 0) return lines.join('\n')
-  // The first place where a line belongs to the section. A header can also be in a block
-  // comment.
+  // Insert the lines after the first real header of the section. Each candidate is checked by
+  // parsing the result, because a header may be inside a block comment.
   for (const [index, line] of lines.entries()) {
     if (!line.trim().startsWith('[')) continue
     const candidateText = lines.toSpliced(index + 1, 0, ...addedLines).join('\n')
@@ -157,8 +163,8 @@ function withSetting(
 }
 
 /**
- * The user of the node owns its data directory. Before its first start it is the user of the
- * service.
+ * Returns the user that the node runs as, which is the owner of its data directory. If the
+ * directory does not exist yet, the `lampfield` service user is assumed.
  */
 function findNodeOwner(dataDirectory: string): Pick<FilePermissions, 'uid' | 'gid'> {
   if (existsSync(dataDirectory)) return statSync(dataDirectory)

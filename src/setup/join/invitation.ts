@@ -1,32 +1,41 @@
 /**
- * The line that `lampfield invite` prints: all that a server needs to join a cluster, in a form
- * that survives mail and chat.
+ * Encodes and decodes the invitation that `lampfield invite` prints: a single line with everything
+ * that a server needs to join a cluster, in a format that survives email and chat.
  */
 import { hash } from 'node:crypto'
 import { invalidArgument } from '../../model/error.ts'
 
 export interface Invitation {
   readonly cluster: string
-  /** Several while the key is being replaced. */
+  /** The cluster keys. There is more than one only during a key rotation. */
   readonly keys: readonly Uint8Array[]
-  /** As they are written after `peer =` and `latest =`. */
+  /**
+   * Values for the `peer` setting, in the syntax of lampfield.conf. `latest` likewise holds the
+   * values for the `latest` setting.
+   */
   readonly peers: readonly string[]
   readonly latest: readonly string[]
 }
 
 const keyBytes = 32
 /**
- * The number of the format, the content, and its checksum. They are hexadecimal, so that no program
- * takes a part for markup or a flag.
+ * Matches an invitation: the format version, the content and a checksum. Content and checksum are
+ * hexadecimal, so that no program mistakes part of them for markup or a command-line flag.
  */
 const invitationPattern = /lampfield\.(\d+)\.([0-9a-f]+)\.([0-9a-f]{8})/
 const checksumOf = (content: string): string => hash('sha256', content).slice(0, 8)
 
-/** Without what mail programs and terminals add where they wrap, indent and quote. */
+/**
+ * Removes the characters that mail programs and terminals insert when they wrap, indent or quote a
+ * line.
+ */
 const stripWrapping = (text: string): string =>
   text.replaceAll(/[\s\p{Cf}>|=\\\0]/gu, '').toLowerCase()
 
-/** The content is the number of keys, the keys, and the rest as JSON. */
+/**
+ * Encodes an invitation. The content is one byte for the number of keys, then the keys, then the
+ * other fields as JSON.
+ */
 export function encodeInvitation({ cluster, keys, peers, latest }: Invitation): string {
   const content = Buffer.concat([
     Uint8Array.of(keys.length),
@@ -36,11 +45,17 @@ export function encodeInvitation({ cluster, keys, peers, latest }: Invitation): 
   return `lampfield.1.${content}.${checksumOf(content)}`
 }
 
-/** Whether a text has a line up to its end, which can still be damaged. */
+/**
+ * Whether the text contains an invitation all the way to its checksum. The checksum is not
+ * verified.
+ */
 export const containsInvitation = (text: string): boolean =>
   invitationPattern.test(stripWrapping(text))
 
-/** Finds the line in a text. Its errors do not repeat the text, which is a secret. */
+/**
+ * Finds and decodes the invitation in a text. Error messages never quote the text, because it
+ * contains the cluster key.
+ */
 export function decodeInvitation(text: string): Invitation {
   const [, format, content = '', checksum] = invitationPattern.exec(stripWrapping(text)) ?? []
   const remedy =
@@ -64,7 +79,8 @@ export function decodeInvitation(text: string): Invitation {
     const [cluster, peers, latest] = JSON.parse(
       bytes.subarray(1 + keys.length * keyBytes).toString(),
     ) as [string, string[], string[]]
-    // Each of them becomes a part of one line of the configuration.
+    // Reject control characters such as line breaks, because each value is written into one line of
+    // the configuration file.
     const isSingleLineString = (value: unknown): boolean =>
       typeof value === 'string' && /^[^\p{Cc}]+$/u.test(value)
     if (
@@ -75,7 +91,7 @@ export function decodeInvitation(text: string): Invitation {
       return { cluster, keys, peers, latest }
     }
   } catch (error) {
-    // Its message would quote the secret.
+    // Replace a parse error with the generic one below, because its message could quote the secret.
     if (!(error instanceof SyntaxError || error instanceof TypeError)) throw error
   }
   throw damagedError

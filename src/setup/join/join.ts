@@ -1,4 +1,7 @@
-/** The commands `invite` and `join`, which give all servers of a cluster one key. */
+/**
+ * Implements `lampfield invite` and `lampfield join`, which distribute one cluster key to all
+ * servers.
+ */
 import { randomBytes } from 'node:crypto'
 import { networkInterfaces } from 'node:os'
 import { dirname, resolve } from 'node:path'
@@ -40,21 +43,30 @@ interface JoinContext {
   readonly args: readonly string[]
   readonly options: JoinOptions
   readonly terminal: Terminal
-  /** The client for the daemon on this server. */
+  /** API client for the daemon on this server. */
   readonly client: ApiClient
 }
 
-/** One address that answers is enough. A few more help when the inviting server is down. */
+/**
+ * Maximum number of peer addresses in an invitation. One reachable address is enough, but a few
+ * more help when the inviting server is down.
+ */
 const maxInvitationPeers = 8
-/** Far more than a mail with an invitation. */
+/**
+ * Maximum number of characters read from standard input. This is far more than an email with an
+ * invitation needs.
+ */
 const maxInputLength = 100_000
 /**
- * A cause of isolation is final only after some time, because a slow link takes long for a
- * handshake.
+ * How long `join` waits to reach another server, depending on whether the node has raised an alarm.
+ * Even an alarm is not trusted immediately, because a handshake over a slow link takes a while.
  */
 const joinTimeoutsMs = { withAlarm: 15_000, withoutAlarm: 45_000 }
 
-/** Prints the line, and everything else on standard error. */
+/**
+ * Runs `lampfield invite`, generating a cluster key first if there is none. Only the invitation
+ * goes to standard output; all other messages go to standard error.
+ */
 export async function invite(context: JoinContext): Promise<boolean> {
   const { options, terminal, client } = context
   const print = (text: string): void => void terminal.stderr.write(`${text}\n`)
@@ -157,7 +169,10 @@ export async function join(context: JoinContext): Promise<boolean> {
   return reached.length > 0
 }
 
-/** Warns of the data that this node brings along. Only a person at a terminal is asked. */
+/**
+ * Warns that this node's stored values will be merged into the new cluster, and resolves with
+ * whether to continue. Confirmation is only requested if standard input is a terminal.
+ */
 async function confirmDataMerge(context: JoinContext, { cluster }: Invitation): Promise<boolean> {
   const warning = await lastingDataWarning(context.client, {
     cluster,
@@ -169,7 +184,10 @@ async function confirmDataMerge(context: JoinContext, { cluster }: Invitation): 
   return context.terminal.stdin.isTTY !== true || confirm(context, 'Join with this data?')
 }
 
-/** Whether the command is about the files of the service. */
+/**
+ * Whether the command acts on the system service, as opposed to a node with its own configuration
+ * file or data directory.
+ */
 const targetsService = ({ options, terminal }: JoinContext): boolean =>
   options.dataDir === undefined && resolveConfigFile(options, terminal.env) === systemConfFile
 
@@ -179,8 +197,8 @@ const formatNames = (members: readonly Member[]): string =>
   members.map(({ name }) => name).join(', ')
 
 /**
- * One address for each host, IPv4 first. The bridges of containers and virtual machines lead to no
- * other server.
+ * Picks the addresses that other servers are likely to reach: one per host, IPv4 first. Loopback
+ * and the virtual bridges of containers and VMs are left out, unless there is nothing else.
  */
 function selectReachableAddresses(addresses: readonly string[]): string[] {
   const virtualBridges = Object.entries(networkInterfaces()).filter(([name]) =>
@@ -209,7 +227,10 @@ function writeConfiguration(
   )
 }
 
-/** Reads until the end of the invitation, so that a person need not type Ctrl-D. */
+/**
+ * Reads the invitation from standard input. Reading stops as soon as the invitation is complete, so
+ * that the user does not have to press Ctrl-D.
+ */
 async function readInvitationFromStdin({ stdin, stderr }: Terminal): Promise<string> {
   if (stdin.isTTY === true) stderr.write('Paste the line that "lampfield invite" printed:\n')
   let text = ''
@@ -241,7 +262,10 @@ async function confirm(
   return isYes
 }
 
-/** Restarts the node if it is that of the service. Resolves with false if a person must do so. */
+/**
+ * Restarts the node if the systemd service runs it. Resolves with false if the user has to restart
+ * it by hand.
+ */
 async function restartService(context: JoinContext, { cluster }: Invitation): Promise<boolean> {
   const { client } = context
   const readNode = (): Promise<NodeInfo | undefined> =>
@@ -254,7 +278,7 @@ async function restartService(context: JoinContext, { cluster }: Invitation): Pr
       : unit.pid === runningNode.pid
   if (!isRunByUnit || !(await controlUnit('restart'))) return false
 
-  // An older systemd does not wait until the node answers.
+  // Wait for the node to respond, because an older systemd returns before the node is ready.
   await pollUntil(async () => (await readNode()) !== undefined, joinTimeoutsMs.withoutAlarm)
   const node = await client.node()
   if (node.keyed && node.cluster === cluster) return true
@@ -263,7 +287,10 @@ async function restartService(context: JoinContext, { cluster }: Invitation): Pr
   )
 }
 
-/** Waits until the node has the states of all servers that it discovers, or is isolated. */
+/**
+ * Waits until the node has synced with all servers that it discovers, or until a timeout. Returns
+ * the servers reached, and the node's alarms as possible reasons for a failure.
+ */
 async function waitForServers(
   client: ApiClient,
 ): Promise<{ reached: Member[]; reasons: readonly string[] }> {

@@ -1,4 +1,7 @@
-/** The warning that a node brings its lasting values and deletions into another cluster. */
+/**
+ * Builds the warning that a joining node will bring its lasting (persistent, cluster-wide) values
+ * and its deletions into the new cluster, where they can overwrite existing values.
+ */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ApiClient } from '../../api/client/client.ts'
@@ -6,7 +9,7 @@ import { ifUnreachable } from '../../api/client/fallbacks.ts'
 import { shellQuote } from '../../model/name.ts'
 import { formatCount } from '../../user-io/terminal.ts'
 
-/** Returns undefined if the node brings nothing along. */
+/** Returns the warning text, or undefined if the node has no stored values or deletions. */
 export async function lastingDataWarning(
   client: ApiClient,
   { cluster, isService }: { readonly cluster: string; readonly isService: boolean },
@@ -29,7 +32,8 @@ async function describeLastingData(
   storePath: string,
 ): Promise<string | undefined> {
   const channels = await client.channels().catch(ifUnreachable(undefined))
-  // Only a running node can count them.
+  // Only a running node can count its values, so for a stopped node just check whether it has a
+  // store.
   if (channels === undefined) {
     return existsSync(storePath) ? 'any lasting values and deletions in its store' : undefined
   }

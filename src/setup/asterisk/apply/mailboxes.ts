@@ -1,24 +1,37 @@
 /**
- * After `--undo`, the other servers would retain the message counts of this one, and nothing would
- * correct them. A deletion cannot be rolled back, so it comes after the transaction.
+ * Deletes this server's voicemail counts from the cluster after `asterisk setup --undo`. The other
+ * servers would otherwise retain the counts, with nothing left to update them. A deletion cannot be
+ * rolled back, so this runs after the setup transaction has committed.
  */
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { EntryView } from '../../../api/schemas.ts'
 import { undefinedIfUnavailable, isNodeRunning } from '../inspect/running-node.ts'
 import { pollUntil } from '../../wait.ts'
 
-/** Without systemd, the administrator has a minute to start the node. */
+/**
+ * How long to wait for the node to start. Without systemd, the administrator has to start it by
+ * hand within this time.
+ */
 const startTimeoutMs = 60_000
-/** A node has synced with the servers that are up by then, but can still wait for one that is down. */
+/**
+ * How long to wait for the restarted node to join the cluster. By then it has synced with all
+ * running servers, although it may still be waiting for a server that is down.
+ */
 const joinTimeoutMs = 10_000
 
 export interface OwnMailbox {
   readonly name: string
-  /** The node can have another entity ID once it runs without Asterisk. */
+  /**
+   * Entity ID under which the counts were reported. It is recorded because the node's ID may change
+   * once the node runs without Asterisk.
+   */
   readonly entity: string
 }
 
-/** The mailboxes that this server has reported last. None if the node is down. */
+/**
+ * Returns the mailboxes whose most recent counts came from this server, or an empty list if the
+ * node is down.
+ */
 export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]> {
   const ownMailboxes: OwnMailbox[] = []
   for (const { name } of (await undefinedIfUnavailable(client.mailboxes())) ?? []) {
@@ -28,7 +41,10 @@ export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]>
   return ownMailboxes
 }
 
-/** Waits for the restarted node. Returns a note if it does not start. */
+/**
+ * Waits for the node to restart, then deletes each mailbox unless another server has reported it
+ * since. Returns a note for the user if the node does not start.
+ */
 export async function withdrawMailboxes(
   client: ApiClient,
   mailboxes: readonly OwnMailbox[],
@@ -42,7 +58,8 @@ export async function withdrawMailboxes(
     ]
   }
 
-  // Another server can have reported a mailbox while the node was down.
+  // Let the node sync first, because another server may have reported a mailbox while the node was
+  // down.
   await pollUntil(async () => (await client.node()).joined === true, joinTimeoutMs)
   for (const { name, entity } of mailboxes) {
     const newest = await fetchNewestEntry(client, name)

@@ -1,6 +1,7 @@
 /**
- * Makes Asterisk read the files of a plan. It reloads only what the setup writes to, since other
- * files can have changes that are not meant to take effect yet.
+ * Makes Asterisk reload the files that a setup plan changed. Only the modules that the setup
+ * configures are reloaded, because other files may contain edits that are not meant to take effect
+ * yet.
  */
 import { existsSync } from 'node:fs'
 import { Draft } from '../../files/draft.ts'
@@ -30,7 +31,10 @@ export async function reloadAsterisk({ pbx, draft }: SetupPlan): Promise<void> {
   )
 }
 
-/** Asterisk retains the objects of a deleted file, but not those of an empty one. */
+/**
+ * Reloads the PJSIP modules, with each deleted file temporarily replaced by an empty one. Asterisk
+ * retains the objects of a file that has disappeared, but drops those of a file that is empty.
+ */
 async function reloadPjsip(deletedFiles: readonly string[]): Promise<void> {
   const placeholders = new Draft()
   for (const file of deletedFiles) placeholders.write(file, '', 'for the reload')
@@ -43,7 +47,10 @@ async function reloadPjsip(deletedFiles: readonly string[]): Promise<void> {
   }
 }
 
-/** Asterisk does one reload at a time, and refuses a second one. */
+/**
+ * Reloads one Asterisk module, retrying while another reload is in progress, because Asterisk
+ * rejects concurrent reloads.
+ */
 async function reloadModule(module: string): Promise<void> {
   await pollUntil(async () => {
     const output = await runAsteriskCommand(`module reload ${module}`)

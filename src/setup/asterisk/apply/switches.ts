@@ -1,6 +1,7 @@
 /**
- * Asterisk stores a `Custom:` state only if it has set that state itself. After `--undo`, a shared
- * switch would fall back to the last state that was set on this server.
+ * Saves the current state of shared switches (cluster-wide `Custom:` devices such as night mode) in
+ * Asterisk during `--undo`. Asterisk only persists a `Custom:` state that it set itself, so a
+ * switch would otherwise revert to the state that was last set on this server.
  */
 import { nightSwitch } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
@@ -12,10 +13,16 @@ import type { Pbx } from '../inspect/pbx.ts'
 import { undefinedIfUnavailable } from '../inspect/running-node.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 
-/** Such as `Custom:DND101`. It must agree with a key in AstDB, whatever the cluster shows. */
+/**
+ * Matches the BLF lamps that FreePBX manages, such as `Custom:DND101`. These lamps must match their
+ * key in Asterisk's database, regardless of the cluster state.
+ */
 const freepbxLampPattern = /^Custom:[A-Z]+\d/
 
-/** The shared switches that the node shows in Asterisk now. */
+/**
+ * Returns the shared switches (such as night mode) whose states the node currently publishes to
+ * Asterisk.
+ */
 export async function readSharedSwitches(
   client: ApiClient,
   nodeConf: NodeConf,
@@ -28,7 +35,10 @@ export async function readSharedSwitches(
   return devices.filter(({ name }) => filter.isSharedSwitch(name) && filter.allowsOutbound(name))
 }
 
-/** Asterisk must be disconnected, or it would publish these states as changes. */
+/**
+ * Sets each switch with `devstate change`, so that Asterisk persists it. Call this only after
+ * Asterisk is disconnected from the node, or Asterisk would publish these states as new changes.
+ */
 export async function storeSwitchesInAsterisk(
   pbx: Pbx,
   sharedSwitches: readonly DeviceState[],
@@ -45,7 +55,10 @@ export async function storeSwitchesInAsterisk(
   }
 }
 
-/** The lamp of each day/night switch, with the state by which FreePBX routes calls. */
+/**
+ * Returns the lamp state for each FreePBX day/night switch, derived from the database key that
+ * FreePBX actually routes calls by.
+ */
 async function readNightSwitches(): Promise<DeviceState[]> {
   const { keyPrefix, lampPrefix, modes } = nightSwitch
   const listing = await runAsteriskCommand('database show DAYNIGHT')

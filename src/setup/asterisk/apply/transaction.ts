@@ -1,6 +1,7 @@
 /**
- * Applies a plan to Asterisk and its node, verifies the result, and commits or rolls back. Either
- * states flow both ways afterwards, or all files are as before.
+ * Applies a setup plan to Asterisk and its node as a transaction: write the files, verify the
+ * result, then commit or roll back. Afterwards, either device states flow in both directions or all
+ * files are restored.
  */
 import { formatAddress } from '../../../asterisk/settings.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
@@ -18,18 +19,28 @@ import { verifyEndpointSections, verifyLoaded } from '../verify/loaded.ts'
 import { verifyRoundTrip, type RoundTripTimeouts } from '../verify/round-trip.ts'
 import { reloadAsterisk } from './reload.ts'
 
-/** A restarted node connects within some seconds. After `refusedMs` it has tried three times. */
+/**
+ * Verification timeouts when systemd restarts the node. A restarted node connects within a few
+ * seconds, and has made three attempts after `refusalTimeoutMs`.
+ */
 const systemdTimeouts: RoundTripTimeouts = { timeoutMs: 30_000, refusalTimeoutMs: 12_000 }
-/** Until a person has restarted the node, a refusal can be that of the old one. */
+/**
+ * Verification timeouts when the administrator restarts the node by hand. A refusal by Asterisk
+ * does not end the wait early, because the old process may still be the one that is being refused.
+ */
 const manualRestartTimeouts: RoundTripTimeouts = { timeoutMs: 60_000, refusalTimeoutMs: 60_000 }
 
 const interruptSignals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
-/** Why a transaction was rolled back. Empty if it was committed. */
+/** The reasons why a transaction was rolled back. An empty list means that it was committed. */
 type Problems = readonly string[]
 
+/** Applies one setup plan, and rolls the files back if any step fails or is interrupted. */
 export class SetupTransaction {
-  /** Who starts and stops the node. The first command shows it. */
+  /**
+   * Who starts and stops the node. This is unknown until the first attempt to control it through
+   * systemd.
+   */
   #nodeManager: 'unknown' | 'systemd' | 'administrator' = 'unknown'
   readonly #interruptController = new AbortController()
 
@@ -39,7 +50,10 @@ export class SetupTransaction {
     private readonly stdout: Output,
   ) {}
 
-  /** Applies the plan of `planSetup`. */
+  /**
+   * Connects Asterisk to the node by applying a plan from `planSetup`, and verifies that states
+   * flow.
+   */
   async connect(): Promise<Problems> {
     const { pbx, settings, modules, findings } = this.plan
     const logTail = await LogTail.open(pbx)
@@ -69,10 +83,11 @@ export class SetupTransaction {
     })
   }
 
-  /** Applies the plan of `planUndo`. */
+  /** Disconnects Asterisk from the node by applying a plan from `planUndo`. */
   disconnect(): Promise<Problems> {
     return this.#commitOrRollBack(async () => {
-      // A stopping node withdraws the states of other servers, so Asterisk must still accept it.
+      // Stop the node before reconfiguring Asterisk. On shutdown the node withdraws the states of
+      // other servers, and Asterisk must still accept those messages.
       await this.#controlNode('stop')
       const hasStopped = await pollUntil(
         async () => !(await isNodeRunning(this.client)),
@@ -92,7 +107,8 @@ export class SetupTransaction {
   }
 
   async #controlNode(verb: UnitVerb): Promise<void> {
-    // A command that throws has reached systemd, and so must the rollback.
+    // Assume systemd before the call: if `controlUnit` throws, systemd does manage the node, and
+    // the rollback must use it too.
     this.#nodeManager = 'systemd'
     if (await controlUnit(verb)) return
 
@@ -102,7 +118,10 @@ export class SetupTransaction {
     )
   }
 
-  /** The node can hold a port that a transport of Asterisk needs. */
+  /**
+   * Stops the node if its SIP address is about to change, because it may be holding a port that an
+   * Asterisk transport needs.
+   */
   async #releaseOldPort(): Promise<void> {
     const boundAddress = await readBoundAddress(this.client)
     const plannedAddress = formatAddress(this.plan.settings.sipListen)
@@ -125,14 +144,17 @@ export class SetupTransaction {
     return verifyRoundTrip(this.client, this.plan.settings, this.#timeouts, signal)
   }
 
-  /** Rolls back if the steps return problems or throw, and on Ctrl-C. */
+  /**
+   * Runs `steps` and commits the file changes. Rolls back instead if the steps return problems,
+   * throw, or are interrupted by Ctrl-C.
+   */
   async #commitOrRollBack(steps: () => Promise<Problems>): Promise<Problems> {
     const { draft } = this.plan
     const wasNodeRunning = await isNodeRunning(this.client)
     const interrupt = (): void => this.#interruptController.abort()
     const restore = (): void => draft.restore()
     for (const signal of interruptSignals) process.on(signal, interrupt)
-    // The program exits at once when its terminal is gone.
+    // Also restore the files on exit, because the CLI exits immediately if its terminal disappears.
     process.on('exit', restore)
 
     try {
@@ -151,7 +173,10 @@ export class SetupTransaction {
     }
   }
 
-  /** Restores the files even if Asterisk or systemd fail. Returns their failures. */
+  /**
+   * Restores the files, reloads Asterisk and returns the node to its previous state. Failures of
+   * Asterisk or systemd do not stop the rollback, and are returned as messages.
+   */
   async #rollBack({ wasNodeRunning }: { readonly wasNodeRunning: boolean }): Promise<Problems> {
     const failures: string[] = []
     const recordFailure = (error: Error): void => void failures.push(describeError(error))
@@ -177,7 +202,10 @@ export class SetupTransaction {
   }
 }
 
-/** An unexpected error is a bug, and is printed with its stack. */
+/**
+ * Returns the message of an expected error. Any other error is a bug, so its stack trace is
+ * returned.
+ */
 function describeError(error: Error): string {
   const isExpected =
     error instanceof CommandError || error instanceof LampfieldError || 'syscall' in error

@@ -1,23 +1,31 @@
-/** Hints that do not follow other servers although they should, or the other way round. */
+/**
+ * Finds dialplan hints that should reflect devices on other servers but do not, and hints that do
+ * so unintentionally.
+ */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { DeviceFilter } from '../../../asterisk/state/device-context.ts'
 import { parseHint } from '../../../model/hint.ts'
 import type { DialplanHint } from '../inspect/dialplan.ts'
 
-/** As Asterisk publishes them. */
+/** Device name prefixes, in the letter case in which Asterisk publishes them. */
 const devicePrefixes = ['PJSIP/', 'SIP/', 'IAX2/', 'DAHDI/', 'Custom:']
-/** A script can have written hundreds of hints in the same way. */
+/**
+ * Maximum number of hints named in the output. A script may have generated hundreds with the same
+ * mistake.
+ */
 const maxHintsListed = 10
 
 /**
- * Queues, parking slots and conferences often have the same name on each server. The pause of an
- * agent does matter elsewhere.
+ * Match devices that often have the same name on every server although they are unrelated: queues,
+ * parking slots and conferences. A queue agent's pause state is excluded, because it does matter on
+ * other servers.
  */
 const perServerDevicePatterns = [/^Queue:(?!.+_pause_)/, /^park:/, /^confbridge:/, /^meetme:/]
 
 /**
- * Returns a message for each misspelled hint. Asterisk finds a local device in any letter case, but
- * the state of another server only under the name with which it was published.
+ * Returns a message for each hint that writes a device prefix in the wrong letter case, such as
+ * `pjsip/101`. Asterisk matches local devices case-insensitively, but finds a state from another
+ * server only under the exact name it was published with.
  */
 export function checkHintSpelling(
   hints: readonly DialplanHint[],
@@ -43,7 +51,10 @@ export function checkHintSpelling(
   ]
 }
 
-/** Returns a note on hints that would mix the states of unrelated devices with the same name. */
+/**
+ * Returns a note that lists the hints which would mix the states of unrelated devices with the same
+ * name on different servers, such as parking slots.
+ */
 export function checkPerServerHints(
   hints: readonly DialplanHint[],
   filter: DeviceFilter,

@@ -1,9 +1,15 @@
-/** Asterisk and its node recognize each other by their addresses, which NAT must not rewrite. */
+/**
+ * Detects NAT on the loopback interface. Asterisk and its node identify each other by source
+ * address, so a masquerading rule that rewrites the address breaks the link.
+ */
 import { isIPv4 } from 'node:net'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { probeSourceAddress } from '../inspect/udp.ts'
 
-/** Returns a message if a test packet arrives from another address than it was sent from. */
+/**
+ * Sends a test packet from the node's address to Asterisk's, and returns a message if it arrives
+ * with a different source address.
+ */
 export async function checkLoopback({ sipListen, asterisk }: AsteriskSettings): Promise<string[]> {
   if (!isIPv4(sipListen.host) || !isIPv4(asterisk.host)) return []
 

@@ -1,6 +1,7 @@
 /**
- * Whether Asterisk would start from the draft with all that it has now. A reload does not show it,
- * because it keeps the old objects.
+ * Checks that Asterisk, when it next starts from the planned configuration, will still have all the
+ * PJSIP objects that it has now. A successful reload does not prove this, because Asterisk retains
+ * the old objects when a reload hits an error.
  */
 import {
   formatLocation,
@@ -14,10 +15,13 @@ import { listedNameOf } from '../inspect/running-asterisk.ts'
 import type { Pbx } from '../inspect/pbx.ts'
 import { isOnlyInFile, sorceryObjectTypes } from '../inspect/sorcery.ts'
 
-/** A message names at most this many objects. */
+/** Maximum number of PJSIP objects named in one message. */
 const maxNamesShown = 5
 
-/** Returns messages that block the setup. `before` is pjsip.conf as it is on the disk. */
+/**
+ * Returns the problems that would break Asterisk's next start, each of which blocks the setup.
+ * `before` is pjsip.conf as it is on disk, without the planned changes.
+ */
 export function checkNextStart(pbx: Pbx, before: AsteriskConf): string[] {
   const mappings = variablesIn(pbx.readConf('extconfig.conf'), 'settings')
   const realtimeMapping = mappings.find(({ name }) => name === 'pjsip.conf')
@@ -40,7 +44,10 @@ export function checkNextStart(pbx: Pbx, before: AsteriskConf): string[] {
   return errors.size > 0 ? [...errors] : checkRemovedObjects(pbx, before, pjsip)
 }
 
-/** Asterisk drops all objects of a type when two have one name. */
+/**
+ * Reports two PJSIP sections with the same type and name, because a duplicate makes Asterisk drop
+ * all objects of that type.
+ */
 function checkDuplicateSections(pbx: Pbx, { sections }: AsteriskConf): string[] {
   const sectionsByTypeAndName = new Map<string, Section>()
   for (const section of sections) {
@@ -68,8 +75,8 @@ function checkDuplicateSections(pbx: Pbx, { sections }: AsteriskConf): string[] 
 }
 
 /**
- * What runs and is in no file any more. The reload of the setup would drop it, and no rollback
- * could bring it back.
+ * Reports endpoints and transports that Asterisk has loaded but that are no longer in any file. The
+ * setup's reload would drop them, and a rollback could not bring them back.
  */
 function checkRemovedObjects(pbx: Pbx, before: AsteriskConf, after: AsteriskConf): string[] {
   const wizard = pbx.readConf('pjsip_wizard.conf')

@@ -1,6 +1,7 @@
 /**
- * Finds the mechanisms that Lampfield replaces: res_corosync, SIP publication between Asterisk
- * servers, and XMPP. They never block the setup, because states still flow beside them.
+ * Detects the state-sharing mechanisms that Lampfield replaces: res_corosync, SIP publication
+ * between Asterisk servers, and XMPP. They only cause warnings and never block the setup, because
+ * Lampfield still works alongside them.
  */
 import { isTrue, formatLocation, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { isCorosyncActive } from '../inspect/corosync.ts'
@@ -12,14 +13,20 @@ import { translateFilters, type TranslatedFilter } from './publication-filters.t
 const disableStepReference = 'see "Move each server" in the migration guide, step 1'
 const filterStepReference = 'see "Prepare" in the migration guide, step 4'
 
-/** A full mesh has several sections for each other server, so a message lists only this many. */
+/**
+ * Maximum number of sections listed in a message. A full mesh of SIP publications has several
+ * sections for every other server.
+ */
 const maxSectionsListed = 6
 
 export const corosyncMessage =
   'Asterisk shares states through res_corosync. Beside Lampfield, this module turns lamps off ' +
   'whenever corosync stops.'
 
-/** Returns a warning for each mechanism that is in use, with the way to disable it. */
+/**
+ * Returns a warning for each older state-sharing mechanism that Asterisk still uses, with
+ * instructions for disabling it.
+ */
 export async function checkOldMechanisms(pbx: Pbx, nodeConf: NodeConf): Promise<string[]> {
   return [...(await checkCorosync(pbx)), ...checkPublications(pbx, nodeConf), ...checkXmpp(pbx)]
 }
@@ -75,7 +82,8 @@ function describeFilters(filters: readonly TranslatedFilter[], nodeConf: NodeCon
 function checkXmpp(pbx: Pbx): string[] {
   if (!pbx.running.modules.has('res_xmpp.so')) return []
 
-  // This is an option of each client. Asterisk does not accept it in [general].
+  // Skip [general], because Asterisk only accepts `distribute_events` in the section of an XMPP
+  // client.
   const clients = pbx
     .readConf('xmpp.conf')
     .sections.filter(({ name }) => name.toLowerCase() !== 'general')

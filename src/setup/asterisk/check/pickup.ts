@@ -1,4 +1,7 @@
-/** Whether a pickup can reach another FreePBX server, and what its dialplan would displace. */
+/**
+ * Checks whether directed call pickup can reach another FreePBX server, and whether the pickup
+ * dialplan that the setup generates would override the administrator's own extensions.
+ */
 import {
   sectionsOfType,
   findVariable,
@@ -11,11 +14,14 @@ import type { Pbx } from '../inspect/pbx.ts'
 
 interface Trunk {
   readonly driver: string
-  /** The section that outgoing calls use. */
+  /** The trunk's configuration section that is used for outgoing calls. */
   readonly section: Section
 }
 
-/** Returns notes. A pickup needs a trunk with the context from-internal. */
+/**
+ * Returns notes that explain why call pickup will not work across servers. Pickup needs a feature
+ * code, and a trunk with the context from-internal.
+ */
 export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string[] {
   if (pickup === undefined) {
     return [
@@ -42,8 +48,9 @@ export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string
 }
 
 /**
- * Finds a step of the administrator that the pattern `_**X.` in `context` would replace. Extensions
- * in earlier contexts keep their steps, and FreePBX itself hides those after app-pickup.
+ * Finds a custom dialplan step that the pickup pattern `_**X.` in `context` would override. Only
+ * the contexts searched after `context`, up to app-pickup, are at risk: earlier contexts take
+ * precedence over the pattern, and later ones are already shadowed by FreePBX itself.
  */
 export function findShadowedStep(
   pbx: Pbx,
@@ -51,7 +58,8 @@ export function findShadowedStep(
   { code, hangupPriority }: PickupFeature,
 ): DialplanStep | undefined {
   const dialplan = new DialplanConf(pbx.readConf('extensions.conf'))
-  // Phones can have another context than from-internal.
+  // Try every context as a starting point, because phones may use a context other than
+  // from-internal.
   const laterContexts = dialplan.contexts.flatMap((startContext) => {
     const order = dialplan.searchOrder(startContext)
     if (!order.includes(context)) return []
@@ -74,7 +82,10 @@ const isIncoming = (section: Section): boolean => findVariable(section, 'type')?
 const isInternal = (section: Section): boolean =>
   findVariable(section, 'context')?.value === 'from-internal'
 
-/** The global OUT_3 is `IAX2/paris`, or `PJSIP` with `@paris` in OUT_3_SUFFIX. */
+/**
+ * Lists FreePBX's trunks from the dialplan's global variables. For example, `OUT_3` is either
+ * `IAX2/paris`, or `PJSIP` with `@paris` in `OUT_3_SUFFIX`.
+ */
 function findTrunks(pbx: Pbx): Trunk[] {
   const variables = variablesIn(pbx.readConf('extensions.conf'), 'globals')
   const globals = new Map(variables.map(({ name, value }) => [name, value]))

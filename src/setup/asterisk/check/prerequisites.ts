@@ -1,4 +1,7 @@
-/** What only the administrator can provide. Each check returns messages that block the setup. */
+/**
+ * Checks the prerequisites that the setup cannot fix by itself. Each check returns messages that
+ * block the setup until the administrator has acted on them.
+ */
 import { formatLocation, sectionsOfType, findVariable } from '../inspect/asterisk-conf.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
@@ -16,7 +19,10 @@ export const checkPrerequisites = (pbx: Pbx, nodeConf: NodeConf): string[] => [
   ...checkIdentifierOrder(pbx),
 ]
 
-/** Asterisk must read these types from pjsip.conf. It reads sorcery.conf only when it starts. */
+/**
+ * Returns a message for each PJSIP object type that Asterisk does not read from pjsip.conf. The
+ * setup cannot fix this itself, because a change to sorcery.conf needs a restart of Asterisk.
+ */
 export function checkSorcery(pbx: Pbx, types: readonly SorceryObjectType[]): string[] {
   return types
     .filter((type) => !isReadFromFile(pbx, type))
@@ -53,7 +59,10 @@ function checkEntityId(pbx: Pbx): string[] {
   ]
 }
 
-/** The node is identified by its address, so `ip` must come before `anonymous`. */
+/**
+ * Checks that Asterisk tries the `ip` endpoint identifier before `anonymous`. The node is
+ * identified by its IP address, and would otherwise be matched to the anonymous endpoint.
+ */
 function checkIdentifierOrder(pbx: Pbx): string[] {
   const { identifiers, endpoints } = pbx.running
   const anonymousIndex = identifiers.indexOf('anonymous')

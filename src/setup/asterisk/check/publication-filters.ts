@@ -1,22 +1,25 @@
 /**
- * Translates the filters of SIP publications into settings of the node. The node names directions
- * from its own side: what Asterisk publishes comes "in", and what Asterisk accepts goes "out".
+ * Translates the filters of existing SIP publications between Asterisk servers into equivalent
+ * Lampfield settings. These settings name the direction from the node's point of view: states that
+ * Asterisk publishes come "in", and states that Asterisk accepts go "out".
  */
 import { decodeText } from '../../../user-io/text-file.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { publicationEvents, type OldPublications } from '../inspect/publications.ts'
 
 export interface TranslatedFilter {
-  /** The name of a setting in [asterisk]. */
+  /** Name of the setting in the [asterisk] section of lampfield.conf, such as `devices_in`. */
   readonly setting: string
-  /** The value as it is written in lampfield.conf. Undefined if all states pass. */
+  /** The regular expression, escaped for lampfield.conf. Undefined if no filter is needed. */
   readonly pattern: string | undefined
-  /** Whether the peers had different filters. The pattern then matches what any of them matched. */
+  /**
+   * Whether Asterisk used different filters for different peers. If so, `pattern` is their union.
+   */
   readonly differsByPeer: boolean
 }
 
 const matchAll = '.*'
-/** No device or mailbox has an empty name. */
+/** A pattern that blocks all states, because no device or mailbox has an empty name. */
 const matchNone = '^$'
 
 const stateKinds = [
@@ -44,7 +47,10 @@ export function translateFilters(publications: OldPublications): TranslatedFilte
   })
 }
 
-/** Asterisk treats an empty filter as no filter. */
+/**
+ * Returns the filter in a section's option. A missing or empty filter matches everything, as it
+ * does in Asterisk.
+ */
 function readFilter(section: Section, option: string): string {
   const bytes = Buffer.from(findVariable(section, option)?.value ?? '', 'latin1')
   return decodeText(bytes).text || matchAll
@@ -63,11 +69,15 @@ function mergeFilters(
   if (nonBlockingFilters.length > 0) {
     return { setting, pattern: escapeValue(nonBlockingFilters.join('|')), differsByPeer }
   }
-  // A section that the setup cannot see may share these states, so do not advise blocking them.
+  // If the configuration is only partly visible, a section that the setup cannot see may share
+  // these states, so do not advise blocking them.
   return { setting, pattern: isComplete ? matchNone : undefined, differsByPeer }
 }
 
-/** In lampfield.conf, a semicolon begins a comment, and so does a `#` at the start of a word. */
+/**
+ * Escapes the characters that would start a comment in lampfield.conf: any semicolon, and a `#` at
+ * the start of a word.
+ */
 function escapeValue(pattern: string): string {
   return pattern.replaceAll(';', '\\;').replaceAll(/(?<=^|\s)#/g, '\\x23')
 }

@@ -1,7 +1,7 @@
 /**
- * Reads a configuration file as Asterisk will at its next start: with includes, wildcards,
- * templates and comments. A running Asterisk cannot tell this, because it keeps its old objects
- * when a file is wrong.
+ * Parses an Asterisk configuration file the way Asterisk will at its next start, with includes,
+ * wildcards, templates and comments. Querying the running Asterisk is no substitute, because it
+ * retains its old objects when a file has an error.
  */
 import { join, resolve } from 'node:path'
 import type { Draft } from '../../files/draft.ts'
@@ -10,14 +10,14 @@ export type FileReader = Pick<Draft, 'read' | 'list'>
 
 export interface SourceLocation {
   readonly file: string
-  /** From 1. */
+  /** 1-based line number. */
   readonly line: number
 }
 
 export interface Variable {
-  /** In lower case. */
+  /** The variable's name, in lower case. */
   readonly name: string
-  /** The name as it is written. */
+  /** The variable's name in its original letter case. */
   readonly rawName: string
   readonly value: string
   readonly location: SourceLocation
@@ -25,35 +25,41 @@ export interface Variable {
 
 export interface Section {
   readonly name: string
-  /** Its header. */
+  /** Location of the section's `[name]` header. */
   readonly location: SourceLocation
-  /** Its last line. */
+  /** Location of the section's last variable, or of its header if it has none. */
   endLocation: SourceLocation
-  /** With those of its templates. */
+  /** The section's variables, including those inherited from its templates. */
   readonly variables: Variable[]
 }
 
 export interface AsteriskConf {
-  /** Without templates. */
+  /** The sections of the file and of its includes. Template sections are left out. */
   readonly sections: readonly Section[]
-  /** Each file as often as it is read. */
+  /** The paths of all files that were parsed. A file that is included twice appears twice. */
   readonly files: readonly string[]
-  /** Why Asterisk rejects all of it. */
+  /** Errors for which Asterisk would reject the whole configuration file. */
   readonly errors: readonly string[]
-  /** False if a program adds sections, with `#exec`. */
+  /**
+   * False if the file has an `#exec` directive, whose program may add sections that this parser
+   * cannot see.
+   */
   readonly isComplete: boolean
 }
 
 export const formatLocation = ({ file, line }: SourceLocation): string => `${file}:${line}`
 
-/** The last line with a name wins. */
+/**
+ * Finds a variable in a section by its lower-case name. If it is set several times, the last line
+ * wins.
+ */
 export const findVariable = ({ variables }: Section, name: string): Variable | undefined =>
   variables.findLast((variable) => variable.name === name)
 
 export const sectionsOfType = ({ sections }: AsteriskConf, type: string): Section[] =>
   sections.filter((section) => findVariable(section, 'type')?.value === type)
 
-/** The lines of all sections with this name. */
+/** Returns the variables of all sections that have the given lower-case name. */
 export const variablesIn = ({ sections }: AsteriskConf, name: string): Variable[] =>
   sections
     .filter((section) => section.name.toLowerCase() === name)
@@ -68,7 +74,10 @@ export const findSettingValue = (
 
 export const isTrue = (value = ''): boolean => /^(yes|true|y|t|1|on)$/i.test(value)
 
-/** A file that does not exist has no sections. */
+/**
+ * Parses the configuration file `name` in `directory`, following its includes. A missing file is
+ * treated as empty.
+ */
 export function readAsteriskConf(
   reader: FileReader,
   directory: string,
@@ -88,11 +97,11 @@ const linePatterns = {
 
 class ConfParser {
   readonly #sections: Section[] = []
-  /** By their name in lower case. */
+  /** Sections and templates, indexed by lower-case name. Several sections can share a name. */
   readonly #sectionsByName = new Map<string, Section[]>()
   readonly #templates = new Set<Section>()
   readonly #files: string[] = []
-  /** The file that is being parsed, and those that include it. */
+  /** The file being parsed and the chain of files that included it, for detecting include loops. */
   readonly #includeStack: string[] = []
   readonly #errors: string[] = []
   #isComplete = true
@@ -125,7 +134,10 @@ class ConfParser {
     this.#includeStack.pop()
   }
 
-  /** Returns the section to which the next lines belong. */
+  /**
+   * Parses a `[name](options)` header, and returns the section that the following lines belong to.
+   * With the `+` option, that is an earlier section of the same name.
+   */
   #parseHeader(line: string, location: SourceLocation): Section | undefined {
     const [, name, options] = linePatterns.header.exec(line) ?? []
     if (name === undefined) {
@@ -203,7 +215,10 @@ class ConfParser {
   }
 }
 
-/** The lines of a file, trimmed. Block comments nest. */
+/**
+ * Splits a file into trimmed lines with the comments removed. Block comments (`;-- ... --;`) can be
+ * nested.
+ */
 function linesWithoutComments(content: string): string[] {
   let depth = 0
   return content
@@ -222,7 +237,7 @@ function linesWithoutComments(content: string): string[] {
     })
 }
 
-/** The files that match a path with wildcards. */
+/** Returns the files that match an absolute path, which may contain shell-style wildcards. */
 function glob(reader: FileReader, pattern: string): string[] {
   const expandSegment = (directory: string, segment: string): string[] => {
     if (!/[*?[{]/.test(segment)) return [segment]
@@ -248,7 +263,10 @@ function globToRegExp(pattern: string): RegExp {
   return new RegExp(`^${pattern.startsWith('.') ? '' : '(?!\\.)'}${source}$`)
 }
 
-/** A range such as `z-a` matches nothing in a path, and is an error in a regular expression. */
+/**
+ * Removes reversed ranges such as `z-a` from a bracket expression. They match nothing in a glob,
+ * but are a syntax error in a regular expression.
+ */
 function withoutEmptyRanges(bracket: string): string {
   return bracket.replaceAll(/(\w)-(\w)|-/g, (range, first: string, last: string) => {
     if (range === '-') return '\\-'

@@ -2,8 +2,9 @@
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 /**
- * The console command exists only while the module runs. With the sample configuration, the module
- * also runs wherever corosync does (for Pacemaker, for example), but it then shares no states.
+ * Whether res_corosync is running and configured to share device or mailbox states. A loaded module
+ * is not enough: with the sample configuration it runs wherever corosync does (for Pacemaker, for
+ * example) without sharing any states. The console command only exists while the module runs.
  */
 export async function isCorosyncActive(timeoutMs?: number): Promise<boolean> {
   const config = await runAsteriskCommand('corosync show config', timeoutMs)

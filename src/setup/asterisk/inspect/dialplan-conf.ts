@@ -1,15 +1,18 @@
-/** The dialplan that Asterisk will have after its next reload, as extensions.conf shows it. */
+/** Models the dialplan in extensions.conf, which Asterisk will use after its next reload. */
 import type { AsteriskConf, SourceLocation, Variable } from './asterisk-conf.ts'
 
 export interface DialplanStep {
-  /** A number or a pattern. */
+  /** The extension that this step belongs to: a number, or a pattern such as `_X.`. */
   readonly extension: string
   readonly priority: number
   readonly location: SourceLocation
 }
 
 export class DialplanConf {
-  /** The lines of each context. Asterisk merges sections with the same name. */
+  /**
+   * The configuration lines of each dialplan context. Sections with the same name are merged, as in
+   * Asterisk.
+   */
   readonly #linesByContext = new Map<string, Variable[]>()
 
   constructor({ sections }: AsteriskConf) {
@@ -22,7 +25,10 @@ export class DialplanConf {
     return [...this.#linesByContext.keys()]
   }
 
-  /** A context and all that it includes, in the order in which Asterisk searches them. */
+  /**
+   * Returns a context and all contexts that it includes, directly or not, in the order in which
+   * Asterisk searches them.
+   */
   searchOrder(startContext: string): string[] {
     const order = new Set<string>()
     const visit = (context: string): void => {
@@ -30,7 +36,7 @@ export class DialplanConf {
       order.add(context)
 
       for (const { name, value } of this.#linesOf(context)) {
-        // The times at which an include is active can follow its name.
+        // Strip the optional time restriction that can follow the included context's name.
         if (name === 'include') visit(value.replace(/\s*[,|].*/, ''))
       }
     }
@@ -39,7 +45,7 @@ export class DialplanConf {
     return [...order]
   }
 
-  /** The steps of a context, without those of its includes. */
+  /** Returns the dialplan steps defined directly in a context, ignoring included contexts. */
   stepsOf(context: string): DialplanStep[] {
     const steps: DialplanStep[] = []
     let extension = ''
@@ -48,7 +54,7 @@ export class DialplanConf {
     for (const { name, value, location } of this.#linesOf(context)) {
       if (name !== 'exten' && name !== 'same') continue
       const fields = value.split(',').map((field) => field.trim())
-      // A caller ID can follow the extension.
+      // Strip the optional caller ID filter from the extension, as in `100/5551234`.
       if (name === 'exten') extension = fields.shift()!.replace(/\/.*/, '')
 
       const nextPriority = parsePriority(fields[0] ?? '', priority)
@@ -64,13 +70,16 @@ export class DialplanConf {
   }
 }
 
-/** Reads `4`, `n` or `n(label)`. Undefined for a hint. */
+/** Parses a dialplan priority such as `4`, `n` or `n(label)`. Returns undefined for `hint`. */
 function parsePriority(text: string, previous: number): number | undefined {
   if (/^n(ext)?\b/.test(text)) return previous + 1
   return /^\d/.test(text) ? Number.parseInt(text) : undefined
 }
 
-/** Whether an extension matches any number that begins with the prefix and is longer than it. */
+/**
+ * Whether a dialplan extension or pattern can match a number that starts with `prefix` and is
+ * longer than `prefix`.
+ */
 export function matchesLongerThan(extension: string, prefix: string): boolean {
   if (!extension.startsWith('_')) {
     const number = extension.replaceAll('-', '')
@@ -88,7 +97,9 @@ export function matchesLongerThan(extension: string, prefix: string): boolean {
 
 const digitSets: Readonly<Record<string, string>> = { X: '0-9', Z: '1-9', N: '2-9' }
 
-/** `part` is one position of a pattern: `5`, `X` or `[*2-4]`. */
+/**
+ * Whether one position of a dialplan pattern, such as `5`, `X` or `[*2-4]`, matches a character.
+ */
 function matchesCharacter(token: string, character: string): boolean {
   const characterSet = digitSets[token.toUpperCase()] ?? token.replaceAll(/[[\]]/g, '')
   const ranges = [...characterSet.matchAll(/(.)(?:-(.))?/g)]

@@ -1,10 +1,10 @@
-/** The dialplan that Asterisk has loaded. */
+/** Reads the dialplan that the running Asterisk has loaded, through its console. */
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 export interface Extension {
   readonly name: string
   readonly hint: string | undefined
-  /** The application of each priority. */
+  /** Maps each priority (step number) to the name of its dialplan application, such as `Hangup`. */
   readonly applications: ReadonlyMap<number, string>
 }
 
@@ -14,21 +14,21 @@ export interface DialplanHint {
   readonly hint: string
 }
 
-/** A feature code of FreePBX such as `**`, which administrators can change. */
+/** A FreePBX feature code, such as `**` for call pickup. Administrators can change these codes. */
 export interface FeatureCode {
   readonly code: string
-  /** The extension that matches the code and a number. */
+  /** The dialplan extension that matches the code followed by a number, such as `_**.`. */
   readonly pattern: Extension
 }
 
-/** The extensions of a context, without those of its includes. */
+/** Returns the extensions defined directly in a context, ignoring included contexts. */
 export async function readExtensions(context: string): Promise<Extension[]> {
   return parseExtensions(await runAsteriskCommand(`dialplan show ${context}`))
 }
 
 /**
- * The hints of all contexts. `core show hints` would truncate them, so this reads the whole
- * dialplan, and monitoring must not poll it.
+ * Returns the hints of all contexts. This dumps the whole dialplan, because `core show hints`
+ * truncates long hints, so it is too expensive for monitoring to poll.
  */
 export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
   const listing = await runAsteriskCommand('dialplan show', timeoutMs)

@@ -1,22 +1,28 @@
-/** The feature codes and users of FreePBX, as its dialplan shows them. */
+/** Reads FreePBX's feature codes and users from the dialplan that Asterisk has loaded. */
 import { standardDevicesOf } from '../../../asterisk/state/user-devices.ts'
 import { parseHint } from '../../../model/hint.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 import { findFeatureCode, readExtensions, type Extension } from './dialplan.ts'
 
 export interface FreepbxInfo {
-  /** Undefined if the dialplan has no directed call pickup. */
+  /** FreePBX's directed call pickup feature, or undefined if the dialplan does not have it. */
   readonly pickup: PickupFeature | undefined
   readonly voicemailCode: string
-  /** The phones that are not named after their user, by her number. */
+  /**
+   * Maps a user's extension number to those of the user's devices that are not named after that
+   * number.
+   */
   readonly nonStandardPhones: ReadonlyMap<string, readonly string[]>
 }
 
 export interface PickupFeature {
   readonly code: string
-  /** The priority of the step that hangs up after `Pickup()` has found no call. */
+  /** Dialplan priority of the `Hangup()` step that runs when `Pickup()` has found no call. */
   readonly hangupPriority: number
-  /** Each member of a ring group has an exact extension with the same steps, such as `**104`. */
+  /**
+   * The literal pickup extensions, such as `**104`, that FreePBX generates for each member of a
+   * ring group. They have the same steps as the general pickup pattern.
+   */
   readonly memberExtensions: readonly string[]
 }
 
@@ -33,7 +39,8 @@ function findPickupFeature(extensions: readonly Extension[]): PickupFeature | un
   const hangupPriority = pattern && findHangupPriority(pattern)
   if (code === undefined || hangupPriority === undefined) return undefined
 
-  // The extension of a ring group itself has more steps, which check who may pick up.
+  // Comparing the priority excludes the ring group's own pickup extension, which has extra steps to
+  // check who may pick up.
   const memberExtensions = extensions
     .filter((extension) => findHangupPriority(extension) === hangupPriority)
     .map(({ name }) => name)
@@ -49,7 +56,7 @@ function findHangupPriority({ applications }: Extension): number | undefined {
 }
 
 async function readNonStandardPhones(): Promise<Map<string, string[]>> {
-  // Another user can log in at an adhoc device at any time.
+  // Leave out FreePBX's ad hoc devices, because a different user can log in to one at any time.
   const deviceTypeListing = await runAsteriskCommand('database showkey type')
   const adhocDevices = new Set(
     deviceTypeListing.match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm),

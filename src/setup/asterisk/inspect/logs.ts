@@ -1,23 +1,27 @@
-/** Quotes from the logs of Asterisk, which alone say why it has refused something. */
+/**
+ * Extracts messages from Asterisk's log files, the only place where Asterisk says why it rejected a
+ * request or a configuration.
+ */
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { runAsteriskCommand } from '../../subprocess.ts'
 import { variablesIn } from './asterisk-conf.ts'
 import type { Pbx } from './pbx.ts'
 
-/** At most this much of the end of a log is searched. */
+/** Maximum number of bytes searched at the end of each log file. */
 const maxSearchBytes = 1_000_000
 const maxExcerpts = 3
-/** The console truncates a path here. */
+/** `logger show channels` truncates the path of a log file to this length. */
 const maxListedPathBytes = 35
 
+/** Searches what Asterisk has written to its log files since a given point. */
 export class LogTail {
   private constructor(
-    /** Where the tail of each file begins. */
+    /** Maps each log file to the byte offset at which searching starts. */
     private readonly offsets: ReadonlyMap<string, number>,
   ) {}
 
-  /** Begins `backBytes` before the current end of each log. */
+  /** Starts tailing each of Asterisk's log files, `lookbackBytes` before its current end. */
   static async open(pbx: Pbx, lookbackBytes = 0): Promise<LogTail> {
     const files = await findLogFiles(pbx)
     return new LogTail(
@@ -25,13 +29,14 @@ export class LogTail {
     )
   }
 
-  /** The last notices, warnings and errors that contain one of these strings. */
+  /** Returns the most recent notices, warnings and errors that contain any of the search terms. */
   findExcerpts(searchTerms: readonly string[]): string[] {
     const excerpts = [...this.offsets]
       .flatMap(([file, offset]) => readTail(file, offset).split('\n'))
       .flatMap((line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.[1] ?? [])
       .filter((message) => searchTerms.some((term) => message.includes(term)))
-      // Each request has another Call-ID.
+      // Strip the Call-ID, which differs for every request, so that repeated messages are
+      // deduplicated.
       .map((message) => `Asterisk logs: ${message.replace(/ \(callid: [^)]*\)/, '')}`)
     return [...new Set(excerpts)].slice(-maxExcerpts)
   }

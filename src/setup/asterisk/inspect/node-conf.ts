@@ -1,4 +1,7 @@
-/** The settings of the node, and who has set each: the administrator or the setup. */
+/**
+ * Reads the node's configuration (lampfield.conf), and distinguishes settings made by the
+ * administrator from those that the setup generated.
+ */
 import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { createGlobMatcher } from '../../../model/name.ts'
@@ -16,10 +19,13 @@ import { createdFileMarker, isMarked } from '../marks.ts'
 
 export class NodeConf {
   readonly file: string
-  /** As they are now. */
+  /** The node's current Asterisk settings, before any planned change. */
   readonly settings: AsteriskSettings
   readonly isOff: boolean
-  /** Whether a device has the reducer `latest`. */
+  /**
+   * Whether a device is a shared switch such as night mode, meaning that it uses the `latest`
+   * reducer (the last write wins).
+   */
   readonly isSharedSwitch: (device: string) => boolean
   readonly #settingViews: readonly SettingView[]
   readonly #lines: readonly string[]
@@ -35,28 +41,39 @@ export class NodeConf {
     this.#lines = readConfLines(new Draft(), this.file)
   }
 
-  /** The path of the cluster key. */
+  /** Path of the cluster key file, or undefined if the cluster has no key. */
   get keyFile(): string | undefined {
     const { value, source } = this.#settingViews.find(({ name }) => name === 'key_file')!
     return value === 'none' ? undefined : resolvePath(value, dirname(source))
   }
 
-  /** Whether `follow` has a feature that sends calls to a number. */
+  /**
+   * Whether the `follow` setting replicates a feature that redirects calls to a number, such as
+   * call forwarding.
+   */
   get sharesCallTargets(): boolean {
     return findFeaturesByName(this.settings.follow).some(({ hasCallTarget }) => hasCallTarget)
   }
 
-  /** Whether the setup has run on this server. */
+  /**
+   * Whether `lampfield asterisk setup` has run on this server, judging by its markers in
+   * lampfield.conf.
+   */
   get isSetUp(): boolean {
     return this.#lines.some(isMarked)
   }
 
-  /** Whether the setup has written this setting of [asterisk]. */
+  /**
+   * Whether the setup, rather than the administrator, wrote this setting in the [asterisk] section.
+   */
   isGenerated(key: string): boolean {
     return this.#lines.some((line) => line.startsWith(`${key} = `) && isMarked(line))
   }
 
-  /** Where the administrator has set a setting of [asterisk]: `FILE:LINE`, or a variable. */
+  /**
+   * Returns where the administrator set an [asterisk] setting: `FILE:LINE` or an environment
+   * variable. Returns undefined for a default or a value written by the setup.
+   */
   manualSourceOf(key: string): string | undefined {
     const { source } = this.#settingViews.find(({ name }) => name === `asterisk.${key}`)!
     return source === 'default' || (source.startsWith(this.file) && this.isGenerated(key))
@@ -65,6 +82,9 @@ export class NodeConf {
   }
 }
 
-/** Only the Debian package brings the file, so the setup may have to create it. */
+/**
+ * Returns the lines of lampfield.conf, or the initial lines of a new file if it is missing. Only
+ * the Debian package installs the file, so the setup may have to create it.
+ */
 export const readConfLines = (draft: Draft, file: string): string[] =>
   draft.readText(file)?.split('\n') ?? [createdFileMarker, '']

@@ -1,6 +1,7 @@
 /**
- * A read-only view of the Asterisk on this machine: what it has loaded, and its files. The files
- * are read through a draft, so the view includes the changes that are planned so far.
+ * A read-only view of the Asterisk on this machine: what it has loaded, and its configuration
+ * files. Files are read through the `Draft` of pending edits, so the view includes the changes
+ * planned so far.
  */
 import { basename, join } from 'node:path'
 import {
@@ -12,7 +13,7 @@ import {
 } from './asterisk-conf.ts'
 import type { RunningAsterisk } from './running-asterisk.ts'
 
-/** The files that the setup generates, by the file of Asterisk that must include each. */
+/** Maps each Asterisk configuration file to the generated file that the setup makes it include. */
 export const generatedFiles = {
   'pjsip.conf': 'pjsip_lampfield.conf',
   'pjsip_wizard.conf': 'wizard_lampfield.conf',
@@ -56,7 +57,10 @@ export class Pbx {
     return Object.values(generatedFiles).some((name) => this.pathOf(name) === file)
   }
 
-  /** Whether an edit of this file lasts. FreePBX rewrites the others at each "Apply Config". */
+  /**
+   * Whether a change to this file will persist. FreePBX regenerates all but its `custom` files on
+   * every "Apply Config".
+   */
   isEditable(file: string): boolean {
     return !this.isFreepbx || basename(file).includes('custom')
   }

@@ -1,14 +1,23 @@
-/** Finds the sections of pjsip.conf with which Asterisk exchanges states directly with its peers. */
+/**
+ * Finds the sections of pjsip.conf through which Asterisk exchanges states directly with other
+ * Asterisk servers (SIP PUBLISH), without Lampfield.
+ */
 import { sectionsOfType, findVariable, type Section } from './asterisk-conf.ts'
 import type { Pbx } from './pbx.ts'
 import { isOnlyInFile } from './sorcery.ts'
 
 export interface OldPublications {
-  /** The `asterisk-publication` sections, which define what Asterisk accepts. */
+  /**
+   * The `asterisk-publication` sections, which define the states that Asterisk accepts from its
+   * peers.
+   */
   readonly inbound: readonly Section[]
-  /** The `outbound-publish` sections for device and mailbox states. */
+  /** The `outbound-publish` sections that send device and mailbox states to peers. */
   readonly outbound: readonly Section[]
-  /** False if there may be more sections, in a database or in the output of an `#exec`. */
+  /**
+   * False if further sections may exist in a database or in the output of an `#exec`, where the
+   * setup cannot see them.
+   */
   readonly isComplete: boolean
 }
 
@@ -17,7 +26,10 @@ export const publicationEvents = {
   mailboxes: 'asterisk-mwi',
 } as const
 
-/** `ownName` is the name of the node's own sections, which may also have been written by hand. */
+/**
+ * Returns the publication sections that do not belong to Lampfield. Lampfield's sections are
+ * recognised by `ownName` rather than by their file, because they may have been written by hand.
+ */
 export function findOldPublications(pbx: Pbx, ownName: string): OldPublications {
   const conf = pbx.readConf('pjsip.conf')
   const publications = sectionsOfType(conf, 'asterisk-publication')
@@ -44,7 +56,10 @@ export function findOldPublications(pbx: Pbx, ownName: string): OldPublications 
   }
 }
 
-/** Other events, such as `presence`, go to a presence server and are not replaced by Lampfield. */
+/**
+ * Whether a section publishes device or mailbox states. Other events, such as `presence`, go to a
+ * presence server, which Lampfield does not replace.
+ */
 function publishesStates(section: Section): boolean {
   const event = findVariable(section, 'event')?.value
   return event === publicationEvents.devices || event === publicationEvents.mailboxes

@@ -1,9 +1,9 @@
-/** What the Asterisk on this machine has loaded, as its console shows it. */
+/** Queries the console of the local Asterisk for its settings, modules and PJSIP objects. */
 import { lstatSync, statSync } from 'node:fs'
 import type { Address } from '../../../asterisk/settings.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 
-/** The console truncates the name of an endpoint here. */
+/** Asterisk's console truncates endpoint names to this length in its listings. */
 const maxListedNameBytes = 51
 
 export interface Transport extends Address {
@@ -11,45 +11,55 @@ export interface Transport extends Address {
   readonly protocol: string
 }
 
-/** A section that tells Asterisk which endpoint sends from an address. */
+/**
+ * A PJSIP `identify` section, which assigns requests from certain source addresses to an endpoint.
+ */
 export interface IdentifySection {
   readonly name: string
   readonly endpoint: string
-  /** Such as `10.0.0.0/8` and `!10.0.0.1/32`. */
+  /** The networks to match or, with `!`, to exclude, such as `10.0.0.0/8` and `!10.0.0.1/32`. */
   readonly matches: readonly string[]
 }
 
 export interface RunningAsterisk {
-  /** Undefined for a build without a release number, such as `GIT-master-f0c1c1a`. */
+  /**
+   * Asterisk's major version, or undefined for a build without a release number, such as
+   * `GIT-master-f0c1c1a`.
+   */
   readonly majorVersion: number | undefined
-  /** The directory of its configuration. */
   readonly configDirectory: string
   readonly moduleDirectory: string
   readonly logDirectory: string
-  /** The user and group that it runs as. */
+  /** The user and group that the Asterisk process runs as. */
   readonly user: { readonly uid: number; readonly gid: number }
   readonly hasEntityId: boolean
-  /** The modules that run, such as `res_pjsip.so`. */
+  /** File names of the running modules, such as `res_pjsip.so`. */
   readonly modules: ReadonlySet<string>
   readonly transports: readonly Transport[]
-  /** See `listedName`. */
+  /**
+   * Names of the PJSIP endpoints as the console lists them, which may be truncated (see
+   * `listedNameOf`).
+   */
   readonly endpoints: readonly string[]
   readonly identifies: readonly IdentifySection[]
   /**
-   * The ways in which it finds the endpoint of a request, in its order: `ip`, `username`,
-   * `anonymous`.
+   * The methods by which Asterisk matches a request to an endpoint, in the order it tries them,
+   * such as `ip`, `username` and `anonymous`.
    */
   readonly identifiers: readonly string[]
 }
 
-/** `firstTimeoutMs` applies to the first command, which needs no work. */
+/**
+ * Takes a snapshot of the running Asterisk. `firstCommandTimeoutMs` applies only to the first
+ * console command, which is cheap, so a short timeout can detect a hung Asterisk.
+ */
 export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<RunningAsterisk> {
   const settings = await runAsteriskCommand('core show settings', firstCommandTimeoutMs)
   const findSetting = (name: string): string | undefined =>
     new RegExp(`${name}: +(.+)`).exec(settings)?.[1]?.trim()
   const configDirectory = findSetting('Configuration directory') ?? '/etc/asterisk'
 
-  // While Asterisk boots, it has only some of its modules.
+  // Wait for Asterisk to finish booting, because until then only some of its modules are loaded.
   await runAsteriskCommand('core waitfullybooted')
   const [modules, transports, endpoints, identifies, identifiers] = await Promise.all([
     readTable('module show', /^(\S+\.so) .* \d+ +Running\b/gm),
@@ -74,19 +84,28 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
   }
 }
 
-/** `pjsip list endpoints` omits those behind a `memory_cache`, so this asks for one by name. */
+/**
+ * Whether Asterisk has a PJSIP endpoint with this name. The endpoint is queried by name because
+ * `pjsip list endpoints` omits endpoints behind a `memory_cache`.
+ */
 export async function hasEndpoint(name: string): Promise<boolean> {
   return /^ Endpoint: {2}[^<]/m.test(await runAsteriskCommand(`pjsip show endpoint "${name}"`))
 }
 
-/** The name of an endpoint as the console lists it: truncated, and only up to a slash. */
+/**
+ * Returns an endpoint's name as it appears in console listings: cut at the first slash, and
+ * truncated.
+ */
 export const listedNameOf = (endpoint: string): string =>
   endpoint.split('/')[0]!.slice(0, maxListedNameBytes).trim()
 
-/** Whether the full name can be longer than this listed one. */
+/** Whether a name from a console listing may have been truncated. */
 export const isTruncated = (listed: string): boolean => listed.length === maxListedNameBytes
 
-/** Reads versions such as `16.28.0~dfsg`, `certified/18.9-cert4` and `GIT-20-f0c1c1a`. */
+/**
+ * Extracts the major version from strings such as `16.28.0~dfsg`, `certified/18.9-cert4` and
+ * `GIT-20-f0c1c1a`.
+ */
 function parseMajorVersion(version: string): number | undefined {
   const [, major] = /^(?:certified[/-]|GIT-)?(\d+)[.-]/.exec(version) ?? []
   return major === undefined ? undefined : Number(major)
@@ -118,7 +137,10 @@ async function readIdentifies(): Promise<IdentifySection[]> {
   }))
 }
 
-/** Asterisk writes its PID file after it has dropped the privileges of root. */
+/**
+ * Infers Asterisk's user from the owner of its PID file, which Asterisk writes after dropping root
+ * privileges. Falls back to the owner of the configuration directory.
+ */
 function findAsteriskUser(pidFile: string, configDirectory: string): RunningAsterisk['user'] {
   const stats =
     lstatSync(pidFile, { throwIfNoEntry: false }) ??

@@ -1,9 +1,15 @@
-/** The node on this machine. During a setup it is normal that it does not run, or has no bridge. */
+/**
+ * Queries the node on this machine. These helpers tolerate a node that is down or has no Asterisk
+ * bridge, because both are normal during setup.
+ */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 
-/** The result of a request, or undefined if the node does not serve it. */
+/**
+ * Resolves with the result of an API request, or with undefined if the node is unreachable or
+ * rejects the request.
+ */
 export async function undefinedIfUnavailable<Result>(
   request: Promise<Result>,
 ): Promise<Result | undefined> {
@@ -19,7 +25,7 @@ export async function isNodeRunning(client: ApiClient): Promise<boolean> {
   return (await undefinedIfUnavailable(client.node())) !== undefined
 }
 
-/** The address at which the node listens for Asterisk now. */
+/** Returns the SIP address on which the node currently listens for Asterisk, if there is one. */
 export async function readBoundAddress(client: ApiClient): Promise<string | undefined> {
   return (await undefinedIfUnavailable(client.asterisk<BridgeStatus>()))?.sipListen
 }

@@ -1,10 +1,13 @@
 /**
- * Where Asterisk takes the objects of pjsip from: pjsip.conf, unless sorcery.conf names another
- * source, such as a database.
+ * Determines where Asterisk loads each type of PJSIP object from. The source is pjsip.conf unless
+ * sorcery.conf, which configures Asterisk's storage layer, names another one such as a database.
  */
 import type { Pbx } from './pbx.ts'
 
-/** The section of sorcery.conf for each type of object that the setup writes. */
+/**
+ * Maps each PJSIP object type that the setup writes to the section of sorcery.conf that configures
+ * its source.
+ */
 export const sorcerySections = {
   transport: 'res_pjsip',
   endpoint: 'res_pjsip',
@@ -19,17 +22,23 @@ export type SorceryObjectType = keyof typeof sorcerySections
 
 export const sorceryObjectTypes: readonly string[] = Object.keys(sorcerySections)
 
-/** Whether Asterisk reads the sections of this type that the setup writes. */
+/**
+ * Whether Asterisk loads objects of this type from pjsip.conf, and will therefore see the ones that
+ * the setup writes.
+ */
 export function isReadFromFile(pbx: Pbx, type: SorceryObjectType): boolean {
   const sources = sorcerySourcesOf(pbx, type)
   return sources.length === 0 || sources.some(isFileSource)
 }
 
-/** Whether Asterisk has no other source for this type. */
+/** Whether pjsip.conf and its includes are Asterisk's only source for objects of this type. */
 export const isOnlyInFile = (pbx: Pbx, type: SorceryObjectType): boolean =>
   sorcerySourcesOf(pbx, type).every(isFileSource)
 
-/** Such as `realtime,ps_endpoints`. */
+/**
+ * Returns the sources that sorcery.conf configures for an object type, such as
+ * `realtime,ps_endpoints`.
+ */
 export const sorcerySourcesOf = (pbx: Pbx, type: SorceryObjectType): string[] =>
   pbx
     .readConf('sorcery.conf')

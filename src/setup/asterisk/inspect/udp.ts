@@ -1,13 +1,19 @@
-/** Tests the UDP addresses of this machine. */
+/** Probes local UDP addresses, to find free ports and to detect NAT on the loopback interface. */
 import { createSocket, type RemoteInfo } from 'node:dgram'
 import { once } from 'node:events'
 import { isIPv6 } from 'node:net'
 import type { Address } from '../../../asterisk/settings.ts'
 
-/** A local packet arrives at once, unless a firewall drops it. */
+/**
+ * How long to wait for a probe packet. A local packet arrives immediately unless a firewall drops
+ * it.
+ */
 const arrivalTimeoutMs = 1000
 
-/** An address is `unavailable` if this machine does not have it, for example. */
+/**
+ * Tries to bind a UDP address. `unavailable` means that binding failed for a reason other than a
+ * busy port, for example because this machine does not have that IP address.
+ */
 export function probePort({ host, port }: Address): Promise<'free' | 'in-use' | 'unavailable'> {
   return new Promise((resolve) => {
     const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
@@ -19,8 +25,9 @@ export function probePort({ host, port }: Address): Promise<'free' | 'in-use' | 
 }
 
 /**
- * Sends a packet between two sockets of its own on these IPv4 addresses, and returns the address
- * from which it arrives. Undefined if it cannot be sent or does not arrive.
+ * Sends a UDP packet between two temporary sockets on the given local IPv4 addresses, and returns
+ * the source address that the receiver sees. Returns undefined if the packet cannot be sent or does
+ * not arrive.
  */
 export async function probeSourceAddress(from: string, to: string): Promise<string | undefined> {
   const sender = createSocket('udp4')

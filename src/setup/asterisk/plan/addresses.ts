@@ -1,6 +1,6 @@
 /**
- * The two UDP addresses between which Asterisk and its node talk. Neither takes a port that another
- * program has or will want.
+ * Chooses the two UDP addresses over which Asterisk and its node exchange SIP messages, avoiding
+ * ports that another program uses or is configured to use.
  */
 import { isIPv6 } from 'node:net'
 import { formatAddress, type Address, type AsteriskSettings } from '../../../asterisk/settings.ts'
@@ -16,21 +16,27 @@ import { probePort } from '../inspect/udp.ts'
 import type { ConfigEditor } from './config-editor.ts'
 
 /**
- * Where the node listens, if the port is free. Asterisk knows the node by this host, which no trunk
- * to a program on this machine has, and which needs no port: releases before 13.31, 16.8 and 17.2
- * cannot tell programs apart by their ports.
+ * The node's SIP address, provided that the port is free. The unusual loopback IP lets Asterisk
+ * identify the node by IP alone, without confusing it with a trunk to another local program.
+ * Asterisk releases before 13.31, 16.8 and 17.2 cannot identify endpoints by port.
  */
 const defaultListenAddress: Address = { host: '127.0.0.70', port: 5070 }
 /**
- * Where the search for a free port begins: far from those that people give to SIP, and below those
- * of RTP.
+ * First port to try when searching for a free one. It is well away from the usual SIP ports, and
+ * below the RTP range.
  */
 const firstFallbackPort = 5770
 
 export interface TransportPlan {
-  /** The transport that Asterisk must publish through, if it has a choice. */
+  /**
+   * Name of the PJSIP transport that Asterisk must publish through. Omitted if Asterisk has no
+   * other transport that it could pick.
+   */
   readonly transport?: string
-  /** The section of a transport for the node alone, if Asterisk has no other. */
+  /**
+   * Configuration text for a transport dedicated to the node. Only present if Asterisk has no
+   * usable UDP transport.
+   */
   readonly transportConf?: string
 }
 
@@ -38,7 +44,10 @@ interface AsteriskAddressPlan extends TransportPlan {
   readonly asterisk: Address
 }
 
-/** `boundAddress` is where the node listens now, if it runs with a bridge. */
+/**
+ * Chooses the SIP addresses of the node and of Asterisk. `boundAddress` is the address that the
+ * node currently listens on, if its bridge is running.
+ */
 export async function planAddresses(
   editor: ConfigEditor,
   nodeConf: NodeConf,
@@ -50,16 +59,16 @@ export async function planAddresses(
   return { sipListen, ...(await planner.chooseAsteriskAddress(transports)) }
 }
 
-/** Whether the setup has added this transport. */
+/** Whether this is the dedicated transport that the setup adds for the node. */
 export const isOwnTransport = ({ name }: Transport, settings: AsteriskSettings): boolean =>
   name.startsWith(`${settings.name}-udp-`)
 
 class AddressPlanner {
-  /** The UDP transports in pjsip.conf. */
+  /** The UDP transports defined in pjsip.conf, whether or not they are running. */
   readonly #configuredTransports: readonly (Transport & Pick<Section, 'location'>)[]
-  /** The UDP transports that run. */
+  /** The UDP transports that Asterisk is currently running. */
   readonly #runningTransports: readonly Transport[]
-  /** The addresses that are in use, or will be. */
+  /** Addresses that are already in use, or will be once the plan is applied. */
   readonly #reservedAddresses: Address[]
 
   constructor(
@@ -75,7 +84,10 @@ class AddressPlanner {
     this.#reservedAddresses = [...this.#configuredTransports, ...this.#runningTransports]
   }
 
-  /** The administrator's transports that run, or that the reload will start. */
+  /**
+   * Returns the administrator's UDP transports that are running or that the reload will start. A
+   * configured transport whose port is held by another program blocks the setup.
+   */
   async findUsableTransports(): Promise<Transport[]> {
     const { settings } = this.nodeConf
     const usable = this.#runningTransports.filter(
@@ -144,8 +156,8 @@ class AddressPlanner {
   }
 
   async #addTransport(): Promise<AsteriskAddressPlan> {
-    // Asterisk calls phones through the first UDP transport in its files. In FreePBX that would be
-    // this one, even after udp is enabled there.
+    // Do not add a transport on FreePBX. Asterisk calls phones through the first UDP transport in
+    // its files, and on FreePBX that would be the node's, even after the administrator enables UDP.
     if (this.editor.pbx.isFreepbx) {
       this.#addBlocker(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +
@@ -159,7 +171,8 @@ class AddressPlanner {
       isOwnTransport(transport, settings),
     )
     const { host, port } = existing ?? (await this.#findFreePort('127.0.0.1'))
-    // A transport holds its port until Asterisk exits, so another port needs another name.
+    // Put the port in the transport's name: a transport stays bound to its port until Asterisk
+    // exits, so a different port needs a different name.
     const transport = `${settings.name}-udp-${port}`
     const transportConf = `
 ; Asterisk has no other UDP transport. When it gets one, run "lampfield asterisk setup" again: calls must not leave by this one.
@@ -192,17 +205,27 @@ bind=${host}:${port}
 
 const isUdp = ({ protocol }: Transport): boolean => protocol === 'udp'
 
-/** Whether a socket at the first address gets what is sent to the host of the second. */
+/**
+ * Whether a socket bound to `socket` receives packets sent to `host`, directly or through a
+ * wildcard address.
+ */
 const coversHost = (socket: Address, { host }: Address): boolean =>
   [host, '::', ...(isIPv6(host) ? [] : ['0.0.0.0'])].includes(socket.host)
 
-/** The node listens on IPv4. A transport on loopback does not depend on a network interface. */
+/**
+ * Picks the best transport for talking to the node. It must be IPv4, like the node, and preferably
+ * covers loopback, which does not depend on any network interface.
+ */
 function findPreferredTransport(transports: readonly Transport[]): Transport | undefined {
   const ipv4Transports = transports.filter(({ host }) => !isIPv6(host))
   return ipv4Transports.find(({ host }) => /^(0\.0\.0\.0|127\.)/.test(host)) ?? ipv4Transports[0]
 }
 
-/** The transport that the administrator has named. The node learns another port from Asterisk. */
+/**
+ * Finds the transport for the Asterisk address that the administrator configured. A transport on
+ * the same host with a different port will also do, because the node learns the real port from
+ * Asterisk.
+ */
 function findConfiguredTransport(
   transports: readonly Transport[],
   { asterisk }: AsteriskSettings,

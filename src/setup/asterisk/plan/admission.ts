@@ -1,6 +1,7 @@
 /**
- * What Asterisk does with a request before it looks at its states: access lists, then the search
- * for its endpoint.
+ * Makes sure that Asterisk admits the node's SIP requests. Before Asterisk reads the states in a
+ * request, the request must pass the access control lists (ACLs) and be matched to the right
+ * endpoint.
  */
 import { isIPv4 } from 'node:net'
 import type { Address, AsteriskSettings } from '../../../asterisk/settings.ts'
@@ -14,13 +15,19 @@ import {
 import type { IdentifySection } from '../inspect/running-asterisk.ts'
 import type { ConfigEditor } from './config-editor.ts'
 
-/** Plans that the requests of the node pass, and are matched to its own endpoint. */
+/**
+ * Plans the edits that let the node's requests pass Asterisk's ACLs and be matched to the node's
+ * endpoint.
+ */
 export function planAdmission(editor: ConfigEditor, settings: AsteriskSettings): void {
   planAccessLists(editor, settings.sipListen)
   planIdentifies(editor, settings)
 }
 
-/** A request must pass each section of type acl, and each list of acl.conf that these name. */
+/**
+ * Adds a `permit` line to every ACL that denies the node. A request must pass each `type=acl`
+ * section of pjsip.conf, and each list in acl.conf that those sections refer to.
+ */
 function planAccessLists(editor: ConfigEditor, nodeAddress: Address): void {
   const { pbx, findings } = editor
   const permitLine = `permit=${nodeAddress.host}`
@@ -60,7 +67,10 @@ function deniedNetworks({ variables }: Section): string[] {
   })
 }
 
-/** Of several identify sections that match an address, any one can win. */
+/**
+ * Excludes the node's address from the `identify` sections of other endpoints. When several
+ * sections match an address, Asterisk may pick any of them.
+ */
 function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSettings): void {
   const { pbx, findings } = editor
   const host = `${sipListen.host}/32`
@@ -73,7 +83,8 @@ function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSetti
   const toEdit: Section[] = []
   for (const identify of conflictingIdentifies) {
     const section = sections.find((candidate) => candidate.name === identify.name)
-    // A trunk that names this very host needs it.
+    // Do not edit a section that matches exactly the node's IP address, because its trunk depends
+    // on that match.
     const needsHost = identify.matches.includes(host)
     if (section === undefined || needsHost || !pbx.isEditable(section.endLocation.file)) {
       findings.possibleCauses.push(describeConflict(identify, section, exclusion))
@@ -102,15 +113,18 @@ function describeConflict(
   )
 }
 
-/** A new line moves those below it. */
+/**
+ * Sorts sections from the bottom of the file to the top, so that inserting a line does not shift
+ * the sections that are still to be edited.
+ */
 const sortBottomUp = (sections: readonly Section[]): Section[] =>
   sections.toSorted((a, b) => b.endLocation.line - a.endLocation.line)
 
 const splitList = (list: string): string[] => list.split(',').map((item) => item.trim())
 
 /**
- * Whether a list of networks such as `10.0.0.0/8`, `10.0.0.0/255.0.0.0` and `!10.0.0.1:5060` has an
- * address. The last that matches decides.
+ * Whether an address matches a list of networks such as `10.0.0.0/8`, `10.0.0.0/255.0.0.0` and
+ * `!10.0.0.1:5060`. The last matching entry decides, and `!` negates it.
  */
 function matchesNetworkList(networks: readonly string[], address: Address): boolean {
   const lastMatch = networks.findLast((network) => isInNetwork(address, network))

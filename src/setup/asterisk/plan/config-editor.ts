@@ -1,4 +1,7 @@
-/** Edits the files of Asterisk in a draft. Nothing reaches the disk until the draft is applied. */
+/**
+ * Edits Asterisk's configuration files in an in-memory `Draft`. Nothing is written to disk until
+ * the draft is applied.
+ */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { changeErrorMessage } from '../../files/disk.ts'
@@ -14,22 +17,34 @@ import {
   revertMarkedLines,
 } from '../marks.ts'
 
-/** What planning has found and cannot change. Each message has a remedy. */
+/**
+ * Problems found during planning that the setup cannot fix itself. Each message includes a remedy.
+ */
 export interface PlanFindings {
-  /** What the administrator must change before the plan can be applied. */
+  /** Problems that the administrator must fix before the plan can be applied. */
   readonly blockers: string[]
-  /** What may keep states from flowing. It is printed only if they do not flow. */
+  /**
+   * Conditions that might stop Asterisk and the node from exchanging states. They are only printed
+   * if the exchange does fail.
+   */
   readonly possibleCauses: string[]
-  /** What will not work, although states flow. */
+  /**
+   * Limitations to tell the administrator about: things that will not work even though states are
+   * exchanged.
+   */
   readonly notes: string[]
 }
 
 export class ConfigEditor {
   readonly draft: Draft
-  /** Reads the files as they are in the draft. */
+  /** View of Asterisk's configuration that includes the edits made so far. */
   readonly pbx: Pbx
   readonly findings: PlanFindings = { blockers: [], possibleCauses: [], notes: [] }
-  /** The user other than root who can change the configuration, and so `#include` any file. */
+  /**
+   * The non-root user, if any, who owns Asterisk's configuration. This user can `#include` an
+   * arbitrary path, so included files outside the configuration directory need an ownership check
+   * before root edits them.
+   */
   readonly #configOwnerUid: number | undefined
 
   constructor(running: RunningAsterisk) {
@@ -43,7 +58,9 @@ export class ConfigEditor {
       .find(Boolean)
   }
 
-  /** Writes a generated file, and makes Asterisk read it exactly once. */
+  /**
+   * Writes the generated file for `parent`, and makes sure that `parent` includes it exactly once.
+   */
   writeGenerated(
     parent: ParentFile,
     content: string,
@@ -81,7 +98,7 @@ export class ConfigEditor {
     this.#editLines(file, reason, (lines) => lines.with(line - 1, commentOutLine(text)))
   }
 
-  /** Reverts all that the setup has ever written into the files of Asterisk. */
+  /** Reverts every change that any run of the setup has made to Asterisk's files. */
   revertAll(): void {
     const parents = Object.keys(generatedFiles) as ParentFile[]
     for (const parent of parents) this.removeGenerated(parent)
@@ -101,7 +118,8 @@ export class ConfigEditor {
 
   #addInclude(parent: ParentFile): void {
     const { pbx, draft } = this
-    // FreePBX writes the parent itself, and includes a file that it leaves to administrators.
+    // Prefer the `_custom.conf` file if the parent includes one, because FreePBX regenerates the
+    // parent and leaves only that file to administrators.
     const customFile = pbx.pathOf(parent.replace('.conf', '_custom.conf'))
     const file = pbx.readConf(parent).files.includes(customFile) ? customFile : pbx.pathOf(parent)
     const line = `#tryinclude ${generatedFiles[parent]}`
@@ -118,8 +136,9 @@ export class ConfigEditor {
   }
 
   /**
-   * Asterisk stops reading at an `#include` whose file is missing, as after the restore of a
-   * backup. Earlier releases wrote such a line.
+   * Changes the `#include` line that earlier Lampfield releases wrote to `#tryinclude`. Asterisk
+   * stops reading at an `#include` whose file is missing, which can happen after a backup is
+   * restored.
    */
   #makeIncludeOptional(parent: ParentFile): void {
     const requiredInclude = `#include ${generatedFiles[parent]}`
@@ -147,7 +166,10 @@ export class ConfigEditor {
     }
   }
 
-  /** Changes the lines of a file if it exists. If `change` returns none, the file is deleted. */
+  /**
+   * Replaces the lines of a file with the result of `transform`, or deletes the file if the result
+   * is undefined. Does nothing if the file does not exist.
+   */
   #editLines(
     file: string,
     reason: string,

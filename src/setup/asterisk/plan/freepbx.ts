@@ -1,6 +1,6 @@
 /**
- * What the setup adds on a server with FreePBX: the dialplan that makes keys work across servers,
- * and the settings of the node.
+ * Plans what the setup adds on a FreePBX server: a dialplan that makes BLF, voicemail and pickup
+ * keys work across servers, and the matching node settings.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
@@ -23,14 +23,15 @@ import {
 } from './pickup.ts'
 
 /**
- * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and
- * a queue 400 of its own, and can have a trunk or a conference with the same name as another one.
- * Of a queue, only the pauses of its agents matter elsewhere.
+ * The `devices_local` pattern for FreePBX, which matches the devices that must not be shared. Each
+ * server has its own day/night switch DAYNIGHT0, time condition TC1, parking slot 71, page group
+ * 700 and queue 400, and names of trunks and conferences can collide too. The only queue states
+ * that are shared are the agents' pause states.
  */
 export const freepbxDevicesLocal =
   '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
-/** Plans the dialplan, and returns the settings that the node needs with it. */
+/** Plans the generated dialplan for FreePBX, and returns the node settings that go with it. */
 export function planFreepbx(
   editor: ConfigEditor,
   freepbx: FreepbxInfo,
@@ -47,7 +48,10 @@ export function planFreepbx(
   return [['devices_local', freepbxDevicesLocal], ...users.map((user) => ['user', user] as const)]
 }
 
-/** Falls back to a list of members if the pattern in the draft would break a custom extension. */
+/**
+ * Regenerates the pickup dialplan with an explicit list of ring group members, if its default
+ * pattern would override a step of one of the administrator's extensions.
+ */
 function preserveCustomSteps(
   editor: ConfigEditor,
   freepbx: FreepbxInfo,
@@ -84,7 +88,10 @@ function formatDialplan(
   return generatedHeader + blocks.filter(Boolean).join('\n')
 }
 
-/** FreePBX has hints for the extensions of its own server only. */
+/**
+ * Returns dialplan contexts with hints for the extensions of other servers, because FreePBX only
+ * generates hints for local extensions.
+ */
 function formatHintContexts(name: string): string {
   const number = '${EXTEN}'
   const devices = [...standardDevicesOf(number), userDeviceOf(number), `Custom:DND${number}`].join(
@@ -105,11 +112,13 @@ exten => _X.,hint,${devices}&${pauseDeviceOf(number)}
 }
 
 /**
- * FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has
- * a name in the context device.
+ * Returns a dialplan context with hints for the voicemail keys of mailboxes on any server.
+ * FreePBX's own hint looks up the mailbox's context, which only the mailbox's home server knows, so
+ * this one uses the `@device` alias that every mailbox has.
  */
 function formatVoicemailContext(name: string, code: string): string {
-  // The hint would hide those of extensions that begin with the same digits.
+  // With an all-digit feature code, the pattern would shadow the hints of extensions that start
+  // with the same digits.
   if (/^\d+$/.test(code)) return ''
   return `; Keys for mailboxes of any server.
 [from-internal-custom]

@@ -1,4 +1,7 @@
-/** The modules that Asterisk needs to exchange states, now and after its next start. */
+/**
+ * Makes sure that the Asterisk modules needed to exchange states are loaded, both now and after
+ * Asterisk's next start.
+ */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
@@ -14,7 +17,7 @@ import {
 import type { Pbx } from '../inspect/pbx.ts'
 import type { ConfigEditor } from './config-editor.ts'
 
-/** Each comes after those that it needs. */
+/** The Asterisk modules that the link to the node always needs, in dependency order. */
 const requiredModules = [
   'res_sorcery_config.so',
   'res_sorcery_memory.so',
@@ -27,7 +30,10 @@ const requiredModules = [
   'res_pjsip_publish_asterisk.so',
 ]
 
-/** For the dialplan that reads and writes AstDB. */
+/**
+ * Extra modules for the `follow` setting, whose dialplan reads and writes Asterisk's database
+ * (AstDB).
+ */
 const followModules = [
   'res_pjsip_messaging.so',
   'func_cut.so',
@@ -36,7 +42,10 @@ const followModules = [
   'func_strings.so',
 ]
 
-/** Plans the lines of modules.conf. Returns the modules that must be loaded now. */
+/**
+ * Plans the edits to modules.conf, and returns the required modules that Asterisk has not loaded
+ * yet.
+ */
 export function planModules(editor: ConfigEditor, settings: AsteriskSettings): string[] {
   const { moduleDirectory, modules: loaded } = editor.pbx.running
   const modules = modulesFor(settings)
@@ -57,13 +66,17 @@ export function planModules(editor: ConfigEditor, settings: AsteriskSettings): s
 }
 
 function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
-  // Without this module, Asterisk asks for no password.
+  // Without the digest authenticator, Asterisk would accept requests without asking for the
+  // password.
   const authenticationModules =
     credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
   return [...requiredModules, ...authenticationModules, ...(follow.length > 0 ? followModules : [])]
 }
 
-/** A server without pjsip gets it for the node alone, so pjsip must take nothing from chan_sip. */
+/**
+ * Handles a server that gets PJSIP only for the node's sake. Loading PJSIP must not activate
+ * dormant sections of its configuration, or take WebSocket phones away from chan_sip.
+ */
 function planPjsipForNodeOnly(editor: ConfigEditor): void {
   const { pbx, findings } = editor
   const dormantSection = ['pjsip.conf', 'pjsip_wizard.conf']

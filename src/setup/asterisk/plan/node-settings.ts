@@ -1,16 +1,22 @@
-/** Plans the lines of the setup in lampfield.conf. What the administrator has set stays. */
+/**
+ * Plans the lines that the setup writes to lampfield.conf. Settings made by the administrator are
+ * never overwritten.
+ */
 import { parseConf } from '../../../daemon/configuration/conf-file.ts'
 import { toUtf8Content, type Draft } from '../../files/draft.ts'
 import { readConfLines, type NodeConf } from '../inspect/node-conf.ts'
 import { appendLine, isMarked, markLine, revertMarkedLines } from '../marks.ts'
 
-/** A line of the section [asterisk]. */
+/** One `key = value` line in the [asterisk] section of lampfield.conf. */
 export type NodeSetting = readonly [key: string, value: string]
 
 const isHeader = (line: string): boolean => /^\s*\[asterisk\]/i.test(line)
 const isGenerated = (line: string): boolean => isMarked(line) && !isHeader(line)
 
-/** Replaces the earlier settings of the setup. The file is in UTF-8 afterwards. */
+/**
+ * Replaces the settings that earlier runs of the setup wrote to lampfield.conf with `settings`. A
+ * changed file is saved as UTF-8, whatever its encoding was.
+ */
 export function planNodeSettings(
   draft: Draft,
   { file }: NodeConf,
@@ -45,7 +51,8 @@ export function planNodeSettings(
 export function planNodeSettingsRemoval(draft: Draft, { file, isSetUp }: NodeConf): void {
   if (!isSetUp) return
 
-  // The settings of the administrator still need the header of their section.
+  // Leave the [asterisk] header that the setup added if the administrator has put settings under
+  // it.
   const currentLines = readConfLines(draft, file)
   const needsHeader = findManualKeys(file, currentLines).size > 0
   const lines = revertMarkedLines(
@@ -56,7 +63,7 @@ export function planNodeSettingsRemoval(draft: Draft, { file, isSetUp }: NodeCon
   draft.write(file, lines && toUtf8Content(lines.join('\n')), 'revert the changes of the setup')
 }
 
-/** The keys that the administrator has set in [asterisk]. */
+/** Returns the keys that the administrator has set in the [asterisk] section. */
 function findManualKeys(file: string, lines: readonly string[]): Set<string> {
   const entries = parseConf(file, lines.filter((line) => !isGenerated(line)).join('\n'), [])
   return new Set(entries.filter(({ section }) => section === 'asterisk').map(({ key }) => key))

@@ -1,4 +1,7 @@
-/** Plans a SIP password, so that no other program can redirect calls through the node's dialplan. */
+/**
+ * Plans a SIP password for the node, so that no other local program can use the node's dialplan to
+ * set call forwarding and redirect calls.
+ */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -8,7 +11,7 @@ import type { NodeConf } from '../inspect/node-conf.ts'
 import type { NodeSetting } from './node-settings.ts'
 
 export interface PasswordPlan {
-  /** Those of the node afterwards. */
+  /** The SIP credentials that the node will have once the plan is applied. */
   readonly credentials: Credentials | undefined
   readonly nodeSettings: readonly NodeSetting[]
 }
@@ -27,7 +30,8 @@ export function planPassword(draft: Draft, nodeConf: NodeConf): PasswordPlan {
 
   const password = randomBytes(18).toString('hex')
   const reason = 'a password, so that only the node can set call forwarding'
-  // The node can read its cluster key, and other users cannot.
+  // Copy the owner and mode of the cluster key file, which the node can read and other users
+  // cannot.
   draft.write(file, `${password}\n`, reason, { secretPermissions: statSync(nodeConf.keyFile) })
   return { credentials: { username: name, password }, nodeSettings }
 }

@@ -1,22 +1,31 @@
 /**
- * Pickup of a call that rings on another server with FreePBX. Only a trunk with the context
- * from-internal leads to such a server.
+ * Generates the FreePBX dialplan for picking up a call that rings on another server. Only trunks
+ * with the context from-internal are assumed to lead to such a server.
  */
 import type { PickupFeature } from '../inspect/freepbx.ts'
 
 /**
- * A trunk has this time to answer. When it is over, the attempt ends on all servers that have
- * passed it on.
+ * Seconds that a trunk has to answer a pickup attempt. When they expire, the attempt is cancelled
+ * on every server that forwarded it.
  */
 const attemptTimeoutS = 5
 
-/** How the dialplan finds the members of ring groups. A list goes stale when a group changes. */
+/**
+ * How the pickup dialplan matches ring group members: with one pattern, or with an explicit list,
+ * which goes stale when a group changes.
+ */
 export type MemberMatch = 'pattern' | 'list'
 
-/** The context for members. Asterisk searches it before those of FreePBX. */
+/**
+ * Returns the name of the dialplan context that handles pickup for ring group members. Asterisk
+ * searches it before FreePBX's own contexts.
+ */
 export const membersContext = (name: string): string => `${name}-pickup-code`
 
-/** With a code of digits, the extension of a member can also be a number of another context. */
+/**
+ * Whether the dialplan can safely match ring group members. With an all-digit pickup code, the code
+ * plus a member's number could be a real number in another context.
+ */
 export const canMatchMembers = ({ code }: PickupFeature): boolean => !/^\d+$/.test(code)
 
 export function formatPickupDialplan(
@@ -35,8 +44,8 @@ export function formatPickupDialplan(
 }
 
 /**
- * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own
- * server is the same as before.
+ * Returns a dialplan step that starts the search on other servers. It replaces the `Hangup()` that
+ * follows an unsuccessful `Pickup()`, so local pickup behaves as before.
  */
 function formatEntryStep(name: string, { code, hangupPriority }: PickupFeature): string {
   return `; Picks up a call that rings on another server.
@@ -46,9 +55,10 @@ exten => _${code}X.,${hangupPriority},${formatGotoSearch(name, code)}
 }
 
 /**
- * Asterisk looks up each step anew, through all included contexts. So this pattern also takes the
- * step from the extension of a ring group, which is still checking the caller at that point. That
- * step runs as a subroutine, because `Pickup(600)` needs the call to keep its context.
+ * Returns the dialplan that handles ring group members with a single pattern. Asterisk looks up
+ * every step afresh through all included contexts, so the pattern also intercepts this step of a
+ * ring group's own extension, which is still checking the caller at that point. The original step
+ * is then run as a subroutine, because `Pickup(600)` needs the call to stay in its context.
  */
 function formatMemberPattern(name: string, { code, hangupPriority }: PickupFeature): string {
   const pattern = `_${code}X.`
@@ -66,7 +76,10 @@ exten => ${pattern},${hangupPriority},StackPop()
 `
 }
 
-/** Exact lines take no step from any other extension. */
+/**
+ * Returns the dialplan that handles ring group members with one literal extension each. Unlike a
+ * pattern, these cannot override a step of any other extension.
+ */
 function formatMemberList(
   name: string,
   { code, hangupPriority, memberExtensions }: PickupFeature,
@@ -91,13 +104,15 @@ const formatGotoSearch = (name: string, code: string): string =>
   `Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
 
 /**
- * Dials the code over one internal trunk after the other, and never through an outbound route,
- * which could end at a carrier.
+ * Returns the dialplan that looks for the ringing call on other servers. It dials the pickup code
+ * over each internal trunk in turn, and never through an outbound route, which could lead to a
+ * carrier.
  *
- * The call goes on after the pickup, and can be transferred, so no variable may stay on its
- * channels. The extension holds the position instead: `101*3` is the attempt for 101 over trunk 3.
- * It also keeps `Pickup(101)` of a second person from taking the trunk's channel. `Dial()` would make
- * that extension the caller ID of the channel, so its option `o` sets the number.
+ * The call continues after the pickup and may be transferred, so no variable may be left on its
+ * channels. The loop position is stored in the extension instead: `101*3` is the attempt to pick up
+ * 101 over trunk 3. This also stops a second person's `Pickup(101)` from grabbing the trunk's
+ * channel. `Dial()` would use that extension as the channel's caller ID, so its `o` option sets the
+ * plain number.
  */
 function formatSearchContexts(name: string, code: string): string {
   const number = '${CUT(EXTEN,*,1)}'

@@ -1,4 +1,7 @@
-/** Plans the endpoint of the node, and the publications in both directions. */
+/**
+ * Plans the PJSIP configuration for the node: its endpoint, and the state publications in both
+ * directions.
+ */
 import { formatPjsipConf, formatWizardConf } from '../../../asterisk/link/pjsip-conf.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import { checkSorcery } from '../check/prerequisites.ts'
@@ -31,8 +34,9 @@ export function planPjsip(
 }
 
 /**
- * Returns the file that defines the endpoint. If endpoints come from a database, that is the
- * wizard's, because a new line in sorcery.conf would need a restart of Asterisk.
+ * Decides which file defines the node's endpoint, and returns its name. If Asterisk loads endpoints
+ * only from a database, the endpoint is defined through pjsip_wizard.conf, because adding a file
+ * source to sorcery.conf would require a restart of Asterisk.
  */
 function planEndpoint(
   editor: ConfigEditor,

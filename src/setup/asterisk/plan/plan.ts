@@ -1,4 +1,7 @@
-/** What the setup would change on this server, and what it cannot. Planning changes only a draft. */
+/**
+ * Builds the plan for `lampfield asterisk setup` or its `--undo`: the changes to make, and the
+ * problems that the setup cannot fix. Planning only edits an in-memory draft, never the disk.
+ */
 import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
 import { dialplanFeaturesOf } from '../../../asterisk/astdb/keys.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
@@ -24,21 +27,28 @@ export interface SetupPlan {
   readonly pbx: Pbx
   readonly draft: Draft
   readonly findings: PlanFindings
-  /** The settings of the node afterwards. */
+  /** The node's Asterisk settings once the plan is applied. */
   readonly settings: AsteriskSettings
-  /** The modules that Asterisk must load. */
+  /** The required modules that Asterisk has not loaded yet. */
   readonly modules: readonly string[]
-  /** Asterisk polls its mailboxes, and no setting says whether the servers share their storage. */
+  /**
+   * True if Asterisk polls its mailboxes and no setting says whether the servers share their
+   * voicemail storage. The setup then asks the administrator.
+   */
   readonly isStorageUnknown: boolean
 }
 
 export interface PlanOptions {
-  /** The address at which the node listens for Asterisk now. */
+  /** The SIP address on which the node currently listens for Asterisk, if there is one. */
   readonly boundAddress: string | undefined
-  /** The administrator's answer to `isStorageUnknown`. */
+  /**
+   * Whether voicemail storage is shared, as answered by the administrator when the first plan had
+   * `isStorageUnknown`.
+   */
   readonly mailboxStorage?: AsteriskSettings['mailboxStorage']
 }
 
+/** Plans all changes that connect the local Asterisk to its node. */
 export async function planSetup(
   running: RunningAsterisk,
   nodeConf: NodeConf,
@@ -79,6 +89,7 @@ export async function planSetup(
   return { pbx, draft, findings, settings, modules, isStorageUnknown }
 }
 
+/** Plans `--undo`, which reverts everything that the setup has written on this server. */
 export function planUndo(running: RunningAsterisk, nodeConf: NodeConf): SetupPlan {
   const editor = new ConfigEditor(running)
   const { pbx, draft, findings } = editor
@@ -91,7 +102,10 @@ export function planUndo(running: RunningAsterisk, nodeConf: NodeConf): SetupPla
   return { pbx, draft, findings, settings: nodeConf.settings, modules: [], isStorageUnknown: false }
 }
 
-/** A plain Asterisk needs a dialplan only for the setting `follow`. */
+/**
+ * Plans the generated dialplan. Without FreePBX, one is only needed for the `follow` setting, which
+ * replicates do-not-disturb and call forwarding.
+ */
 async function planDialplan(
   editor: ConfigEditor,
   settings: AsteriskSettings,

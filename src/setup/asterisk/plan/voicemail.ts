@@ -1,4 +1,7 @@
-/** Plans `mailbox_storage`. The node cannot guess it while Asterisk polls its mailboxes. */
+/**
+ * Plans the `mailbox_storage` setting, which says whether the servers share their voicemail
+ * storage. The node cannot work this out by itself when Asterisk polls its mailboxes.
+ */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { ConfigEditor } from './config-editor.ts'

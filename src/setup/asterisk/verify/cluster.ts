@@ -1,14 +1,20 @@
-/** With which servers the restarted node shares its states, or why with none. */
+/**
+ * After the setup, finds out which servers the restarted node shares states with, or why there are
+ * none.
+ */
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { Check, Member } from '../../../api/schemas.ts'
 import type { Condition } from '../../../model/condition.ts'
 import { pollUntil } from '../../wait.ts'
 
-/** A node finds the others within this time, or knows why it cannot reach them. */
+/**
+ * How long to wait for the node to discover the other servers, or to raise an alarm that says why
+ * it cannot reach them.
+ */
 const discoveryTimeoutMs = 15_000
 
 export interface ClusterReport {
-  /** The other live servers. */
+  /** The live members of the cluster, excluding this node. */
   readonly otherMembers: readonly Member[]
   readonly check: Check
   readonly conditions: readonly Condition[]
@@ -16,7 +22,10 @@ export interface ClusterReport {
   readonly hasKey: boolean
 }
 
-/** Waits until the node has found the other servers. */
+/**
+ * Polls until the node agrees with the other servers, raises an alarm or times out, and returns the
+ * last report.
+ */
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
   await pollUntil(async () => {
@@ -31,7 +40,7 @@ export async function readClusterReport(client: ApiClient): Promise<ClusterRepor
   const otherMembers = (await client.members()).filter(({ status }) => status === 'alive')
   const check = await client.check()
 
-  // An alarm can begin during the check, so the members are read again.
+  // Fetch the members again, because an alarm may have been raised during the check.
   const alarms = (await client.members()).flatMap(({ alarmDetails = [] }) => alarmDetails)
   const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
   const { keyed, conditions = [] } = await client.node()

@@ -1,4 +1,7 @@
-/** Whether Asterisk has, after the reload, all that it had before and all that the plan adds. */
+/**
+ * Verifies after the reload that Asterisk still has all its endpoints and transports, and has
+ * loaded what the plan adds.
+ */
 import { sectionsOfType } from '../inspect/asterisk-conf.ts'
 import type { LogTail } from '../inspect/logs.ts'
 import {
@@ -10,10 +13,12 @@ import {
 import { isOwnTransport } from '../plan/addresses.ts'
 import type { SetupPlan } from '../plan/plan.ts'
 
-/** A message names at most this many objects. */
+/** Maximum number of missing objects named in one message. */
 const maxNamesShown = 5
 
-/** Returns the problems. */
+/**
+ * Returns a message if Asterisk lacks an expected module, endpoint or transport after the reload.
+ */
 export async function verifyLoaded(plan: SetupPlan): Promise<string[]> {
   const { pbx, settings, modules } = plan
   const before = pbx.running
@@ -51,7 +56,10 @@ async function findMissingEndpoints(
   return missing
 }
 
-/** A reload retains an endpoint whose section has an error, and only the log says so. */
+/**
+ * Searches Asterisk's log for endpoints whose section failed to load. A reload retains the old
+ * version of such an endpoint, so only the log reveals that it would be gone after a restart.
+ */
 export function verifyEndpointSections({ pbx }: SetupPlan, logTail: LogTail): string[] {
   const logLineOf = (name: string): string =>
     `object of type 'endpoint' with id '${name}${isTruncated(name) ? '' : "' from"}`

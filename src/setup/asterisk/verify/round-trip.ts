@@ -1,4 +1,4 @@
-/** Whether a state goes from the restarted node to Asterisk and back. */
+/** Verifies that a state can travel from the restarted node to Asterisk and back. */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import { stripRemedies } from '../../../asterisk/problems.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
@@ -8,7 +8,10 @@ import { pollUntil } from '../../wait.ts'
 
 export interface RoundTripTimeouts {
   readonly timeoutMs: number
-  /** After this time, a refusal by Asterisk is final. */
+  /**
+   * After this time, stop waiting if Asterisk is refusing the node's requests, instead of waiting
+   * for the full `timeoutMs`.
+   */
   readonly refusalTimeoutMs: number
 }
 
@@ -17,7 +20,10 @@ interface Observation {
   readonly isRefused?: boolean
 }
 
-/** Waits for the round trip. Returns the problems if there is none. */
+/**
+ * Waits until the node reports a successful round trip through Asterisk. Returns an empty list on
+ * success, and otherwise the problems last seen.
+ */
 export async function verifyRoundTrip(
   client: ApiClient,
   settings: AsteriskSettings,
