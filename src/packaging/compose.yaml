@@ -1,15 +1,16 @@
-# Three nodes behind one DNS name. ../manual/containers.md says how to build the image and make the key.
+# Three nodes that find each other through one DNS name.
+# See ../manual/containers.md for how to build the image and generate the cluster key.
 services:
   lampfield:
     image: lampfield
     deploy:
       replicas: 3
-    # The name of a service has the addresses of all its containers.
+    # The service name resolves to the addresses of all its containers.
     command: [start, --no-mdns, --peer, lampfield]
     environment:
       LAMPFIELD_KEY_FILE: /run/secrets/cluster.key
     secrets: [cluster.key]
-    # The group of the file with the key.
+    # The group that owns the key file, so that the node can read it.
     group_add: ['4001']
     read_only: true
     restart: unless-stopped

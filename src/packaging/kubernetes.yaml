@@ -1,10 +1,11 @@
-# Three Asterisk pods, each with a node as its sidecar. ../manual/containers.md says how to make the secret and the config map.
+# Three Asterisk pods, each with a Lampfield node as its sidecar.
+# See ../manual/containers.md for how to create the secret and the config map.
 apiVersion: v1
 kind: Service
 metadata:
   name: lampfield
 spec:
-  # A headless service: its name has the address of every pod, also of one that is still starting.
+  # A headless service: its name resolves to every pod, including pods that are still starting.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: pbx }
@@ -16,7 +17,8 @@ metadata:
   name: pbx
 spec:
   replicas: 3
-  # An old pod ends only when a new one has the night mode and the messages.
+  # Stop an old pod only after a new one has synced the state that must survive,
+  # such as night mode and voicemail counts.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   selector:
@@ -28,12 +30,13 @@ spec:
       securityContext:
         fsGroup: 4001
       containers:
-        # Your image. Its pjsip.conf has a UDP transport on port 5060, and the line: #include lampfield/pjsip.conf
+        # Use your own Asterisk image. Its pjsip.conf needs a UDP transport on port 5060,
+        # and the line: #include lampfield/pjsip.conf
         - name: asterisk
           image: asterisk
           volumeMounts:
             - { name: pjsip, mountPath: /etc/asterisk/lampfield, readOnly: true }
-      # A sidecar starts before Asterisk, and stops after it.
+      # As a sidecar, the node starts before Asterisk and stops after it.
       initContainers:
         - name: lampfield
           image: lampfield
@@ -61,7 +64,7 @@ spec:
             failureThreshold: 120
       volumes:
         - name: secret
-          # 0440
+          # 288 is file mode 0440 in decimal.
           secret: { secretName: lampfield, defaultMode: 288 }
         - name: pjsip
           configMap: { name: lampfield-pjsip }

@@ -1,6 +1,7 @@
 /**
- * Writes the licence notices of all libraries that are bundled into the program and its page. The
- * npm package and the Debian package both include this file. Its path is the only argument.
+ * Build script that writes the licence notices of all libraries bundled into the CLI and the web
+ * UI. Its only argument is the path of the output file, which both the npm package and the Debian
+ * package ship.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -20,20 +21,29 @@ const readRepositoryFile = (path: string): string =>
 const formatSection = (heading: string, text: string): string =>
   `${'='.repeat(80)}\n${heading}\n\n${text}\n`
 
-/** The compiled part of classic-level contains these libraries, which the bundler does not see. */
+/**
+ * Licence files of the libraries that are compiled into classic-level's native addon, where the
+ * bundler cannot detect them.
+ */
 const nativeLicencePaths = {
   LevelDB: 'node_modules/classic-level/deps/leveldb/leveldb-1.20/LICENSE',
   Snappy: 'node_modules/classic-level/deps/snappy/snappy/COPYING',
 }
 
-/** The terms for libraries that only name their licence. Of several, the first one is chosen. */
+/**
+ * Standard licence texts, for libraries that name their licence without including its text. If a
+ * library offers a choice of licences, the first match in this table is used.
+ */
 const standardTerms = {
-  // The paragraphs after the title and the copyright.
+  // Reuse this project's MIT licence, without its title and copyright line.
   MIT: readRepositoryFile('LICENSE').split('\n\n').slice(2).join('\n\n'),
   'Apache-2.0': readRepositoryFile('node_modules/typescript/LICENSE.txt'),
 }
 
-/** A shorter licence file only refers to its terms. The ISC licence has some 730 characters. */
+/**
+ * A licence file shorter than this is assumed to only refer to a licence instead of containing it.
+ * For comparison, the very short ISC licence has about 730 characters.
+ */
 const minLicenceTextLength = 650
 
 async function findBundledPackageDirectories(): Promise<string[]> {
