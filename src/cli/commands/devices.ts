@@ -68,7 +68,7 @@ export const deviceCommands: readonly Command[] = [
             SERVER: ({ name }) => name,
             ENTITY: ({ entity }) => entity,
             STATE: ({ state }) => state,
-            SINCE: ({ since: sinceColumn }) => formatTime(sinceColumn),
+            SINCE: ({ since }) => formatTime(since),
           }),
     isSuccess: (locations) => locations.length > 0,
   }),

@@ -20,7 +20,7 @@ export const healthCommands: readonly Command[] = [
     },
     examples: ['check --others 2'],
     request: runCheck,
-    show: checkText,
+    show: formatCheck,
     isSuccess: ({ agreed }) => agreed,
   }),
   query({
@@ -146,9 +146,9 @@ async function runCheck(
  * directly, but is included because its states reach this node.
  */
 async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
-  const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees')
+  const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
   const unreachable = members.filter(({ verdict }) => verdict === 'unreachable')
-  if (unreachable.length === 0) return agreeingCount.length
+  if (unreachable.length === 0) return agreeing.length
 
   const relayed = (await client.members()).filter(
     ({ entity, name, status, connected }) =>
@@ -156,10 +156,10 @@ async function countAgreeing({ members }: Check, client: ApiClient): Promise<num
       !connected &&
       unreachable.some((checked) => checked.entity === entity && checked.name === name),
   )
-  return agreeingCount.length + relayed.length
+  return agreeing.length + relayed.length
 }
 
-function checkText(result: CheckResult, output: Output): string {
+function formatCheck(result: CheckResult, output: Output): string {
   const { agreed, members, alarms, notes, conditions } = result
   return [
     ...members.flatMap(({ name, entity, verdict, findings }) => [

@@ -70,13 +70,13 @@ export async function readImportFile(
   }
   warnOfEncoding(name, file, terminal)
 
-  const selection = new RowCollector(name, family)
+  const collector = new RowCollector(name, family)
   let skipped = { number: 0, name: 0 }
   let unrecognisedLineCount = Number.POSITIVE_INFINITY
   if (columns === undefined) {
-    unrecognisedLineCount = readRows(file.text, (row) => selection.addRow(row))
-  } else skipped = readPhoneBook(file.text, columns, (row) => selection.addContact(row))
-  const { values, problems } = selection.finish()
+    unrecognisedLineCount = readRows(file.text, (row) => collector.addRow(row))
+  } else skipped = readPhoneBook(file.text, columns, (row) => collector.addContact(row))
+  const { values, problems } = collector.finish()
 
   const lacksFamily = family !== undefined && values.length === 0
   const errors = problems.filter(

@@ -106,7 +106,7 @@ export function changeErrorMessage(change: FileChange): string | undefined {
       const isMounted = withOpenFile(
         name,
         O_NOFOLLOW,
-        (file) => mountIdOf(file) !== mountIdOf(directory),
+        (descriptor) => mountIdOf(descriptor) !== mountIdOf(directory),
       )
       if (isMounted) throw new Error('it is mounted as a single file')
       if (process.getuid?.() === 0) accessSync(name, W_OK)
@@ -227,7 +227,7 @@ function resolveSymlinks({
   return {
     path,
     requiredOwners: [...linkOwners, pathChosenByUid ?? 0].filter(
-      (user) => user !== 0 && user !== process.getuid?.(),
+      (uid) => uid !== 0 && uid !== process.getuid?.(),
     ),
   }
 }

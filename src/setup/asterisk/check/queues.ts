@@ -21,8 +21,9 @@ export async function checkQueueMembers(client: ApiClient, context: string): Pro
   for (const { queue, member, stateInterface } of parseMembers(
     await runAsteriskCommand('queue show'),
   )) {
-    const isOwnHint = stateInterface.startsWith('hint:') && stateInterface.endsWith(`@${context}`)
-    if (isOwnHint || (await isRemotePhone(client, stateInterface))) {
+    const isGeneratedHint =
+      stateInterface.startsWith('hint:') && stateInterface.endsWith(`@${context}`)
+    if (isGeneratedHint || (await isRemotePhone(client, stateInterface))) {
       notes.push(
         `In the queue ${queue}, the member ${member} will be invalid, and not be rung: ` +
           'give it another state interface, or none.',

@@ -116,8 +116,8 @@ class AddressPlanner {
 
   async chooseNodeAddress(): Promise<Address> {
     const source = this.nodeConf.manualSourceOf('sip_listen')
-    const isSet = source !== undefined || this.nodeConf.isGenerated('sip_listen')
-    let address = isSet ? this.nodeConf.settings.sipListen : defaultListenAddress
+    const isConfigured = source !== undefined || this.nodeConf.isGenerated('sip_listen')
+    let address = isConfigured ? this.nodeConf.settings.sipListen : defaultListenAddress
 
     if (!(await this.#isFree(address))) {
       const fallbackAddress = await this.#findFreePort(defaultListenAddress.host)

@@ -10,8 +10,8 @@ import { appendLine, isMarked, markLine, revertMarkedLines } from '../marks.ts'
 /** One `key = value` line in the [asterisk] section of lampfield.conf. */
 export type NodeSetting = readonly [key: string, value: string]
 
-const isHeader = (line: string): boolean => /^\s*\[asterisk\]/i.test(line)
-const isGenerated = (line: string): boolean => isMarked(line) && !isHeader(line)
+const isAsteriskHeader = (line: string): boolean => /^\s*\[asterisk\]/i.test(line)
+const isGenerated = (line: string): boolean => isMarked(line) && !isAsteriskHeader(line)
 
 /**
  * Replaces the settings that earlier runs of the setup wrote to lampfield.conf with `settings`. A
@@ -33,10 +33,12 @@ export function planNodeSettings(
   }
 
   const manualLines = currentLines.filter((line) => !isGenerated(line))
-  const lines = manualLines.some(isHeader)
+  const lines = manualLines.some(isAsteriskHeader)
     ? manualLines
     : appendLine(manualLines, markLine('[asterisk]'))
-  const content = lines.toSpliced(lines.findIndex(isHeader) + 1, 0, ...generatedLines).join('\n')
+  const content = lines
+    .toSpliced(lines.findIndex(isAsteriskHeader) + 1, 0, ...generatedLines)
+    .join('\n')
 
   const addedLines = wantedLines
     .filter((line) => !currentLines.includes(markLine(line)))
