@@ -52,8 +52,8 @@ export class RejectedValues {
    * Records that a server has an entry under an invalid key, or clears the record if `entry` is
    * undefined. Only keys for which a channel callback threw are recorded.
    */
-  rejectEntry(key: string, entity: EntityId, entry: Entry | undefined, error: KeyProblem): void {
-    if (error.wasThrown) this.#recordValidation(key, entity, entry && error.reason)
+  rejectEntry(key: string, entity: EntityId, entry: Entry | undefined, problem: KeyProblem): void {
+    if (problem.wasThrown) this.#recordValidation(key, entity, entry && problem.reason)
   }
 
   /**
