@@ -16,10 +16,20 @@ import { cli } from '../support/cli.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { revisions } from '../support/releases.ts'
 import { until } from '../support/wait.ts'
+import { apiRewordings } from './rewordings/api.ts'
+import { commandsRewordings } from './rewordings/commands.ts'
 
 const directory = makeTempDirectory()
 
 const fixes: Record<string, string> = {}
+
+/** Replaces the phrases that were reworded, so that the rest of an answer is compared exactly. */
+function reword(answer: string): string {
+  return [...apiRewordings, ...commandsRewordings].reduce(
+    (result, [before, today]) => result.replaceAll(before, today),
+    answer,
+  )
+}
 
 /**
  * The command lines to compare, which run in this order against one node. An underscore stands for
@@ -204,7 +214,7 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
 }
 
 describe('the daemon and its commands', () => {
-  test('produce the same output as release 0.8, apart from the listed fixes', async (t) => {
+  test('produce the same output as release 0.8, apart from the listed fixes and rewordings', async (t) => {
     const earlier = await import(await bundleRevision(revisions['0.8'], 'cli/program'))
     const [before, today] = await Promise.all([
       record(t, await bundleRevision(revisions['0.8']), earlier.run),
@@ -212,8 +222,8 @@ describe('the daemon and its commands', () => {
     ])
 
     for (const [question, answer] of before) {
-      if (question in fixes) expect.soft(today.get(question), question).not.toBe(answer)
-      else expect.soft(today.get(question), question).toBe(answer)
+      if (question in fixes) expect.soft(today.get(question), question).not.toBe(reword(answer))
+      else expect.soft(today.get(question), question).toBe(reword(answer))
     }
   })
 })
