@@ -1,4 +1,7 @@
-/** Decides what an HTTP request over TCP may do. */
+/**
+ * Authenticates and authorises HTTP requests that arrive over TCP. Requests on the control socket
+ * skip these checks, because the socket's file permissions protect it.
+ */
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { createProblem } from './app.ts'
@@ -6,11 +9,15 @@ import type { Problem } from './schemas.ts'
 import { stripQuotes } from '../user-io/text-file.ts'
 import { loopbackPattern, type AccessLevel, type Tokens } from './token.ts'
 
-/** Returns the access of a request that is allowed, or the answer that refuses it. */
+/**
+ * Returns the access level of an allowed request, or the error response with which to reject the
+ * request.
+ */
 export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel | Problem {
   const { headers, method, url = '' } = request
 
-  // A page whose name was made to point to this machine (DNS rebinding) has that name in `Host`.
+  // Guard against DNS rebinding. A malicious site can make its own domain resolve to this machine,
+  // but the browser still sends that domain in the `Host` header.
   const hostName = (headers.host ?? '').replace(/:\d+$/, '')
   if (tokens.size === 0 && !loopbackPattern.test(hostName)) {
     return createProblem(
@@ -26,7 +33,7 @@ export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel
   }
   if (tokens.size === 0) return 'write'
 
-  // Process supervisors and load balancers have no token.
+  // Health checks need no token, because process supervisors and load balancers don't have one.
   const isHealthCheck = /^\/(healthz|readyz)(\?|$)/.test(url)
   const access = isHealthCheck ? 'read' : authenticate(headers, tokens)
   if (access === undefined) {
@@ -41,9 +48,12 @@ export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel
 }
 
 /**
- * A page of another origin can set neither `X-Requested-With` nor `X-Forwarded-Host`, because the
- * preflight request of its browser is refused here. Our page sends the former, which also works
- * behind a proxy that removes the port from `Host`, as Debian's nginx does.
+ * Returns whether a browser sent the request on behalf of another site (CSRF protection).
+ *
+ * `X-Requested-With` and `X-Forwarded-Host` can be trusted here: a foreign site needs a CORS
+ * preflight to set either header, and we reject that preflight. The web UI sends
+ * `X-Requested-With`, so it also works behind a proxy that strips the port from `Host`, as Debian's
+ * nginx does.
  */
 function isCrossOrigin(headers: IncomingHttpHeaders): boolean {
   const { host = '', origin, 'x-forwarded-host': forwardedHost } = headers
@@ -58,7 +68,8 @@ function authenticate(
   tokens: Tokens,
 ): AccessLevel | undefined {
   const [scheme = '', credentials = ''] = authorization.split(' ')
-  // Browsers ask their users for a name and a password. The password is the token.
+  // Browsers log in with Basic authentication. The password is the token, and the user name is
+  // ignored.
   const presentedToken = /^basic$/i.test(scheme)
     ? Buffer.from(credentials, 'base64')
         .toString()
@@ -72,8 +83,9 @@ function authenticate(
 }
 
 /**
- * Digests have equal lengths, so the comparison tells nothing about the token. Scripts can send the
- * quotation marks of the token file.
+ * Hashes a token for a constant-time comparison. All digests have the same length, so the
+ * comparison does not even leak the token's length. Surrounding quotes are stripped, because a
+ * script may send a quoted token file verbatim.
  */
 const hashToken = (text: string): Uint8Array =>
   createHash('sha256').update(stripQuotes(text)).digest()

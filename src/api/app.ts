@@ -1,4 +1,7 @@
-/** The HTTP application: puts routes, OpenAPI, errors and the page together. */
+/**
+ * Assembles the Fastify application: the API routes, their OpenAPI description, error handling and
+ * the static files of the web UI.
+ */
 import { readFile } from 'node:fs/promises'
 import { STATUS_CODES, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
@@ -25,8 +28,8 @@ import { addWhereRoutes } from './routes/where.ts'
 import type { Problem } from './schemas.ts'
 
 /**
- * Every request but an import is small: a name has at most 512 bytes, and each of them can be
- * written as `%xx`.
+ * Size limit for the headers and for the body of a request. Only bulk imports need more: a name has
+ * at most 512 bytes, or three times as many when it is fully percent-encoded.
  */
 export const maxRequestBytes = 16 * 1024
 const maxEncodedNameLength = 3 * 512
@@ -43,7 +46,8 @@ const webUiFiles = {
   '/page/icon.svg': ['icon.svg', 'image/svg+xml'],
 } as const
 /**
- * The page uses only the node's own files, and names of devices cannot become markup or scripts.
+ * Restricts the web UI to files from this daemon, and prevents untrusted text such as a device name
+ * from being interpreted as markup or script.
  */
 const contentSecurityPolicy =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
@@ -52,8 +56,9 @@ const contentSecurityPolicy =
 export const problemContentType = 'application/problem+json'
 
 /**
- * Asterisk's function CURL returns the body whatever the status is. So these routes answer an error
- * with an empty one, unless JSON is asked for.
+ * Returns whether the request is for one of the plain-text routes that an Asterisk dialplan calls,
+ * and does not ask for JSON. Errors on such requests get an empty body, because the dialplan
+ * function CURL ignores the status and would use the error message as the value.
  */
 export const isDialplanRequest = ({
   url = '',
@@ -61,7 +66,7 @@ export const isDialplanRequest = ({
 }: Pick<IncomingMessage, 'url' | 'headers'>): boolean =>
   /^\/(where|db)([/?]|$)/.test(url) && headers.accept?.includes('json') !== true
 
-/** The status of each error of the library, and of those that only HTTP has. */
+/** Maps each error code to its HTTP status. Includes four codes that only the HTTP API uses. */
 const httpStatusByErrorCode: Readonly<
   Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-found' | 'internal', number>
 > = {
@@ -83,6 +88,7 @@ const httpStatusByErrorCode: Readonly<
   'not-kept': 507,
 }
 
+/** Builds the body of an error response in the "problem details" format of RFC 9457. */
 export function createProblem(
   code: keyof typeof httpStatusByErrorCode,
   detail: string,
@@ -92,17 +98,20 @@ export function createProblem(
 }
 
 /**
- * All routes with what they have in common: parameters, headers, errors, and their description. It
- * listens nowhere by itself.
+ * Creates the Fastify application with all routes, and with the body parsing, response headers,
+ * error handling and OpenAPI description that they share. The application opens no port:
+ * `ApiServer` passes requests to it.
  */
 export async function createApp(deps: RouteDependencies, log: Log): Promise<App> {
   const { version } = deps.daemon
   const app: App = fastify({
     bodyLimit: maxRequestBytes,
     routerOptions: { maxParamLength: maxEncodedNameLength },
-    // With a serializer from the start, Fastify does not load its own.
+    // Serialise responses with `JSON.stringify`. Providing a serialiser up front stops Fastify from
+    // loading its own.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
-    // For a path with a wrong %.
+    // Send routing errors, such as a malformed percent-escape in the path, through our error
+    // handler as well.
     frameworkErrors: (error, request, reply) => app.errorHandler(error, request, reply),
   }).withTypeProvider<TypeBoxTypeProvider>()
   const description =
@@ -112,7 +121,8 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
       openapi: '3.1.0',
       info: { title: 'Lampfield', version, description },
       components: { securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
-      // Loopback addresses need no token.
+      // The empty entry marks the token as optional, because a daemon that listens on loopback can
+      // run without one.
       security: [{}, { token: [] }],
     },
     transform: ({ schema, url, route }) => ({
@@ -159,7 +169,8 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
   addHealthRoutes(app, deps)
   addMetricsRoute(app, deps)
   app.get(`${apiRoot}/openapi.json`, { schema: { hide: true } }, async (_request, reply) => {
-    // Everything that can be in a body can be in the query instead.
+    // Mark request bodies as optional, because their parameters can also be sent in the query
+    // string.
     const json = JSON.stringify(app.swagger(), (key, value: unknown) =>
       key === 'requestBody' ? { ...(value as object), required: false } : value,
     )
@@ -179,8 +190,9 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
 }
 
 /**
- * OpenAPI needs a name for the end of a path, and requires no parameter that has a default or can
- * be in the body.
+ * Adapts a route's schema for the OpenAPI document. The `*` wildcard becomes a parameter called
+ * `name`, because OpenAPI has no unnamed path parameters. A query parameter is not marked as
+ * required if it has a default or can be sent in the body instead.
  */
 function toOpenApiSchema(schema: FastifySchema, method: string): FastifySchema {
   const { params, querystring } = schema as {

@@ -1,4 +1,7 @@
-/** An HTTP server on one address, which knows the requests that are in progress. */
+/**
+ * An HTTP server for one address. It enforces connection limits and timeouts, and tracks requests
+ * in progress so that they can be awaited or aborted.
+ */
 import { once } from 'node:events'
 import {
   createServer,
@@ -12,19 +15,28 @@ import { settledOrAborted } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { maxRequestBytes } from './app.ts'
 
-/** A whole request has no time limit, because an import over a WAN link can take minutes. */
+/**
+ * Timeouts for the Node.js HTTP server. A request as a whole has no time limit, because uploading
+ * an import over a WAN link can take minutes.
+ */
 const serverTimeouts = {
   headersTimeout: 5000,
   requestTimeout: 0,
   connectionsCheckingInterval: 1000,
 }
-/** An upload must advance by this many bytes in each period, so a trickle holds no connection. */
+/**
+ * Minimum upload speed. A request body must advance by `bytes` in every period, so that a client
+ * cannot hold a connection open by trickling data.
+ */
 export const minUploadRate = { bytes: 5000, periodMs: 10_000 }
-/** Event streams, and a few more connections for each page, scraper and script. */
+/**
+ * Limit on concurrent connections. It leaves room for all event streams, plus a few connections for
+ * each web UI, metrics scraper and script.
+ */
 const maxConnections = 256
 /**
- * A connection that carries nothing for this time is closed. Event streams are never silent for so
- * long.
+ * Connections are closed after this long without traffic. Event streams stay open, because they
+ * send keep-alive lines more often.
  */
 const idleTimeoutMs = 60_000
 
@@ -32,14 +44,15 @@ type RequestFilter = (request: IncomingMessage) => boolean
 
 export class HttpListener {
   readonly #server: Server = createServer({ ...serverTimeouts, maxHeaderSize: maxRequestBytes })
-  /** The responses that are not complete yet. */
+  /** The responses that are still in progress. */
   readonly #pendingResponses = new Set<ServerResponse>()
 
   private constructor(handleRequest: RequestListener) {
     this.#server.maxConnections = maxConnections
     this.#server.timeout = idleTimeoutMs
     this.#server.on('request', (request, response) => {
-      // The response to a pipelined request gets its socket later, or never.
+      // Track a response only once it has a socket. The response to a pipelined request gets one
+      // after the earlier responses finish, or never if the connection closes first.
       if (response.socket === null) {
         response.once('socket', () => this.#pendingResponses.add(response))
       } else this.#pendingResponses.add(response)
@@ -49,7 +62,10 @@ export class HttpListener {
     })
   }
 
-  /** Rejects with this code if the address cannot be used. */
+  /**
+   * Starts listening on an address. Rejects with a `LampfieldError` that has `errorCode` if the
+   * address cannot be used.
+   */
   static async open(
     handleRequest: RequestListener,
     listenOptions: ListenOptions,
@@ -70,18 +86,24 @@ export class HttpListener {
     return this.#server.address() as AddressInfo
   }
 
-  /** Waits for those of the present requests that match. New ones are served meanwhile. */
+  /**
+   * Waits until the matching requests that are now in progress have finished, or until the
+   * deadline. New requests are still served meanwhile, but are not waited for.
+   */
   async waitForRequests(matches: RequestFilter, deadline: AbortSignal): Promise<void> {
     const closeEvents = this.#matchingResponses(matches).map((response) => once(response, 'close'))
     await settledOrAborted(closeEvents, deadline)
   }
 
-  /** Cuts off the requests that match. */
+  /** Aborts the matching requests that are in progress by closing their connections. */
   abortRequests(matches: RequestFilter): void {
     for (const response of this.#matchingResponses(matches)) response.destroy()
   }
 
-  /** Stops listening, and lets requests finish until the deadline. Returns those that it cut off. */
+  /**
+   * Stops listening, and lets requests in progress finish until the deadline. Returns the requests
+   * that had to be aborted.
+   */
   async close(deadline: AbortSignal = AbortSignal.abort()): Promise<IncomingMessage[]> {
     const closed = once(this.#server.close(), 'close')
     await this.waitForRequests(() => true, deadline)
@@ -97,6 +119,10 @@ export class HttpListener {
   }
 }
 
+/**
+ * Responds with 408 and closes the connection if the request body arrives more slowly than
+ * `minUploadRate`.
+ */
 function closeIfStalled(request: IncomingMessage, response: ServerResponse): void {
   const { headers, socket } = request
   const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
@@ -112,7 +138,8 @@ function closeIfStalled(request: IncomingMessage, response: ServerResponse): voi
       return
     }
 
-    // The response object belongs to the route, which still waits for the body.
+    // Write the 408 directly to the socket, because the response object belongs to the route
+    // handler, which is still waiting for the body.
     if (!response.headersSent) {
       socket.write('HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\r\n')
     }

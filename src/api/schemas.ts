@@ -1,4 +1,10 @@
-/** The shapes of HTTP requests and responses. */
+/**
+ * Schemas for the JSON requests and responses of the HTTP API. Each declaration provides the
+ * TypeScript type, the request validation and the OpenAPI description.
+ *
+ * Fields that also exist in Asterisk's REST interface use its spelling (`old_messages`). An unknown
+ * value is sent as null rather than omitted.
+ */
 import { Type, type Static, type TProperties, type TSchema } from 'typebox'
 import { logLevels } from '../cluster/environment.ts'
 import {
@@ -9,12 +15,6 @@ import {
 } from '../model/condition.ts'
 import { deviceStates } from '../model/device-state.ts'
 import { maxMessageCount } from '../model/mailbox.ts'
-
-/**
- * Every JSON shape of the control interface. One declaration gives the TypeScript type, the check
- * of requests and the OpenAPI description. Names that Asterisk's REST interface has are spelt as
- * there (`old_messages`). What is not known is null, never left out.
- */
 
 const text = Type.String()
 const flag = Type.Boolean()
@@ -35,7 +35,10 @@ const expiresAt = Type.Optional(
       'When the value expires, in milliseconds since 1970 by the clock of this node. Absent if it does not.',
   }),
 )
-/** The title names the shape in programs that are generated from the description. */
+/**
+ * Declares an object schema with a title, which OpenAPI code generators use as the name of the
+ * type.
+ */
 const titledObject = <Properties extends TProperties>(title: string, properties: Properties) =>
   Type.Object(properties, { title })
 const nullable = <Schema extends TSchema>(schema: Schema) => Type.Union([schema, Type.Null()])
@@ -104,11 +107,17 @@ export const Mailbox = titledObject('Mailbox', {
 })
 export type Mailbox = Static<typeof Mailbox>
 
-/** A shared value for the dialplan. The key begins with its family: `desk/100`. */
+/**
+ * A value that is shared across the cluster for use in dialplans. As in Asterisk's database, the
+ * key starts with a family: `desk/100`.
+ */
 export const DatabaseValue = titledObject('DatabaseValue', { key: text, value: text, expiresAt })
 export type DatabaseValue = Static<typeof DatabaseValue>
 
-/** How far an import or the deletion of a family is. It is complete when `done` equals `total`. */
+/**
+ * Progress report of a bulk import or deletion. The operation is complete when `done` equals
+ * `total`.
+ */
 export const Progress = titledObject('Progress', {
   done: count,
   total: Type.Integer({ description: 'The values to write or delete, without skipped ones.' }),
@@ -233,7 +242,10 @@ export type Hint = Static<typeof Hint>
 export const Setting = titledObject('Setting', { name: text, value: Type.Unknown(), source: text })
 export type Setting = Static<typeof Setting>
 
-/** What one server reports for a key. */
+/**
+ * The value that one server reports for a key, before it is combined with the other servers'
+ * values.
+ */
 export const EntryView = titledObject('EntryView', {
   key: text,
   entity: text,
@@ -294,10 +306,10 @@ export type LogLevelView = Static<typeof LogLevelView>
 export const Stats = Type.Record(text, Type.Number())
 export type Stats = Static<typeof Stats>
 
-/** The state of the SIP bridge to the local Asterisk, as `src/asterisk` defines it. */
+/** Status of the SIP bridge to the local Asterisk. The fields are defined in `src/asterisk`. */
 export const Asterisk = Type.Record(text, Type.Unknown())
 
-/** The cluster state of a key changed. */
+/** Sent when the cluster state of a key (the combined value of all servers' reports) changes. */
 export const ChangeEvent = titledObject('ChangeEvent', {
   type: Type.Literal('change'),
   timestamp: isoTime,
@@ -311,8 +323,9 @@ export const ChangeEvent = titledObject('ChangeEvent', {
 export type ChangeEvent = Static<typeof ChangeEvent>
 
 /**
- * One server reported another value for a key, or withdrew it (null), or does not count any longer
- * (null).
+ * Sent when a single server's report for a key changes. `value` is null if the server withdrew its
+ * report, or if the report no longer contributes to the cluster state, for example because the
+ * server died.
  */
 export const EntryEvent = titledObject('EntryEvent', {
   type: Type.Literal('entry'),
@@ -355,13 +368,16 @@ export type EventType = StreamedEvent['type']
 export const eventTypes: readonly EventType[] = ['change', 'entry', 'member', 'alarm']
 
 /**
- * A part of the cluster state as it was when the stream was opened. Another part follows if `more`
- * is true.
+ * One chunk of a snapshot of a channel's cluster state, sent at the start of a stream or after a
+ * `reset`. `more` is true if another chunk of the channel follows.
  */
 export interface SnapshotEvent {
   readonly type: 'snapshot'
   readonly channel: string
-  /** `by` is the server with the newest report. */
+  /**
+   * The keys in this chunk and their values. `by` is the entity ID of the server that reported the
+   * key most recently.
+   */
   readonly values: readonly {
     readonly key: string
     readonly value: unknown
@@ -371,18 +387,22 @@ export interface SnapshotEvent {
 }
 
 /**
- * More events were missed than are kept. A snapshot follows, and keys that are not in it are gone.
+ * Sent when a client has missed more events than the daemon retains. A snapshot follows, and the
+ * client must discard any key that is not in it.
  */
 export interface ResetEvent {
   readonly type: 'reset'
 }
 
-/** The node stops. No event follows. */
+/** The last event of a stream, sent when the daemon shuts down. */
 export interface EndEvent {
   readonly type: 'end'
 }
 
-/** What the servers reported for one key, and how the cluster state changed with it, in order. */
+/**
+ * The history of one key in chronological order: what each server reported, and how the cluster
+ * state changed as a result.
+ */
 export const History = titledObject('History', {
   channel: text,
   key: text,
@@ -391,7 +411,10 @@ export const History = titledObject('History', {
 })
 export type History = Static<typeof History>
 
-/** Why a request failed (RFC 9457). Programs compare `code`, people read `detail`. */
+/**
+ * The body of an error response (RFC 9457 problem details). `code` is meant for programs, and
+ * `detail` for people.
+ */
 export const Problem = titledObject('Problem', {
   type: Type.Literal('about:blank'),
   title: text,

@@ -1,4 +1,6 @@
-/** Serves the HTTP application on a socket in the data directory, and over TCP. */
+/**
+ * The daemon's HTTP server: its listeners, access control, reconfiguration and graceful shutdown.
+ */
 import { chmod, rm } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { sleep, systemClock, type Clock, type Log } from '../cluster/environment.ts'
@@ -19,7 +21,10 @@ export interface ApiServerOptions extends DaemonContext {
   readonly clock?: Clock
 }
 
-/** When the node stops, readers of event streams have this time to receive the last event. */
+/**
+ * Time allowed at shutdown for event stream clients to receive the final `end` event before they
+ * are disconnected.
+ */
 const lastEventGraceMs = 100
 
 interface TcpServer {
@@ -29,8 +34,8 @@ interface TcpServer {
 }
 
 /**
- * Serves the control interface and the page of a started node: on a unix socket, and over TCP if
- * configured.
+ * Serves the HTTP API and the web UI for a running node, on the control socket in the data
+ * directory and, if configured, over TCP.
  */
 export class ApiServer {
   readonly #clock: Clock
@@ -39,7 +44,10 @@ export class ApiServer {
   #handleRequest: RequestListener = () => {}
   #socketListener: HttpListener | undefined
   #tcpServer: TcpServer | undefined
-  /** Why the start could not serve the configured address. */
+  /**
+   * The error that prevented listening on the configured TCP address at startup. It is reported as
+   * a condition until a reconfiguration succeeds.
+   */
   #tcpError: Error | undefined
   #refusedRequestCount = 0
 
@@ -53,7 +61,10 @@ export class ApiServer {
     node.monitorPlugins.rules.add(() => this.#collectSymptoms())
   }
 
-  /** The address over TCP, such as `http://127.0.0.1:8088`. */
+  /**
+   * The URL at which HTTP is served over TCP, such as `http://127.0.0.1:8088`. Undefined if only
+   * the control socket is open.
+   */
   get url(): string | undefined {
     if (this.#tcpServer === undefined) return undefined
     const { address, family, port } = this.#tcpServer.listener.address
@@ -61,8 +72,9 @@ export class ApiServer {
   }
 
   /**
-   * The unix socket opens last, since scripts take its answer for the end of the start. Rejects
-   * with a `LampfieldError`, and then nothing listens.
+   * Starts serving. The control socket opens last, because scripts treat a response on it as the
+   * sign that startup is complete. On failure, rejects with a `LampfieldError` and leaves nothing
+   * listening.
    */
   async start(http?: HttpOptions): Promise<void> {
     const { dataDirectory, counts, log } = this.options
@@ -85,13 +97,14 @@ export class ApiServer {
     }
     const app = await createApp(deps, log)
     this.#handleRequest = (request, response) => app.routing(request, response)
-    // Lamps work without the page, so another program on its port must not stop the node.
+    // Keep running if the TCP address is unusable, for example because another program has the
+    // port. State replication does not depend on HTTP.
     await this.configureHttp(http).catch((error: Error) => {
       this.#tcpError = error
       log.error(error.message)
     })
     try {
-      // A process that was killed leaves its socket behind.
+      // Remove any stale socket file left behind by a killed daemon.
       await rm(path, { force: true })
       this.#socketListener = await HttpListener.open(
         this.#handleRequest,
@@ -106,8 +119,8 @@ export class ApiServer {
   }
 
   /**
-   * Replaces host, port and tokens while the node runs. Undefined: the unix socket only. If it
-   * rejects, nothing changed.
+   * Changes the TCP address and the tokens at runtime, or stops serving over TCP if `options` is
+   * undefined. On failure, the previous configuration stays in effect.
    */
   async configureHttp(options: HttpOptions | undefined): Promise<void> {
     const previousServer = this.#tcpServer
@@ -123,7 +136,8 @@ export class ApiServer {
       )
       return
     }
-    // The old address can contain the new one, so it must be free first.
+    // Close the old listener first, because the two addresses may overlap (0.0.0.0 and 127.0.0.1 on
+    // the same port, for example).
     if (previousServer !== undefined) await previousServer.listener.close()
     this.#tcpServer = undefined
     try {
@@ -137,12 +151,16 @@ export class ApiServer {
     }
   }
 
-  /** Lets requests finish until the deadline, ends event streams, and removes the socket. */
+  /**
+   * Shuts down gracefully: lets requests finish until the deadline, closes the event streams, and
+   * removes the control socket.
+   */
   async stop(deadline: AbortSignal = AbortSignal.abort()): Promise<void> {
     const listeners = [this.#socketListener, this.#tcpServer?.listener].filter(
       (candidate) => candidate !== undefined,
     )
-    // A dialplan still gets its responses while an import finishes.
+    // Wait before closing the listeners, so that dialplan lookups are still served while a running
+    // import finishes.
     for (const listener of listeners) {
       await listener.waitForRequests((request) => !isEventStream(request), deadline)
     }
@@ -179,15 +197,16 @@ export class ApiServer {
   #handleIfAllowed(request: IncomingMessage, response: ServerResponse, tokens: Tokens): void {
     const accessOrProblem = authorise(request, tokens)
     if (typeof accessOrProblem === 'string') {
-      // The page reads this header, and offers no changes to a read-only token.
+      // The web UI reads this header to hide its editing controls when the token is read-only.
       response.setHeader('lampfield-access', accessOrProblem)
       this.#handleRequest(request, response)
       return
     }
 
     this.#refusedRequestCount += 1
-    // A client that is still sending an import would see a broken connection, and not the reason.
-    // But without a valid token it must not hold the connection for long.
+    // Drain the request body before refusing, or a client that is still uploading would see a
+    // broken connection instead of the reason. The timer stops an unauthorized client from holding
+    // the connection for long.
     const respond = (): void => {
       clearTimeout(timer)
       if (!response.headersSent) sendRefusal(request, response, accessOrProblem)
@@ -198,8 +217,9 @@ export class ApiServer {
 }
 
 function sendRefusal(request: IncomingMessage, response: ServerResponse, problem: Problem): void {
-  // Each scheme has a header line, because Chromium shows no dialog when both are in one. The open
-  // page asks in the background, where a dialog would disturb.
+  // Send each authentication scheme in its own header line, because Chromium shows no login dialog
+  // if they share one. Background requests from the web UI are not offered Basic authentication, so
+  // that no dialog interrupts the user.
   const isBackground = request.headers['x-requested-with'] !== undefined
   const schemes = isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer']
   if (problem.status === 401) response.setHeader('www-authenticate', schemes)

@@ -1,26 +1,32 @@
-/** Reads the tokens for HTTP. */
+/** Reads and validates the access tokens for the HTTP API. */
 import { invalidArgument, LampfieldError } from '../model/error.ts'
 import { readSecretFile, stripQuotes } from '../user-io/text-file.ts'
 
 /**
- * 16 characters of base64 are 96 bits, which cannot be guessed. A longer token would not fit into
- * the head of a request.
+ * A valid token has 16 to 512 printable ASCII characters. The minimum is 96 bits in base64, which
+ * is too much to guess, and the maximum ensures that the token fits into the request headers.
  */
 const tokenPattern = /^[\x21-\x7e]{16,512}$/
 
-/** Where to serve HTTP over TCP. Any host but a loopback address needs one of the token files. */
+/**
+ * Settings for serving HTTP over TCP. At least one token file is required unless `host` is a
+ * loopback address.
+ */
 export interface HttpOptions {
   readonly host: string
   readonly port: number
-  /** The file with the token that can read and write. */
+  /** Path of the file with the token that grants read and write access. */
   readonly tokenFile?: string | undefined
-  /** The file with the token that can only read. */
+  /** Path of the file with the token that grants read-only access. */
   readonly readTokenFile?: string | undefined
 }
 
 export type AccessLevel = 'read' | 'write'
 
-/** The token for each kind of access. Without any, every program on this machine can write. */
+/**
+ * The configured token for each access level. If there are none, every program on this machine has
+ * write access.
+ */
 export type Tokens = ReadonlyMap<AccessLevel, string>
 
 export const loopbackPattern = /^(localhost|127(\.\d{1,3}){3}|\[?::1\]?)$/i
@@ -44,7 +50,10 @@ export function readTokens(options: HttpOptions): Tokens {
   return tokens
 }
 
-/** The token for HTTP in a file that other users cannot read. Throws `file-invalid`. */
+/**
+ * Reads an HTTP token from a file, which must not be readable by other users. Throws `file-invalid`
+ * if the file is unusable.
+ */
 export function readTokenFile(file: string): string {
   const unusableFileError = (reason: string): LampfieldError =>
     new LampfieldError('file-invalid', `the token file ${file} ${reason}`)
@@ -52,7 +61,8 @@ export function readTokenFile(file: string): string {
     .text.split('\n')
     .map(stripQuotes)
     .filter((line) => line !== '')
-  // A token can begin like a comment.
+  // Skip comment lines only if the file has several lines, because a token itself may start with
+  // `#` or `;`.
   const [token = '', ...extraLines] =
     lines.length === 1 ? lines : lines.filter((line) => !/^[#;]/.test(line))
   if (extraLines.length === 0 && tokenPattern.test(token)) return token

@@ -1,4 +1,4 @@
-/** The client with which commands ask a node over HTTP. */
+/** The HTTP client that CLI commands use to talk to a running daemon. */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -45,41 +45,57 @@ import type {
   StreamedEvent,
 } from '../schemas.ts'
 
-/** All routes but the health checks, the metrics and the page begin with it. */
+/**
+ * Path prefix of the JSON API. Health checks, metrics, the web UI and the plain-text dialplan
+ * routes are outside it.
+ */
 export const apiRoot = '/api/v1'
 
 /**
- * Grows when an older command would misread a response. Every response has it in the header
- * `lampfield-api`.
+ * Version of the API, sent in the `lampfield-api` header of every response. Increment it when a
+ * change would make an older CLI misread a response.
  */
 export const apiVersion = '2'
 
-/** A local node answers within milliseconds. */
+/** Timeout for ordinary requests, to which a local daemon responds within milliseconds. */
 const responseTimeoutMs = 5000
-/** The node waits up to a minute for other members: in a check, and until it has joined. */
+/**
+ * Timeout for requests in which the daemon waits for other members, which can take up to a minute:
+ * a cluster check, or a request that needs the node to have joined.
+ */
 const clusterRequestTimeoutMs = 65_000
 /**
- * The node waits two seconds for each change of a round trip, and as long for the request before
- * it.
+ * Extra timeout for each change in a round-trip measurement. The daemon waits up to two seconds for
+ * the change itself, and as long again for the request that precedes it.
  */
 const timeoutPerChangeMs = 5000
-/** An import or the deletion of a family takes seconds, and can wait for another one. */
+/**
+ * Timeout for importing or deleting many shared values. Each of these operations takes seconds, and
+ * may be queued behind others.
+ */
 const bulkTimeoutMs = 600_000
 
-/** A request that has waited this long for the node to join says so. */
+/**
+ * How long a request waits for the node to join the cluster before the user is told the reason for
+ * the delay.
+ */
 const waitNoticeDelayMs = 1500
 
 const lengthLimitsMessage = `a name has at most ${maxNameBytes} bytes, and a value at most ${maxDatabaseValueLength} characters`
 
-/** Between two attempts to connect with a node that has stopped. */
+/** Delay between attempts to reconnect an event stream after the daemon has stopped. */
 const reconnectDelayMs = 1000
 
 /**
- * The shortest limit of an operating system (macOS). Node.js cuts longer paths without an error.
+ * Longest Unix socket path that works on every platform (macOS has the lowest limit). We check it
+ * ourselves, because Node.js silently truncates longer paths.
  */
 const maxSocketPathBytes = 103
 
-/** The unix socket of the node that runs with this data directory. */
+/**
+ * Returns the path of the control socket of the daemon that uses this data directory. Throws if the
+ * path is too long for a Unix socket.
+ */
 export function controlSocketPath(dataDirectory: string): string {
   const path = join(dataDirectory, 'control.sock')
   if (Buffer.byteLength(path) <= maxSocketPathBytes) return path
@@ -90,17 +106,20 @@ export function controlSocketPath(dataDirectory: string): string {
 }
 
 export interface EventSubscription {
-  /** `*` matches any string. */
+  /** Only keys that match this pattern are reported. `*` matches any string. */
   readonly pattern?: string | undefined
   readonly channel?: string | undefined
-  /** Default: all but `entry`. */
+  /** The event types to receive. Defaults to all types except `entry`. */
   readonly types?: readonly EventType[]
-  /** Whether the cluster state comes first. */
+  /** Whether the stream starts with a snapshot of the current cluster state. */
   readonly snapshot?: boolean
   readonly signal?: AbortSignal
 }
 
-/** After `reset` a snapshot follows: this reader was too slow, and events were lost. */
+/**
+ * Any event that an event stream can deliver. A `reset` means that the client fell behind and lost
+ * events, and is followed by a fresh snapshot.
+ */
 type ReceivedEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
 
 type Query = Readonly<Record<string, string | number | undefined>>
@@ -108,18 +127,25 @@ type Query = Readonly<Record<string, string | number | undefined>>
 interface ApiRequestOptions {
   readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
   readonly query?: Query
-  /** It is sent as JSON. */
+  /** The request body, which is sent as JSON. */
   readonly body?: object
-  /** The request fails after this time without any data. A slow transfer can take longer. */
+  /**
+   * Inactivity timeout: the request fails after this long without any data. A slow but steady
+   * transfer may take longer in total.
+   */
   readonly timeoutMs?: number
 }
 
 /**
- * Asks a running node. Every method rejects with a `LampfieldError`, with `not-running` if no node
- * answers.
+ * Client for the HTTP API of a running daemon. Methods reject with a `LampfieldError`, whose code
+ * is `not-running` if no daemon responds.
  */
 export class ApiClient {
-  /** Without `remote` it is the node on this machine that runs with the data directory. */
+  /**
+   * Creates a client for the `remote` daemon if one is given, and otherwise for the local daemon
+   * that uses `dataDirectory`. `onWait` is called with the reason when a request is delayed because
+   * the node has not joined its cluster yet.
+   */
   constructor(
     readonly dataDirectory: string,
     readonly remote?: RemoteNode,
@@ -133,24 +159,30 @@ export class ApiClient {
   channels = (): Promise<Channel[]> => this.#request('/channels')
   hints = (): Promise<Hint[]> => this.#request('/hints')
   check = (): Promise<Check> => this.#requestSlow('/check')
-  /** The state of the SIP bridge. Rejects with `not-found` in a node without one. */
+  /**
+   * Returns the status of the SIP bridge to Asterisk. Rejects with `not-found` if the daemon runs
+   * without a bridge.
+   */
   asterisk = <Status>(): Promise<Status> => this.#request('/asterisk')
 
   logLevel = (): Promise<LogLevelView> => this.#request('/logLevel')
-  /** Lasts until the node is restarted or reads its configuration again. */
+  /** Changes the log level until the daemon restarts or reloads its configuration. */
   setLogLevel = (level: LogLevel): Promise<void> =>
     this.#request('/logLevel', { method: 'PUT', query: { level } })
 
-  /** The servers where a device can be reached now, the best one first. */
+  /** Returns the servers on which a device is currently reachable, best candidate first. */
   locateDevice = (device: string): Promise<DeviceLocation[]> =>
     this.#request(`/where/${encodeKeyForPath(device)}`)
 
-  /** What a server reports, or what it reported last if it is dead. By its name or entity ID. */
+  /**
+   * Returns the device states that a server reports, or its last known ones if it is dead. `server`
+   * is a name or an entity ID.
+   */
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
     this.#request('/entries', { query: { server, pattern } })
   /**
-   * Drops a server that is dead or has left from the lists of all nodes. False if there is none of
-   * this name.
+   * Removes a server that is dead or has left from the member lists of all nodes. Returns false if
+   * there is no such server.
    */
   forget = (server: string): Promise<boolean> =>
     this.#requestSlow(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
@@ -159,8 +191,8 @@ export class ApiClient {
     )
 
   /**
-   * Changes a device of its own this many times, and measures how long each change takes to every
-   * connected member.
+   * Makes the daemon change the state of a test device `changes` times, and returns how long each
+   * connected member took to acknowledge each change.
    */
   roundTrips = (changes: number): Promise<RoundTrips> =>
     this.#request('/roundTrips', {
@@ -172,7 +204,10 @@ export class ApiClient {
   explain = (channel: string, key: string): Promise<Explanation> =>
     this.#request(`/explain/${encodeKeyForPath(key)}`, { query: { channel } })
 
-  /** What the servers reported for the key since a time. Default: all that the node still knows. */
+  /**
+   * Returns what the servers have reported for a key since the given time. Without `since`, returns
+   * all the history that the daemon still has.
+   */
   history = (channel: string, key: string, since?: Date): Promise<History> =>
     this.#request(`/history/${encodeKeyForPath(key)}`, {
       query: { channel, since: since?.toISOString() },
@@ -187,26 +222,32 @@ export class ApiClient {
       method: 'PUT',
       query: { deviceState, ttlMs },
     })
-  /** False if this server had not set the device. */
+  /** Withdraws this server's state for a device. Returns false if this server had not set one. */
   unsetDeviceState = (name: string): Promise<boolean> =>
     this.#deleteIfExists(`/deviceStates/${encodeKeyForPath(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> =>
     this.#requestSlow('/db', { query: { family } })
-  /** Undefined if there is no such key. */
+  /** Returns the shared value of a key, or undefined if the key does not exist. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
     this.#request<DatabaseValue>(`/db/${encodeKeyForPath(key)}`).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
     this.#request(`/db/${encodeKeyForPath(key)}`, { method: 'PUT', query: { value, ttlMs } })
-  /** False if there was no such key. */
+  /** Deletes a shared value on all servers. Returns false if the key did not exist. */
   deleteValue = (key: string): Promise<boolean> =>
     this.#deleteIfExists(`/db/${encodeKeyForPath(key)}`)
-  /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
+  /**
+   * Writes many shared values, and resolves with the final progress report. Nothing is written if
+   * the daemon rejects any of the values.
+   */
   importValues = (
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> => this.#requestBulk({ method: 'POST', body: { values } }, onProgress)
-  /** Makes these values the whole content of a family. */
+  /**
+   * Replaces the contents of a family (a key prefix, as in Asterisk's database) with `values`,
+   * deleting the family's other keys.
+   */
   replaceValues = (
     family: string,
     values: readonly DatabaseValue[],
@@ -217,7 +258,7 @@ export class ApiClient {
     this.#requestBulk({ method: 'DELETE', query: { family } }, onProgress)
 
   mailboxes = (): Promise<Mailbox[]> => this.#request('/mailboxes')
-  /** Undefined if no counts are known for the mailbox. */
+  /** Returns the message counts of a mailbox, or undefined if none are known. */
   mailbox = (name: string): Promise<Mailbox | undefined> =>
     this.#request<Mailbox>(`/mailboxes/${encodeKeyForPath(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
@@ -225,23 +266,27 @@ export class ApiClient {
       method: 'PUT',
       query: { newMessages, oldMessages },
     })
-  /** Deletes a mailbox on all servers. False if no server had set it. */
+  /** Deletes a mailbox on all servers. Returns false if no server had set it. */
   unsetMailbox = (name: string): Promise<boolean> =>
     this.#deleteIfExists(`/mailboxes/${encodeKeyForPath(name)}`)
 
   /**
-   * Subscribes. When the promise resolves, no later event is missed. The events finish after `end`
-   * when the node stops, finish at once when the signal is aborted, and throw if the connection
-   * breaks.
+   * Subscribes to the daemon's events. Every event that occurs after the promise resolves is
+   * delivered.
+   *
+   * The iteration finishes after the `end` event when the daemon stops, or immediately when the
+   * signal is aborted. It throws if the connection breaks.
    */
   async events(subscription: EventSubscription = {}): Promise<AsyncIterable<ReceivedEvent>> {
     return this.#openEventStream(subscription)
   }
 
   /**
-   * The same, but without an end: it connects again after a restart of the node. `onConnection`
-   * hears of each interruption and of its end. The event `reset` follows if events were lost.
-   * Throws if the first connection fails, or if the node refuses one.
+   * Like `events`, but reconnects when the connection is lost, for example because the daemon
+   * restarts. `onConnectionChange` is called on each disconnect and reconnect, and a `reset` event
+   * follows if events were lost in between.
+   *
+   * Throws if the first connection fails, or if the daemon rejects a subscription.
    */
   async *followEvents(
     subscription: EventSubscription,
@@ -304,7 +349,8 @@ export class ApiClient {
         if ('done' in lastReport) onProgress?.(lastReport)
       }
     } catch (error) {
-      // The connection broke. The last line says how far the node got.
+      // The connection broke. The last progress report shows whether the daemon had already
+      // finished, so don't fail yet.
       cause = error
     }
     if (lastReport !== undefined && 'detail' in lastReport) throw problemError(lastReport)
@@ -322,14 +368,20 @@ export class ApiClient {
     return this.#request(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
   }
 
-  /** For a request in which the node waits for others. */
+  /**
+   * Sends a request with a long timeout, for routes on which the daemon may wait for other members.
+   */
   #requestSlow<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
     return this.#withJoinNotice(() =>
       this.#request(path, { ...options, timeoutMs: clusterRequestTimeoutMs }),
     )
   }
 
-  /** A quick request first notices if the node hangs, and learns what the slow one may wait for. */
+  /**
+   * Runs a slow request, and calls `onWait` if it is delayed because the node has not joined yet. A
+   * quick status request goes first: it reveals what the node is waiting for, and detects a hung
+   * daemon without waiting for the long timeout.
+   */
   async #withJoinNotice<Result>(send: () => Promise<Result>): Promise<Result> {
     const { waitingFor } = await this.node()
     if (waitingFor === undefined) return send()
@@ -372,8 +424,9 @@ export class ApiClient {
       outgoing.on('response', (response) => {
         incoming = response
         const { statusCode, headers } = response
-        // The node refuses a foreign origin or a write with a read-only token before it looks at
-        // the path, and says why.
+        // A 403 from the daemon lacks the version header, because a foreign origin or a write with
+        // a read-only token is rejected before routing. Accept that response too, since its body
+        // explains the refusal.
         const isFromNode =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&
@@ -387,7 +440,10 @@ export class ApiClient {
     })
   }
 
-  /** A response that does not come from the routes of this version. */
+  /**
+   * Builds the error for a response that did not come from this version of the API, for example
+   * from an incompatible daemon or from a proxy.
+   */
   #unexpectedResponseError({
     statusCode,
     statusMessage,
@@ -408,7 +464,8 @@ export class ApiClient {
     if (this.remote !== undefined) return remoteUnreachableError(this.remote, cause)
     const directory = this.dataDirectory
     const { code = '' } = cause
-    // No directory, no socket, or only the socket of a process that was killed.
+    // These codes mean that no daemon is running: the directory or socket is missing, or the socket
+    // was left behind by a killed process.
     if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ENOTSOCK'].includes(code)) {
       return new LampfieldError(
         'not-running',
@@ -443,13 +500,17 @@ function versionMismatchError(headers: IncomingHttpHeaders): LampfieldError {
 }
 
 /**
- * The server's problem again as an error. Codes that only HTTP has (`not-found`) are kept: they are
- * for `ifNotFound` and for people.
+ * Converts an error response into a `LampfieldError`. Codes that only the HTTP API uses, such as
+ * `not-found`, are passed through although they are not in `ErrorCode`, so that `ifNotFound` can
+ * match them and users can see them.
  */
 const problemError = ({ code, detail }: Problem): LampfieldError =>
   new LampfieldError(code as ErrorCode, detail)
 
-/** The server-sent events of a response. */
+/**
+ * Parses a response as server-sent events. Throws if the stream closes before the `end` event,
+ * unless the caller aborted it.
+ */
 async function* readEvents(
   response: IncomingMessage,
   signal: AbortSignal | undefined,

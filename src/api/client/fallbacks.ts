@@ -1,4 +1,7 @@
-/** Handlers for `catch` that turn an expected failure of a request into a result. */
+/**
+ * Promise `catch` handlers that turn an expected API error into a fallback value, as in
+ * `request.catch(ifNotFound(undefined))`. Other errors are rethrown.
+ */
 import { LampfieldError } from '../../model/error.ts'
 
 const createFallback =
@@ -11,10 +14,16 @@ const createFallback =
 
 export const ifNotFound = createFallback('not-found')
 
-/** The node does not subscribe to the channel. */
+/**
+ * Returns a `catch` handler that yields a fallback value if the node does not subscribe to the
+ * requested channel.
+ */
 export const ifUnsubscribed = createFallback('channel-closed')
 
-/** No node runs, or it belongs to another user or has another control interface. */
+/**
+ * Returns a `catch` handler that yields a fallback value if the daemon is not running, belongs to
+ * another user, or has an incompatible API version.
+ */
 export const ifUnreachable = createFallback(
   'not-running',
   'data-directory-unusable',

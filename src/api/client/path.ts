@@ -1,8 +1,9 @@
-/** Writes keys into the paths of routes, for the client and for the page. */
+/** Encodes keys for use in API paths. Shared by the CLI's client and the web UI. */
 
 /**
- * Slashes stay as they are, because Apache answers `%2F` with 404 by default. They are encoded only
- * in a key such as `a/../b` or `a//b`, which URL parsers and proxies would turn into another key.
+ * Percent-encodes a key for a URL path. Slashes are normally left alone, because Apache responds to
+ * `%2F` with 404 by default. They are encoded only in keys such as `a/../b` or `a//b`, which URL
+ * parsers and proxies would normalise to a different key.
  */
 export function encodeKeyForPath(key: string): string {
   const segments = key.split('/')

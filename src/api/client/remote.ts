@@ -1,17 +1,25 @@
-/** Reaches the HTTP interface of a node on another machine. */
+/**
+ * Sends API requests to a daemon on another machine, and translates network and proxy failures into
+ * helpful errors.
+ */
 import type { ClientRequest, RequestOptions } from 'node:http'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { readTokenFile } from '../token.ts'
 import { requestUrl } from './request.ts'
 
-/** A node on another machine, which serves HTTP. */
+/** The address and credentials of a daemon on another machine that serves HTTP. */
 export interface RemoteNode {
-  /** Where its page is, such as `https://pbx2:8090`. */
+  /**
+   * The daemon's base URL, which is also the address of its web UI, such as `https://pbx2:8090`.
+   */
   readonly url: URL
   readonly token: string | undefined
 }
 
-/** Reads `https://pbx2:8090`, also without `http://`. */
+/**
+ * Parses a daemon address such as `https://pbx2:8090`, and reads the token file if one is given.
+ * The scheme defaults to `http://`.
+ */
 export function parseRemoteNode(text: string, tokenFile?: string): RemoteNode {
   const url = URL.parse(/^https?:\/\//i.test(text) ? text : `http://${text}`)
   if (url === null || text === '') {
@@ -22,7 +30,10 @@ export function parseRemoteNode(text: string, tokenFile?: string): RemoteNode {
   return { url, token: tokenFile === undefined ? undefined : readTokenFile(tokenFile) }
 }
 
-/** `target` is the path of a route with its query. */
+/**
+ * Starts a request to a remote daemon. `target` is the route's path and query string, and is
+ * appended to the base URL.
+ */
 export function requestRemote(
   { url, token }: RemoteNode,
   target: string,
@@ -33,7 +44,7 @@ export function requestRemote(
   return requestUrl(address, { ...options, headers })
 }
 
-/** Why the connection failed. */
+/** Builds an error that explains why the connection to a remote daemon failed. */
 export function remoteUnreachableError(
   { url }: RemoteNode,
   cause: NodeJS.ErrnoException,
@@ -52,7 +63,10 @@ export function remoteUnreachableError(
   return new LampfieldError('not-running', `${url.origin} ${reason}`, { cause })
 }
 
-/** A response that comes from in front of the routes: from a proxy, or from another program. */
+/**
+ * Builds the error for a response that did not come from the API's routes: a failed token check, a
+ * reverse proxy's error, or an unrelated program on that address.
+ */
 export function remoteStatusError({ url, token }: RemoteNode, status = 0): LampfieldError {
   const proxy = `the reverse proxy at ${url.origin}`
   switch (status) {

@@ -1,19 +1,22 @@
 /**
- * Starts HTTP requests without loading more of Node.js than they need. An `import` of `node:http`
- * reads all of its exports, and since Node.js 22 its `WebSocket` export loads undici. That takes
- * longer than a whole request, so the modules come from `process.getBuiltinModule`.
+ * Starts HTTP requests while loading as little of Node.js as possible, so that CLI commands start
+ * quickly.
+ *
+ * An `import` of `node:http` evaluates all of its exports, and since Node.js 22 the `WebSocket`
+ * export loads undici, which takes longer than the request itself. `process.getBuiltinModule`
+ * avoids that.
  */
 import type { ClientRequest, RequestOptions } from 'node:http'
 import type { RequestOptions as AgentRequestOptions } from 'node:https'
 
-/** `path` is the path of a route with its query. */
+/** Starts an HTTP request over a Unix socket. `path` is the route's path and query string. */
 export function requestLocal(
   socketPath: string,
   path: string,
   options: RequestOptions,
 ): ClientRequest {
-  // Without `servername`, the agent derives a name for TLS even here, for which it compiles a large
-  // regular expression.
+  // Pass an empty `servername` to save startup time. Without it, the agent derives a TLS server
+  // name even for a Unix socket, and compiles a large regular expression to do so.
   const local: AgentRequestOptions = { ...options, socketPath, path, servername: '' }
   return process.getBuiltinModule('node:http').request(local)
 }

@@ -1,6 +1,7 @@
 /**
- * The latest events of a node, by their numbers. They are stored by columns, because the garbage
- * collector would copy and trace an object for each.
+ * A ring buffer of a node's most recent events, addressed by sequence number. Each field is stored
+ * in its own array, because one object per event would give the garbage collector far more to copy
+ * and trace.
  */
 import type { NodeEvents } from '../../cluster/views.ts'
 import type { EventType } from '../schemas.ts'
@@ -14,28 +15,37 @@ type EventOf<Type extends EventType> = Type extends EventType
     }
   : never
 
-/** An event of the node with its number, which grows by one. */
+/**
+ * A node event with the time at which it was recorded and its sequence number. Sequence numbers are
+ * consecutive.
+ */
 export type RecordedEvent = EventOf<EventType>
 
 export class EventRing {
-  /** The number of the latest event. The first one is 1. */
+  /** Sequence number of the newest event, or 0 if there is none yet. */
   lastSequence = 0
-  /** The time of the latest event that was overwritten. */
+  /**
+   * Timestamp of the newest event that has been overwritten. The buffer holds every event after
+   * this time.
+   */
   lastOverwrittenAt = 0
   readonly #types: EventType[] = []
   readonly #timesMs: number[] = []
   readonly #channels: string[] = []
   readonly #keys: string[] = []
   readonly #entities: string[] = []
-  /** The new value, or the whole detail of an event without a key. */
+  /**
+   * The new value of each `change` or `entry` event. For `member` and `alarm` events, which have no
+   * key, holds the whole event detail.
+   */
   readonly #values: unknown[] = []
-  /** The earlier value of a change, and the time of an entry. */
+  /** The value before each `change` event. Unused for other event types. */
   readonly #previousValues: unknown[] = []
   readonly #entryTimes: number[] = []
 
   constructor(readonly capacity: number) {}
 
-  /** The number of the oldest event. */
+  /** Sequence number of the oldest event that is still in the buffer. */
   get firstSequence(): number {
     return Math.max(1, this.lastSequence - this.capacity + 1)
   }
@@ -56,7 +66,10 @@ export class EventRing {
     this.#append(type, timeMs, detail)
   }
 
-  /** The event with a number from `first` to `last`. */
+  /**
+   * Returns the event with this sequence number, which must be between `firstSequence` and
+   * `lastSequence`.
+   */
   get(sequence: number): RecordedEvent {
     const slot = (sequence - 1) % this.capacity
     const type = this.#types[slot]!
@@ -77,7 +90,7 @@ export class EventRing {
     return { type, sequence, timeMs, detail: value } as RecordedEvent
   }
 
-  /** The changes and entries of a key, the oldest first. */
+  /** Yields the `change` and `entry` events for a key, oldest first. */
   *eventsOfKey(channel: string, key: string): Generator<RecordedEvent> {
     for (let sequence = this.firstSequence; sequence <= this.lastSequence; sequence += 1) {
       const slot = (sequence - 1) % this.capacity

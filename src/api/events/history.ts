@@ -1,6 +1,7 @@
 /**
- * The latest events of the node, up to a fixed number. Event streams read from here, so a slow or
- * returning reader costs no memory of its own. It also answers why a lamp was red some time ago.
+ * Records a bounded history of the node's events. All event streams read from this one buffer, so a
+ * slow or reconnecting client needs no queue of its own. The history also lets an administrator
+ * find out why a BLF lamp showed a certain state earlier.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'
@@ -10,8 +11,8 @@ import { EventRing, type RecordedEvent } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
- * Some 15 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which
- * 28 lamps change each second. Quieter clusters have a longer history.
+ * Capacity of the event history, which takes about 15 MB when full. A device state change produces
+ * two events, so this covers one hour at 28 changes per second, and longer in a quieter cluster.
  */
 const maxRecordedEvents = 200_000
 
@@ -51,12 +52,12 @@ export class EventHistory {
     }
   }
 
-  /** The number of the latest event. */
+  /** Sequence number of the newest recorded event. */
   get lastSequence(): number {
     return this.#events.lastSequence
   }
 
-  /** Aborted when the node stops: no event follows. */
+  /** A signal that is aborted when the daemon shuts down. No events are recorded after that. */
   get closing(): AbortSignal {
     return this.#abortController.signal
   }
@@ -67,8 +68,8 @@ export class EventHistory {
   }
 
   /**
-   * At most `count` events that follow a number. Undefined if some of them are no longer known, or
-   * if the number was never given.
+   * Returns up to `count` events that follow the given sequence number. Returns undefined if the
+   * next event has already been overwritten, or if the sequence number has not been issued yet.
    */
   eventsAfter(sequence: number, count: number): RecordedEvent[] | undefined {
     const { firstSequence, lastSequence } = this.#events
@@ -78,7 +79,7 @@ export class EventHistory {
     )
   }
 
-  /** The last `count` events that are wanted, the oldest first. */
+  /** Returns the most recent `count` events that satisfy `isWanted`, oldest first. */
   latestEvents(count: number, isWanted: (event: RecordedEvent) => boolean): RecordedEvent[] {
     const matchingEvents: RecordedEvent[] = []
     for (
@@ -92,7 +93,7 @@ export class EventHistory {
     return matchingEvents.reverse()
   }
 
-  /** Resolves at the next event, at the latest after `maxMs`. */
+  /** Resolves when the next event is recorded, or after `timeoutMs` at the latest. */
   waitForNextEvent(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const resume = (): void => {
@@ -105,12 +106,15 @@ export class EventHistory {
     })
   }
 
-  /** Lets everyone go on who waits for the next event. */
+  /** Resolves all pending `waitForNextEvent` calls. */
   wakeWaiters(): void {
     for (const resume of this.#waiters) resume()
   }
 
-  /** What the servers reported for a key, and how its cluster state changed. */
+  /**
+   * Returns what each server has reported for a key since `sinceMs`, and how the key's cluster
+   * state changed as a result.
+   */
   historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {
     const events = [...this.#events.eventsOfKey(channel, key)]
       .filter(({ timeMs }) => timeMs >= sinceMs)
@@ -123,12 +127,15 @@ export class EventHistory {
     }
   }
 
-  /** The name of a server, also when it has left. */
+  /**
+   * Returns the name of a server, even if it has left the cluster. Falls back to the entity ID if
+   * the name is unknown.
+   */
   nameOf(entity: string): string {
     return this.#namesByEntity.get(entity) ?? entity
   }
 
-  /** The event as JSON. */
+  /** Converts a recorded event to the JSON form that API clients receive. */
   toStreamedEvent({ type, timeMs, detail }: RecordedEvent): StreamedEvent {
     const timestamp = formatIsoTime(timeMs)
     switch (type) {

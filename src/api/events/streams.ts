@@ -1,4 +1,4 @@
-/** Streams of server-sent events. */
+/** Streams the node's events to HTTP clients as server-sent events (SSE). */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 import { sleep, type Clock } from '../../cluster/environment.ts'
@@ -9,53 +9,70 @@ import type { RecordedEvent } from './event-ring.ts'
 import type { EventHistory } from './history.ts'
 import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from '../schemas.ts'
 
-/** A few people have a page and a script open. */
+/**
+ * Limit on open event streams. It allows for several people who each have the web UI and a few
+ * scripts running.
+ */
 const maxStreams = 64
 /**
- * A browser opens no more than 6 connections to a server, for all its tabs. The tab whose stream
- * ends connects again after a moment, so any number of tabs take turns.
+ * Limit on event streams per browser, which opens at most 6 connections to a server across all its
+ * tabs. A further stream replaces the oldest, whose tab reconnects a moment later, so any number of
+ * tabs can take turns.
  */
 const maxStreamsPerReader = 4
 /**
- * A stream without events sends a line this often, so that server and proxies keep the connection.
+ * Interval at which an idle stream sends a keep-alive line, so that neither the HTTP server nor a
+ * proxy closes the connection.
  */
 const keepAliveIntervalMs = 15_000
-/** Between two parts other work of the process has its turn. */
+/**
+ * Maximum number of events, or of snapshot keys, to process in one batch. Other work in the process
+ * can run between batches.
+ */
 const batchLimits = { events: 1000, keys: 500 }
 
 export interface StreamRequest {
   readonly types: ReadonlySet<EventType>
-  /** Default: all channels. */
+  /** The only channel whose keys are reported. Defaults to all channels. */
   readonly channel?: string | undefined
   readonly pattern: string
-  /** Whether the cluster state comes first. */
+  /** Whether the stream starts with a snapshot of the current cluster state. */
   readonly snapshot: boolean
-  /** The ID of the last event that the reader has seen. The stream continues after it. */
+  /**
+   * ID of the last event that a reconnecting client received. The stream resumes after that event.
+   */
   readonly lastEventId: string | undefined
   /**
-   * Events within this time are sent together. The first one after a quiet time is sent at once.
+   * Batching window: events within this time are sent together. The first event after a quiet
+   * period is sent immediately.
    */
   readonly gatherMs: number
-  /** How many events that happened before are sent first. */
+  /** Number of past events to replay at the start of the stream. */
   readonly past: number
-  /** Names the browser, if it can have several tabs. */
+  /**
+   * An ID that all tabs of one browser share, so that the number of streams per browser can be
+   * limited.
+   */
   readonly reader?: string | undefined
 }
 
 interface OpenStream extends StreamRequest {
   readonly matchesKey: (key: string) => boolean
-  /** Newer streams of the same reader took its place. */
+  /** Set when this stream must close to make room for a newer stream from the same browser. */
   isReplaced: boolean
 }
 
 /**
- * Server-sent events. Each stream reads from the history at the speed of its reader. A reader that
- * is so slow, or was away so long, that the history no longer has its next event gets the event
- * `reset` and the cluster state.
+ * Manages the open server-sent event streams. Each stream reads from the shared event history at
+ * its client's pace. If a client is so slow, or was disconnected so long, that its next event has
+ * been overwritten, it receives a `reset` event and a snapshot of the cluster state.
  */
 export class EventStreams {
   readonly #streams = new Set<OpenStream>()
-  /** Part of each event ID, because numbers start again when the node restarts. */
+  /**
+   * Prefix of every event ID. Sequence numbers start over when the daemon restarts, so the prefix
+   * is needed to recognise an ID from an earlier process.
+   */
   readonly #incarnationId: string
 
   constructor(
@@ -70,7 +87,9 @@ export class EventStreams {
     return this.#streams.size
   }
 
-  /** How many streams report changes of one of the devices. */
+  /**
+   * Returns the number of open streams that report state changes for at least one of the devices.
+   */
   countWatchers(devices: readonly string[]): number {
     const isWatching = ({ types, channel = 'device_state', matchesKey }: OpenStream): boolean =>
       types.has('change') && channel === 'device_state' && devices.some(matchesKey)
@@ -78,8 +97,8 @@ export class EventStreams {
   }
 
   /**
-   * The text for a response. Throws if there are too many streams, or if this node does not
-   * subscribe to the channel.
+   * Opens an event stream and returns the response body. Throws if too many streams are open, or if
+   * this node does not subscribe to the requested channel.
    */
   open(request: StreamRequest, response: ServerResponse): Readable {
     if (this.#streams.size >= maxStreams) {
@@ -113,8 +132,8 @@ export class EventStreams {
         : this.#parseEventId(stream.lastEventId)
     let needsSnapshot = stream.snapshot && stream.lastEventId === undefined
     let lastSentAt = clock.now()
-    // A reader that breaks off before it has the cluster state must ask for it again, so it gets no
-    // ID yet.
+    // Send no event ID while a snapshot is still due. A client that disconnected now would resume
+    // from that ID, and never receive the snapshot.
     yield `retry: 1000\n${position === undefined || needsSnapshot ? '' : this.#formatIdLine(position)}\n`
     const pastEvents = history.latestEvents(stream.past, (event) => isWanted(event, stream))
     if (pastEvents.length > 0) {
@@ -153,8 +172,9 @@ export class EventStreams {
   }
 
   /**
-   * The cluster state after event `position`. Only its last part has an ID, so a reader that breaks
-   * off before gets all of it again.
+   * Yields, in chunks, a snapshot of the cluster state as of the event with sequence number
+   * `position`. Only the last chunk has an event ID, so a client that disconnects midway receives
+   * the whole snapshot again.
    */
   async *#generateSnapshot(
     { channel, matchesKey }: OpenStream,
@@ -188,7 +208,7 @@ export class EventStreams {
     }
   }
 
-  /** For each key the server with the newest report. */
+  /** Maps each key of a channel to the entity ID of the server that reported it most recently. */
   async #findNewestReporters(channel: string): Promise<Map<string, string>> {
     const newestByKey = new Map<string, { readonly entity: string; readonly time: number }>()
     let count = 0

@@ -1,19 +1,26 @@
 /**
- * Who is connected with whom. A node knows only its own connections, so each daemon publishes them
- * as a fact, for the map on the page.
+ * Works out which servers are directly connected, for the cluster map in the web UI. A node knows
+ * only its own connections, so each daemon publishes them in its member metadata.
  */
 import type { MemberView } from '../../cluster/views.ts'
 
 /**
- * A map of more servers would be unreadable. They publish no connections, since each new one would
- * be a message to all.
+ * Largest cluster for which the web UI draws a map, since a bigger one would be unreadable. In
+ * larger clusters daemons don't publish their connections, because every new connection would cause
+ * a message to all members.
  */
 export const maxServersOnMap = 9
 
-/** The end of a peer ID tells it from the others of a small cluster. */
+/**
+ * Returns the last 8 characters of a member's peer ID, which are enough to identify it in a small
+ * cluster.
+ */
 const shortPeerIdOf = ({ peer }: MemberView): string => peer.slice(-8)
 
-/** The fact that a node publishes, from the members that it lists. */
+/**
+ * Builds the member metadata that lists this node's direct connections. Returns an empty object if
+ * the cluster is too large for the map.
+ */
 export function createConnectionsMetadata(members: readonly MemberView[]): {
   readonly connections?: string
 } {
@@ -27,8 +34,8 @@ export function createConnectionsMetadata(members: readonly MemberView[]): {
 }
 
 /**
- * The peer IDs of the members with which this one is connected. One end of a connection is enough
- * to report it, unless the other denies it.
+ * Returns the peer IDs of the members that are directly connected to `member`. A connection is
+ * included if at least one end reports it and the other end does not contradict that.
  */
 export function connectedPeersOf(member: MemberView, members: readonly MemberView[]): string[] {
   const reportsConnection = (from: MemberView, to: MemberView): boolean | undefined => {

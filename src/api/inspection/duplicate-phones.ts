@@ -1,9 +1,12 @@
-/** Notices phones that have one name on several servers. */
+/**
+ * Detects phones that are reachable under the same name on several servers. If they are really
+ * different phones, their states get mixed up.
+ */
 import type { EntryView } from '../../cluster/views.ts'
 
 /**
- * A phone is named by its channel driver, such as `PJSIP/100`. Devices such as `Custom:door` are
- * none.
+ * Matches the device name of a phone, which starts with a channel driver, as in `PJSIP/100`.
+ * Virtual devices such as `Custom:door` don't match.
  */
 const phonePattern = /^[^:/]+\/./
 const isUnreachable = (value: unknown): boolean =>
@@ -13,13 +16,13 @@ export const isReachablePhone = ({ key, value, counted }: EntryView): boolean =>
   counted && phonePattern.test(key) && !isUnreachable(value)
 
 /**
- * The name of the trunk to a server. A dialplan uses it as the name of a PJSIP endpoint and in
- * lists, so nothing else may be in it.
+ * Returns the name of the SIP trunk that leads to a server. Dialplans use it as a PJSIP endpoint
+ * name and in comma-separated lists, so special characters are replaced with underscores.
  */
 export const trunkEndpointOf = (server: string): string =>
   server.replaceAll(/[^\p{L}\p{N}._-]/gu, '_')
 
-/** This many names are in the note. */
+/** Maximum number of phones that the warning about duplicates lists by name. */
 const maxNamesShown = 5
 
 interface Server {
@@ -28,14 +31,15 @@ interface Server {
 }
 
 /**
- * A message about phones that can be reached on several servers under one name. `entries` are
- * those of one device, or of all.
+ * Returns a warning about phones that are reachable under the same name on several servers, or
+ * undefined if there are none. `entries` may cover a single device or all devices.
  */
 export function findDuplicatePhonesNote(
   entries: Iterable<EntryView>,
   members: readonly Server[] = [],
 ): string | undefined {
-  // All servers have a trunk to each other one, with its name.
+  // Trunks look like phones but are not duplicates: every server has a trunk to each other server,
+  // named after that server.
   const trunks = new Set(members.map(({ name }) => trunkEndpointOf(name)))
   const serversByPhone = new Map<string, string[]>()
   for (const entry of entries) {
@@ -44,7 +48,8 @@ export function findDuplicatePhonesNote(
       serversByPhone.set(key, [...(serversByPhone.get(key) ?? []), name])
     }
   }
-  // Servers with the setting follow have the same users on purpose.
+  // Servers with the `follow` setting share their users on purpose, so duplicates among them are
+  // expected.
   const followingServers = new Set(
     members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name),
   )

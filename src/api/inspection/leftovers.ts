@@ -1,6 +1,6 @@
 /**
- * Notices what a deleted extension leaves behind. Asterisk never withdraws its lamps and its
- * mailbox, so only an administrator can.
+ * Detects states that were left behind when an extension was deleted. Asterisk never withdraws the
+ * BLF lamps or the mailbox of a deleted extension, so an administrator has to clear them.
  */
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
@@ -9,7 +9,10 @@ import type { MailboxCounts } from '../../model/mailbox.ts'
 import { userFeatures } from '../../model/user-features.ts'
 import { isReachablePhone } from './duplicate-phones.ts'
 
-/** A lamp of FreePBX for a feature such as DND, of a user or of one of her phones. */
+/**
+ * Matches the device that FreePBX uses for the lamp of a feature such as do-not-disturb, either for
+ * a user (`Custom:DND100`) or for one of the user's phones (`Custom:DEVDND100`).
+ */
 const featureLampPattern = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\d+)$/
 const userMailboxPattern = /^(?<number>\d+)@[\w-]+$/
 const numberedPhonePattern = /^[^:/]+\/(?<number>\d+)$/
@@ -17,8 +20,8 @@ const numberedPhonePattern = /^[^:/]+\/(?<number>\d+)$/
 const maxNotes = 5
 
 /**
- * Messages about states that one server reports for a number whose phone is on another one: for
- * one key, or for all.
+ * Returns warnings about lit feature lamps and waiting messages that one server reports for a
+ * number whose phone is on another server. Checks all keys, unless `onlyKey` is given.
  */
 export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
   if (
@@ -40,11 +43,12 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
     if (lamp === undefined || entry.value !== lamp.on) return []
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
-    // The setting follow lights the lamps of a user on all its servers.
+    // A lamp that the `follow` setting has lit is not a leftover: that setting lights a user's
+    // lamps on all of the user's servers.
     if (remotePhone === undefined || isFollowed(node, `${family}/${number}`)) return []
 
-    // Calls follow the key in Asterisk's database, so the lamp alone would leave a new user with
-    // this number unreachable.
+    // Also suggest deleting the feature's key from Asterisk's database, which is what controls call
+    // routing. Clearing only the lamp would leave the next user of this number unreachable.
     const clearKey = ofPhone === undefined ? [`database del ${family} ${number}`] : []
     const clearLamp = `devstate change ${entry.key} ${lamp.off}`
     const commands = [...clearKey, clearLamp].map((command) => `asterisk -rx "${command}"`)
@@ -66,7 +70,9 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
       return []
     }
 
-    // A voicemail server has the messages of all phones, whose servers have no mailboxes.
+    // A central voicemail server legitimately holds messages for phones on other servers, which
+    // then have no mailboxes. So warn only if the phone's server reports the mailbox too, or if the
+    // user asked about this key.
     const isLikelyLeftover =
       onlyKey !== undefined || reportedMailboxes.has(`${remotePhone.entity} ${key}`)
     return isLikelyLeftover
@@ -82,13 +88,19 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
   return [...lampNotes, ...mailboxNotes].slice(0, maxNotes)
 }
 
-/** Which servers have which phones. */
+/** An index of which phone numbers are configured and reachable on which servers. */
 class PhoneIndex {
-  /** The entries of the phones that can be reached, by number. */
+  /** The device state entries of reachable phones, by phone number. */
   readonly #reachablePhonesByNumber = new Map<string, EntryView[]>()
-  /** The numbers that each server has, also those whose phone is not registered there. */
+  /**
+   * The phone numbers configured on each server, including those whose phone is not registered
+   * there.
+   */
   readonly #numbersByServer = new Map<EntityId, Set<string>>()
-  /** The servers with the setting follow. */
+  /**
+   * The servers that have the `follow` setting, with which they share users' feature settings such
+   * as do-not-disturb.
+   */
   readonly #followingServers: ReadonlySet<EntityId>
 
   constructor(node: Node, devices: readonly EntryView[]) {
@@ -113,8 +125,9 @@ class PhoneIndex {
   }
 
   /**
-   * The phone with this number, if it is neither on the server of the entry nor on the other server
-   * of its active pair.
+   * Returns a reachable phone with this number on a server other than the one that reported the
+   * entry. Returns undefined if the number is also reachable on the reporting server, or on its
+   * partner in an active/active pair.
    */
   findPhoneElsewhere(number: string, { entity }: EntryView): EntryView | undefined {
     const phones = this.#reachablePhonesByNumber.get(number) ?? []
@@ -125,8 +138,9 @@ class PhoneIndex {
   }
 
   /**
-   * The servers of an active pair have the same users, so each can have states of a user who is
-   * registered at the other.
+   * Guesses whether two servers form an active/active pair: both have the `follow` setting, or
+   * `server` also has most of the other users of `phoneServer`. Either server of a pair may
+   * legitimately report states for a user who is registered on the other.
    */
   #isActivePair(server: EntityId, phoneServer: EntityId, number: string): boolean {
     if (this.#followingServers.has(server) && this.#followingServers.has(phoneServer)) return true

@@ -1,6 +1,7 @@
 /**
- * How long the changes of each other server take to arrive here, as a histogram for Prometheus.
- * That of prom-client 15 checks and hashes the labels for each change.
+ * A Prometheus histogram of replication delay: how long each other server's changes take to reach
+ * this node. It is written by hand, because the histogram of prom-client 15 validates and hashes
+ * the labels on every observation.
  */
 import type { Node } from '../../cluster/node.ts'
 import type { NodeEvents } from '../../cluster/views.ts'
@@ -8,7 +9,7 @@ import type { EventHistory } from '../events/history.ts'
 
 const metricName = 'lampfield_change_seconds'
 const metricHelp = 'From a change on another server to its arrival here, by the clocks of both.'
-/** The upper ends of the buckets. */
+/** Upper bounds of the histogram buckets. */
 const bucketBoundsMs = [
   5,
   10,
@@ -24,13 +25,16 @@ const bucketBoundsMs = [
   Number.POSITIVE_INFINITY,
 ]
 /**
- * A server is dead before a change is on its way for this long. What arrives later is a copy of an
- * older value.
+ * Longest delay that the histogram records. A server would be declared dead before a change took
+ * this long, so an entry that arrives later must be a copy of an old value.
  */
 const maxDelayMs = 60_000
 
 interface Series {
-  /** For each bucket, without those of the shorter ones. */
+  /**
+   * Number of observations in each bucket. Unlike the counts that Prometheus receives, these are
+   * not cumulative.
+   */
   readonly counts: number[]
   sumMs: number
 }
@@ -44,7 +48,10 @@ export class DelayHistogram {
   ) {
     const { clock, closing: signal } = history
     const startedAt = clock.wallMs()
-    /** What a server reports when it joins or is back can be old. */
+    /**
+     * When each server joined or came back. Entries written before then are old state being synced,
+     * so their age is not a replication delay.
+     */
     const aliveSinceByEntity = new Map<string, number>()
 
     const onMember = ({ entity, from, to }: NodeEvents['member']): void => {
@@ -63,7 +70,7 @@ export class DelayHistogram {
     node.addEventListener('entry', ({ detail }) => onEntry(detail), { signal })
   }
 
-  /** In the text format of Prometheus. */
+  /** Renders the histogram in the Prometheus text format. */
   formatMetrics(): string {
     const lines = [...this.#seriesByEntity].flatMap(([entity, { counts, sumMs }]) => {
       const labels = `member="${this.history.nameOf(entity).replaceAll(/["\\]/g, '\\$&')}",entity="${entity}"`

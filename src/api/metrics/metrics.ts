@@ -1,14 +1,19 @@
-/** Metrics for Prometheus, with the meaning of each. */
+/** The `/metrics` route for Prometheus, and the help text of each metric. */
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
 import type { MemberView } from '../../cluster/views.ts'
 import { DelayHistogram } from './delay-histogram.ts'
 import type { App, RouteDependencies } from '../routes/route.ts'
 
-/** A more precise measurement of the event loop would wake an idle process more often. */
+/**
+ * Sampling interval for event loop lag, in milliseconds. A shorter one would wake an idle process
+ * more often.
+ */
 const eventLoopMonitoringPrecision = 500
 const memberStatuses: readonly MemberView['status'][] = ['self', 'alive', 'suspect', 'dead', 'left']
 
-/** The numbers of `/api/v1/stats` that only grow. */
+/**
+ * Help texts for the values in `/api/v1/stats` that only increase, and are exported as counters.
+ */
 const counterHelp: Readonly<Record<string, string>> = {
   messages_in: 'Gossip messages received.',
   messages_out: 'Gossip messages published.',
@@ -34,7 +39,9 @@ const counterHelp: Readonly<Record<string, string>> = {
   http_refused: 'HTTP requests refused for their token, host or origin.',
 }
 
-/** The numbers of `/api/v1/stats` that can also fall. */
+/**
+ * Help texts for the values in `/api/v1/stats` that can go up and down, and are exported as gauges.
+ */
 const gaugeHelp: Readonly<Record<string, string>> = {
   members_alive: 'Servers that are alive, including this one.',
   connections: 'Servers with a direct connection to this one.',
@@ -48,8 +55,9 @@ const gaugeHelp: Readonly<Record<string, string>> = {
 type Sample = readonly [labels: Readonly<Record<string, string>>, value: number]
 
 /**
- * `/metrics` for Prometheus: each number of `/api/v1/stats` as `lampfield_NAME`, the members as
- * this node sees them, how long changes take, and the process. `grafana-dashboard.json` shows them.
+ * Adds the `/metrics` route for Prometheus. It exports each value of `/api/v1/stats` as
+ * `lampfield_NAME`, this node's view of the members, replication delays and process metrics.
+ * `grafana-dashboard.json` displays them.
  */
 export function addMetricsRoute(
   app: App,
@@ -86,7 +94,8 @@ export function addMetricsRoute(
             registers: [registry],
           }).inc(value)
         }
-        // Earlier releases have no other names for the totals.
+        // Export counters as gauges too, without the `_total` suffix, because earlier releases
+        // offered them only under those names.
         addGauge(
           stat,
           gaugeHelp[stat] ??
@@ -148,8 +157,8 @@ export function addMetricsRoute(
         'The round-trip time of a sync request.',
         ({ roundTripMs = Number.NaN }) => roundTripMs / 1000,
       )
-      // The library for the process calls some gauges totals. Prometheus accepts this only where
-      // the type is open.
+      // prom-client gives some of its process gauges a `_total` suffix, which Prometheus reserves
+      // for counters. Declare them as untyped, for which the suffix is accepted.
       const processMetrics = (await processRegistry.metrics()).replaceAll(
         /^(# TYPE \w+_total) gauge$/gm,
         '$1 untyped',

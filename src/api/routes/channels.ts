@@ -1,4 +1,6 @@
-/** The routes that read any channel: `/channels`, `/entries`, `/explain`, `/history`. */
+/**
+ * Read-only routes that work for any channel: `/channels`, `/entries`, `/explain` and `/history`.
+ */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
@@ -16,8 +18,9 @@ import {
 } from './route.ts'
 
 /**
- * Every node has the built-in channels that are not events of Asterisk. They are listed only where
- * they have keys, so that other clusters get the answers that their scripts know.
+ * Returns whether a channel should appear in API responses. Built-in channels that are not Asterisk
+ * events (`shared_db`) are open on every node, but are listed only when they have keys. That way,
+ * scripts on clusters that don't use them see no unexpected channel.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
   const isAlwaysOpen = findBuiltInChannel(channel)?.isEvent === false
@@ -31,7 +34,8 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
   app.get(
     '/channels',
     describeRoute('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
-    // "lampfield join" must also learn of a channel that has only deletions left.
+    // Also list a channel that holds nothing but tombstones, because `lampfield join` warns before
+    // a node carries deletions into another cluster.
     () =>
       node
         .channels()
@@ -97,7 +101,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
     ),
     ({ params, query }) => {
       const name = resolveKey(node, query.channel, params['*'])
-      // Throws if this node does not subscribe to the channel.
+      // Called only as a check: `get` throws if this node does not subscribe to the channel.
       node.get(query.channel, name)
       return history.historyOfKey(
         query.channel,

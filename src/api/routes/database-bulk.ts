@@ -1,4 +1,7 @@
-/** Changes many shared values at once: checks all of them, and then writes them in steps. */
+/**
+ * Bulk changes to shared values: import, replace and delete. Each operation validates all of its
+ * input first, and then writes in batches.
+ */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
 import { fullRatio } from '../../cluster/replication/entry-limit.ts'
@@ -12,8 +15,9 @@ import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
 /**
- * As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and
- * some 50 bytes more than in CSV.
+ * Size limits for an import. The number of values equals the default entry limit of a cluster. The
+ * line and request limits allow for JSON, in which a value takes up to five lines and about 50
+ * bytes more than in CSV.
  */
 export const importLimits = {
   values: 250_000,
@@ -23,24 +27,28 @@ export const importLimits = {
 } as const
 
 /**
- * The values of a step share one write to the disk. Lamps and heartbeats have their turn between
- * two steps.
+ * Number of values written per batch. A batch shares one disk write, and state changes and
+ * heartbeats are processed between batches.
  */
 const valuesPerStep = 500
 
-/** `set` takes the time that is left, so an expiry reads back a little differently. */
+/**
+ * Expiry times that differ by less than this are treated as equal. `Node.set` accepts a TTL rather
+ * than an absolute time, so an imported expiry time reads back slightly shifted.
+ */
 const expiryToleranceMs = 1000
 
 export type ProgressReporter = (progress: Progress) => void
 
 /**
- * A family such as `desk` or `AMPUSER/100` has the keys below it, and the key of its own name.
- * Without a family: all keys.
+ * Returns whether a key belongs to a family such as `desk` or `AMPUSER/100`. A family contains the
+ * keys below that prefix, and the key that equals its name. Every key matches if `family` is
+ * undefined.
  */
 export const isInFamily = (key: string, family: string | undefined): boolean =>
   family === undefined || `${key}/`.startsWith(`${family.replaceAll(/^\/|\/$/g, '')}/`)
 
-/** States why a node would refuse to import a value, or returns undefined. */
+/** Returns the reason why a value cannot be imported, or undefined if it is valid. */
 export function importErrorMessage({
   key,
   value,
@@ -58,8 +66,9 @@ export function importErrorMessage({
 }
 
 /**
- * Runs one import or deletion at a time, so that each is checked against what the last one left.
- * Nothing has changed before the first report, and nothing begins once its client has gone.
+ * Runs bulk imports and deletions one at a time, so that each is validated against the result of
+ * the previous one. An operation changes nothing before its first progress report, and does not
+ * start if its client has disconnected.
  */
 export class BulkWriter {
   #lastOperation: Promise<unknown> = Promise.resolve()
@@ -69,7 +78,10 @@ export class BulkWriter {
     readonly maxEntries: number,
   ) {}
 
-  /** Writes all values anew, but for expired ones and forwardings, which HTTP must not set. */
+  /**
+   * Writes the given values, even those that are unchanged. Skips expired values, and call
+   * forwarding targets, which must not be set over HTTP.
+   */
   importValues(
     values: readonly DatabaseValue[],
     reportProgress: ProgressReporter,
@@ -87,7 +99,10 @@ export class BulkWriter {
     })
   }
 
-  /** Writes the values that differ, and then deletes the other keys: the family is never empty. */
+  /**
+   * Replaces the contents of a family (a key prefix) with `values`. Changed values are written
+   * before obsolete keys are deleted, so readers never see the family empty.
+   */
   replaceFamily(
     family: string,
     values: readonly DatabaseValue[],
@@ -164,14 +179,16 @@ export class BulkWriter {
 
   #runExclusively(clientSignal: AbortSignal, operation: () => Promise<void>): Promise<void> {
     const result = this.#lastOperation.then(() => throwIfAborted(clientSignal)).then(operation)
-    // The caller gets the error from `turn`.
+    // A failed operation must not fail the ones queued behind it. The caller still gets the error
+    // through `result`.
     this.#lastOperation = result.catch(() => {})
     return result
   }
 
   #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node } = this
-    // A key that another server has set takes an entry on this one too.
+    // First check the number of entries across live members. Writing a key that only another server
+    // has set adds an entry on this server too.
     const liveMembers = node
       .members()
       .filter(({ status }) => status !== 'dead' && status !== 'left')
@@ -180,7 +197,8 @@ export class BulkWriter {
       values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
     )
 
-    // The values of servers that have left are entries of no member.
+    // Then check the number of keys, because values written by servers that have left are not
+    // included in any member's entry count.
     this.#assertBelowEntryLimit(
       node.channels().reduce((sum, { keys }) => sum + keys, 0),
       values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,
@@ -198,7 +216,10 @@ export class BulkWriter {
   }
 }
 
-/** Returns the values to write and the numbers of skipped ones. Throws if any value is refused. */
+/**
+ * Returns the values to write, and how many were skipped as expired or as call forwarding targets.
+ * Throws if any value is invalid.
+ */
 function selectWritableValues(values: readonly DatabaseValue[]) {
   for (const [index, value] of values.entries()) {
     const errorMessage = importErrorMessage(value)
@@ -222,8 +243,9 @@ function isUnchanged(desired: DatabaseValue, existing: DatabaseValue | undefined
 }
 
 /**
- * A full disk does not stop it, because the node has such values in memory and writes them later.
- * Its error follows the last step.
+ * Applies changes in batches, and reports progress after each batch. A failure to persist, such as
+ * a full disk, does not stop the operation, because the node holds the values in memory and
+ * persists them later. That error is thrown after the last batch.
  */
 async function applyChangesInSteps(
   node: Node,

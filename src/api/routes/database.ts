@@ -1,6 +1,6 @@
 /**
- * The HTTP routes for shared values by family and key: as JSON, and as plain text for Asterisk's dialplan
- * function CURL.
+ * Routes for shared values, which are addressed by family and key as in Asterisk's database. There
+ * is a JSON API, and a plain-text variant for the dialplan function CURL.
  */
 import { PassThrough, type Readable } from 'node:stream'
 import { Type } from 'typebox'
@@ -33,7 +33,10 @@ const putValueRequest = {
   }),
 }
 
-/** HTTP on loopback needs no token, so every program on a server could send calls to any number. */
+/**
+ * Sets a shared value, but rejects call forwarding targets. HTTP on loopback needs no token, so any
+ * local program could otherwise redirect calls to an arbitrary number.
+ */
 async function putValue(
   node: Node,
   key: string,
@@ -137,7 +140,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
         ...writeSchema,
         response: { ...writeSchema.response, ...plainTextResponse('`ok`') },
       },
-      // Here null deletes the key, as an empty value does.
+      // On this route a null value deletes the key, just like an empty string.
       config: {
         parseFields: (fields: RequestFields) =>
           parseValueFields(fields['value'] === null ? { ...fields, value: '' } : fields),
@@ -153,7 +156,8 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
 }
 
 /**
- * Imports values, and deletes families. Both can take seconds, so their answers report progress.
+ * Adds the routes that import, replace or delete many shared values at once. These operations can
+ * take seconds, so the responses stream progress reports.
  */
 export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): void {
   const writer = new BulkWriter(node, daemon.entriesMax)
@@ -237,7 +241,10 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
   )
 }
 
-/** The validator reports a body of another shape. */
+/**
+ * Checks each value of an import before the schema validator coerces its type. A body without a
+ * `values` array is returned unchanged, for the validator to reject.
+ */
 function parseImportBody(body: unknown): unknown {
   const { values } = (body ?? {}) as RequestFields
   if (!Array.isArray(values)) return body
@@ -250,8 +257,9 @@ function parseImportBody(body: unknown): unknown {
 }
 
 /**
- * The reports of some work as lines. Rejects if it fails before the first one. The work goes on
- * when the reader has gone.
+ * Runs an operation and returns its progress reports as a stream of JSON lines. Rejects if the
+ * operation fails before its first report; a later failure becomes the last line. The operation
+ * continues if the client disconnects.
  */
 function streamProgress(
   operation: (reportProgress: ProgressReporter) => Promise<void>,

@@ -1,4 +1,7 @@
-/** Asterisk's `/deviceStates`: reads the cluster state, and writes what this server reports. */
+/**
+ * The `/deviceStates` routes, modelled on Asterisk's REST interface. Reads return the cluster-wide
+ * state of a device, and writes change what this server reports for it.
+ */
 import { Type } from 'typebox'
 import { normalizeDeviceName } from '../../model/device-name.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
@@ -66,7 +69,8 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
       await node.set('device_state', name, parseDeviceState(query.deviceState), {
         ttlMs: query.ttlMs,
       })
-      // An earlier release can have kept the device as it was typed.
+      // Earlier releases did not normalise device names, so remove any entry that is still stored
+      // under the name as it was typed.
       if (name !== params['*']) await node.cleanUp('device_state', params['*'])
       return reply.code(204).send(null)
     },

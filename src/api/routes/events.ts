@@ -1,4 +1,7 @@
-/** `/events`: what happens, as server-sent events. */
+/**
+ * The `/events` route, which streams state changes, membership changes and alarms as server-sent
+ * events.
+ */
 import type { Readable } from 'node:stream'
 import { Type } from 'typebox'
 import { invalidArgument } from '../../model/error.ts'

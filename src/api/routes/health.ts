@@ -1,6 +1,6 @@
 /**
- * For process supervisors and load balancers: `/healthz` (the process answers), `/readyz` (it has
- * the states of the others).
+ * Health checks for process supervisors and load balancers. `/healthz` succeeds whenever the daemon
+ * responds, and `/readyz` once the node has finished its initial sync with the other servers.
  */
 import { Type } from 'typebox'
 import { LampfieldError } from '../../model/error.ts'

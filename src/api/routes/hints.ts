@@ -1,4 +1,7 @@
-/** `/hints`: extensions, and what phones show for them. */
+/**
+ * The `/hints` route. A hint maps an extension to the devices whose combined state its BLF lamp
+ * shows.
+ */
 import { extensionStateOf } from '../../model/hint.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'

@@ -1,4 +1,7 @@
-/** Asterisk's `/mailboxes`: the message counts behind MWI lamps. */
+/**
+ * The `/mailboxes` routes, modelled on Asterisk's REST interface. They read and write the voicemail
+ * counts that drive message waiting (MWI) lamps.
+ */
 import { Type } from 'typebox'
 import { maxMessageCount, parseMailbox, type MailboxCounts } from '../../model/mailbox.ts'
 import * as schemas from '../schemas.ts'
@@ -66,7 +69,8 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
       { params },
     ),
     async ({ params }, reply) => {
-      // Earlier releases kept a mailbox without a context as it was written.
+      // Also remove the name exactly as it was typed, because earlier releases stored a mailbox
+      // that had no context without appending `@default`.
       const removalResults = [
         await node.unset('mwi', parseMailbox(params['*'])),
         await node.cleanUp('mwi', params['*']),

@@ -1,4 +1,7 @@
-/** The routes about the servers of the cluster: `/members`, `/check`, `/roundTrips`. */
+/**
+ * Routes that list, compare and measure the servers of the cluster: `/members`, `/check` and
+ * `/roundTrips`.
+ */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { isLibraryConditionKind, formatConditions, severities } from '../../model/condition.ts'
@@ -17,7 +20,10 @@ import {
 } from './route.ts'
 import { createClientSignal, untilJoined } from './waits.ts'
 
-/** A check waits this long for other members, or as long as a far one can be silent. */
+/**
+ * How long a cluster check waits for other members. If a far (WAN) member has a longer failure
+ * detection timeout, the check uses that instead.
+ */
 const checkTimeoutMs = 10_000
 
 export function addMemberRoutes(app: App, { node }: RouteDependencies): void {
@@ -90,7 +96,8 @@ async function runCheck(node: Node): Promise<schemas.Check> {
     : undefined
   const notes = [note, ...findLeftoverNotes(node)].filter((candidate) => candidate !== undefined)
 
-  // The report already has dead servers as members, and the alarms of the library.
+  // Add only the conditions that the daemon itself raises. The node's report already covers dead
+  // servers and the library's alarms.
   const daemonConditions = node.monitor
     .conditions()
     .filter(({ kind }) => kind !== 'server-dead' && !isLibraryConditionKind(kind))

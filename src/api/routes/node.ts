@@ -1,4 +1,7 @@
-/** The routes of the node itself: `/node`, `/settings`, `/stats`, `/logLevel`, `/asterisk`. */
+/**
+ * Routes for the local node and its daemon: `/node`, `/settings`, `/stats`, `/logLevel` and
+ * `/asterisk`.
+ */
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import {

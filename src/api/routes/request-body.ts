@@ -1,4 +1,7 @@
-/** Reads the parameters of a request as HTTP clients send them, and refuses what it would alter. */
+/**
+ * Parses JSON and form bodies in the encodings that real HTTP clients send. Input that would be
+ * silently altered, such as a number with too many digits, is rejected.
+ */
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 import type { FastifyRequest } from 'fastify'
@@ -7,14 +10,20 @@ import type { App } from './route.ts'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    /** Parses the fields of a JSON body or a form, before the validator coerces their types. */
+    /**
+     * A route's own preprocessing of request parameters, which runs before the schema validator
+     * coerces their types. By default, null fields are dropped.
+     */
     readonly parseFields?: (fields: RequestFields) => RequestFields
   }
 }
 
 export type RequestFields = Readonly<Record<string, unknown>>
 
-/** As in Asterisk, parameters can be in the query or in the body. Routes read both as the query. */
+/**
+ * Registers the parsers for JSON and form bodies. As in Asterisk's REST interface, parameters may
+ * be sent in the query string or in the body, so both are merged into `request.query`.
+ */
 export function addBodyParsers(app: App): void {
   const parseJson = app.getDefaultJsonParser('error', 'error')
 
@@ -48,13 +57,18 @@ export function addBodyParsers(app: App): void {
   })
 }
 
-/** Many clients send null for a field without a value. The validator would make it 0 or ''. */
+/**
+ * Drops null fields. Many clients send null for an omitted parameter, and the schema validator
+ * would coerce it to 0 or ''.
+ */
 const withoutNulls = (fields: RequestFields): RequestFields =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))
 
 /**
- * Parses the fields of a shared value. The validator makes a string of its `value`, also inside an
- * array, so this throws `refusal` for a null or a number that has lost digits.
+ * Checks the fields of a shared value, and drops the optional ones that are null. Throws with
+ * `errorMessage` if `value` is null or a number too large to be exact, because the schema validator
+ * would silently turn it into the wrong string. The validator also unwraps arrays, so an array is
+ * checked by its first element.
  */
 export function parseValueFields(
   fields: RequestFields,
@@ -66,7 +80,10 @@ export function parseValueFields(
   return Object.values(fields).includes(null) ? withoutNulls(fields) : fields
 }
 
-/** The standard name of the declared charset. It is UTF-8 if none is declared, or an unknown one. */
+/**
+ * Returns the canonical name of the charset in the Content-Type header, or `utf-8` if it is missing
+ * or unknown.
+ */
 function charsetOf({ headers }: FastifyRequest): string {
   const [, label] = /;\s*charset="?([^";\s]+)/i.exec(headers['content-type'] ?? '') ?? []
   try {
@@ -80,7 +97,8 @@ function charsetOf({ headers }: FastifyRequest): string {
 function decodeBody(bytes: Buffer, charset: string): string {
   const decoder = new TextDecoder(detectEncoding(bytes, charset), { fatal: true })
   try {
-    // Without `stream`, Node.js 20 takes Windows-1252 for Latin-1, which lacks the euro sign.
+    // Workaround: without `stream`, Node.js 20 decodes Windows-1252 as Latin-1, which has no euro
+    // sign.
     return decoder.decode(bytes, { stream: true }) + decoder.decode()
   } catch (cause) {
     throw new LampfieldError(
@@ -92,16 +110,22 @@ function decodeBody(bytes: Buffer, charset: string): string {
 }
 
 function detectEncoding(bytes: Buffer, charset: string): string {
-  // Some clients declare Latin-1 or ASCII whatever they send. Both are read as Windows-1252, and
-  // real text in it is almost never valid UTF-8, unless it is the same in both.
+  // Some clients declare Latin-1 or ASCII (both are decoded as Windows-1252) even when they send
+  // UTF-8. Prefer UTF-8 if the bytes are valid in it, which real Windows-1252 text almost never is
+  // unless it is plain ASCII.
   if (charset === 'windows-1252' && isUtf8(bytes)) return 'utf-8'
 
-  // The label "utf-16" leaves the byte order to a mark.
+  // `TextDecoder` treats the label "utf-16" as little-endian, so check for a big-endian byte order
+  // mark.
   const hasBigEndianMark = bytes[0] === 0xfe && bytes[1] === 0xff
   return charset === 'utf-16le' && hasBigEndianMark ? 'utf-16be' : charset
 }
 
-/** `URLSearchParams` knows only UTF-8, and replaces other bytes. `form` has a character a byte. */
+/**
+ * Parses a URL-encoded form in the given charset. `form` must hold one character per byte
+ * (Latin-1). `URLSearchParams` is not used, because it only supports UTF-8 and silently replaces
+ * invalid bytes.
+ */
 function parseForm(form: string, charset: string): Record<string, string> {
   const fields = form.split('&').map((field) => {
     const [name = '', ...value] = field.split('=')
@@ -117,7 +141,10 @@ function unescapeBytes(escaped: string): Buffer {
   return Buffer.from(unescaped, 'latin1')
 }
 
-/** Fastify leaves the escapes in a parameter that is not UTF-8, so `Zo%EB` would be stored. */
+/**
+ * Throws if the percent-escapes in a URL are not valid UTF-8. Fastify leaves such a parameter
+ * undecoded, so `Zo%EB` would be stored literally.
+ */
 function refuseUndecodedQuery(url: string): void {
   if (!isUtf8(unescapeBytes(url))) {
     throw invalidArgument(
@@ -126,7 +153,10 @@ function refuseUndecodedQuery(url: string): void {
   }
 }
 
-/** Only the source shows that a fraction has more digits than a number can hold. */
+/**
+ * Throws if a `value` in the JSON is a decimal number that would lose digits when parsed. This has
+ * to inspect the JSON text, because the loss cannot be detected after parsing.
+ */
 function refuseRoundedFractions(json: string): void {
   for (const [, digits = ''] of json.matchAll(/"value"\s*:\s*(-?(?=[\d.]{17})\d+\.\d+)/g)) {
     const isExact = String(Number(digits)) === digits.replace(/\.0+$|(?<=[1-9])0+$/, '')

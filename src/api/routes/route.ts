@@ -1,4 +1,7 @@
-/** What all routes share: their sources, and how they describe themselves for OpenAPI. */
+/**
+ * Types and helpers shared by all routes: their dependencies, and the builders for their OpenAPI
+ * schemas.
+ */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import type { FastifyBaseLogger, FastifyInstance } from 'fastify'
@@ -19,37 +22,52 @@ export type App = FastifyInstance<
   TypeBoxTypeProvider
 >
 
-/** What the daemon around the node reports about itself. */
+/** Information that the routes need from the daemon, because the node does not have it. */
 export interface DaemonContext {
   /**
-   * Where the unix socket is made. The node locks the directory, so there is one server for each.
+   * The directory in which the control socket is created. The node locks this directory, so no two
+   * API servers compete for the socket.
    */
   readonly dataDirectory: string
   readonly version: string
-  /** The node's option of this name. */
+  /** The limit on the number of entries, as passed to the node's `entriesMax` option. */
   readonly entriesMax: number
-  /** Asked for each answer, because settings and hints can be read again while the node runs. */
+  /**
+   * Returns the current settings. Called for each request, because the daemon can reload its
+   * settings and hints while it runs.
+   */
   readonly settings: () => readonly schemas.Setting[]
-  /** Hints by extension, such as `1234@default`. */
+  /** Returns the configured hints, keyed by extension (such as `1234@default`). */
   readonly hints: () => ReadonlyMap<string, Hint>
-  /** The level of the program's log. An administrator can change it while the node runs. */
+  /**
+   * The daemon's log level. It is mutable, because an administrator can change it through the API.
+   */
   readonly logLevel: { level: LogLevel }
-  /** Counters of the program beside the node's own, such as those of hooks and bridge. */
+  /**
+   * Returns the daemon's own counters, such as those for hooks and the Asterisk bridge, which are
+   * reported along with the node's.
+   */
   readonly counts?: () => Readonly<Record<string, number>>
-  /** The state of the SIP bridge as plain data. */
+  /**
+   * Returns the status of the SIP bridge to Asterisk as plain data. Undefined if the daemon has no
+   * bridge.
+   */
   readonly asterisk?: (() => { readonly problems: readonly string[] }) | undefined
 }
 
-/** What the routes answer from. */
+/** The objects from which route handlers get their data. */
 export interface RouteDependencies {
   readonly node: Node
   readonly history: EventHistory
   readonly streams: EventStreams
   readonly daemon: DaemonContext
-  /** When the program began to serve, as ISO 8601. */
+  /** When the API server started, as an ISO 8601 timestamp. */
   readonly startedAt: string
   stats(): schemas.Stats
-  /** The address over TCP, if there is one. */
+  /**
+   * Returns the URL at which HTTP is served over TCP, or undefined if only the control socket is
+   * open.
+   */
   url(): string | undefined
 }
 
@@ -64,7 +82,10 @@ export const errorResponse = {
   content: { 'application/problem+json': { schema: schemas.Problem } },
 }
 
-/** Describes a route for people, for programs, and for the check of its requests. */
+/**
+ * Builds the Fastify options for a route that returns JSON. The schemas are used both to validate
+ * requests and to generate the OpenAPI description.
+ */
 export const describeRoute = <TResponse extends TSchema, TRequest extends RequestSchemas>(
   operationId: string,
   summary: string,
@@ -78,7 +99,7 @@ export const describeRoute = <TResponse extends TSchema, TRequest extends Reques
     ...(requestSchemas as TRequest),
   },
 })
-/** The same for a route that answers with nothing. */
+/** Like `describeRoute`, for a route that responds with 204 No Content. */
 export const describeNoContentRoute = <TRequest extends RequestSchemas>(
   operationId: string,
   summary: string,
@@ -94,13 +115,19 @@ export const describeNoContentRoute = <TRequest extends RequestSchemas>(
 export const notFoundError = (message: string): Error =>
   Object.assign(new Error(message), { statusCode: 404 })
 
-/** The end of a path. Names contain slashes, and not every client encodes them. */
+/**
+ * Returns the schema for a key at the end of a path. Routes use a wildcard there, because keys
+ * contain slashes and not every client encodes them.
+ */
 export const wildcardParams = (description: string) =>
   Type.Object({
     '*': Type.String({ description: `${description}. A slash can be written as it is or as %2F.` }),
   })
 
-/** The key that people mean. A mailbox without a context is in `default`, as in Asterisk. */
+/**
+ * Resolves a key as a user typed it to the key that the channel stores. For example, the mailbox
+ * `100` becomes `100@default`, as in Asterisk.
+ */
 export function resolveKey(node: Node, channel: string, input: string): string {
   const isKnown = (key: string): boolean => node.get(channel, key) !== undefined
   return findBuiltInChannel(channel)?.parseKey(input, isKnown) ?? input

@@ -1,15 +1,21 @@
 /**
- * Requests that wait before they act. Until a node has joined it may have only some of the keys, and
- * a backup or a deletion would be incomplete without any error.
+ * Helpers that delay a request until the node has joined its cluster. Before that the node may have
+ * only some of the keys, so a backup or a deletion would be silently incomplete.
  */
 import type { FastifyReply } from 'fastify'
 import type { Node } from '../../cluster/node.ts'
 import { LampfieldError } from '../../model/error.ts'
 
-/** A connection that is silent for a minute is closed, here and by most proxies. */
+/**
+ * How long a request waits for the node to join. It is below one minute, after which our HTTP
+ * server and most proxies close an idle connection.
+ */
 const joinTimeoutMs = 50_000
 
-/** Aborted when the client has gone. Its request must not begin after that. */
+/**
+ * Returns a signal that is aborted when the client disconnects, so that a waiting request is not
+ * carried out after its client has given up.
+ */
 export function createClientSignal({ raw }: FastifyReply): AbortSignal {
   const abortController = new AbortController()
   if (raw.destroyed) abortController.abort()

@@ -1,4 +1,6 @@
-/** Tells a dialplan on which servers a phone can be reached. */
+/**
+ * The `/where` routes, with which a dialplan looks up the servers on which a phone is reachable.
+ */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -13,7 +15,7 @@ import {
 import { trunkEndpointOf } from '../inspection/duplicate-phones.ts'
 import { listOf, DeviceLocation } from '../schemas.ts'
 
-/** The states in which a call reaches a phone, the best one first. */
+/** The device states in which a phone can be called, in order of preference. */
 const reachableStates: readonly DeviceState[] = [
   'NOT_INUSE',
   'RINGING',
@@ -26,8 +28,8 @@ const reachableStates: readonly DeviceState[] = [
 const ringingStates: readonly DeviceState[] = ['RINGING', 'RINGINUSE']
 
 /**
- * The servers where a device can be reached now: a free phone first, then this server, then the
- * newest report.
+ * Returns the servers on which a device is currently reachable, best first. They are ranked by
+ * device state (idle first), then by preferring this server, and then by the most recent report.
  */
 function locateDevice(node: Node, device: string, mustRing = false): DeviceLocation[] {
   const rankOf = ({ state }: DeviceLocation): number => reachableStates.indexOf(state)
@@ -51,7 +53,10 @@ function locateDevice(node: Node, device: string, mustRing = false): DeviceLocat
     )
 }
 
-/** Which server has this phone: as JSON, and as text for Asterisk's dialplan function CURL. */
+/**
+ * Adds the routes that find the servers of a phone: one returns JSON, and the other plain text for
+ * Asterisk's dialplan function CURL.
+ */
 export function addWhereRoutes(app: App, { node }: RouteDependencies): void {
   const locateRequest = {
     params: wildcardParams('The device, such as `PJSIP/100`'),
