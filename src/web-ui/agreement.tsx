@@ -1,4 +1,7 @@
-/** Whether the servers agree, as `lampfield check` finds it: a button in the header, and details. */
+/**
+ * The header button that shows whether all servers agree on the state, using the same comparison as
+ * `lampfield check`. Clicking it opens the details.
+ */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { formatConditions, type Condition } from '../model/condition.ts'
@@ -8,7 +11,10 @@ import { CheckDialog } from './dialogs/check.tsx'
 import { isLiveMember, type LiveCluster } from './live-cluster.ts'
 import { formatTime, formatCount } from './format.ts'
 
-/** A check syncs with every server, so it is repeated rarely while no member changes. */
+/**
+ * Interval between automatic cluster checks while members and conditions stay the same. It is long,
+ * because a check syncs with every server.
+ */
 const checkIntervalMs = 30_000
 const checkTimeoutMs = 15_000
 
@@ -81,7 +87,8 @@ function summarizeCheck(
   const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees').length + 1
 
   if (agreed && agreeingCount === total) return { tone: 'good', text: `${total} servers agree` }
-  // A check does not compare servers that are reached only through relays.
+  // The check can pass without covering every server, because it skips those that are reachable
+  // only through a relay.
   if (agreed) return { tone: 'good', text: `No difference, ${total - agreeingCount} not compared` }
   if (members.some(({ verdict }) => verdict === 'differs')) {
     return { tone: 'bad', text: 'Servers differ' }

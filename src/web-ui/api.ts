@@ -1,34 +1,43 @@
-/** The page's requests to its node. */
+/** HTTP requests from the web UI to the daemon that serves it. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Problem } from '../api/schemas.ts'
 
 const responseTimeoutMs = 4000
 
 /**
- * The address of the node, also behind a proxy that serves it under a path. A name and a password
- * in it are left out, because `fetch` refuses them.
+ * Base URL of the daemon's API. It is derived from the current location, so that it works behind a
+ * proxy that adds a path prefix. Credentials in the URL are omitted, because `fetch` rejects them.
  */
 export const apiBaseUrl = `${location.origin}${location.pathname.replace(/[^/]*$/, '')}api/v1`
 
-/** The token was changed: only a new login helps. */
+/**
+ * Thrown when the daemon responds with 401. The token has changed since the web UI was loaded, so
+ * the user must log in again.
+ */
 export class UnauthorizedError extends Error {}
 
 interface RequestOptions {
   readonly method?: 'GET' | 'PUT' | 'DELETE'
-  /** These parameters are sent as the body, because proxies limit the length of a URL. */
+  /**
+   * Parameters to send as a form body rather than in the query string, because proxies limit the
+   * length of a URL.
+   */
   readonly form?: Readonly<Record<string, string>>
   readonly timeoutMs?: number
 }
 
-/** Sends a request. Rejects with the sentence that says why it failed. */
+/**
+ * Sends a request to the daemon's API. Rejects with an error whose message can be shown to the
+ * user.
+ */
 export async function sendRequest(
   path: string,
   { method = 'GET', form, timeoutMs = responseTimeoutMs }: RequestOptions = {},
 ): Promise<Response> {
   const response = await fetch(apiBaseUrl + path, {
     method,
-    // The header shows that the request is from this page, and keeps the browser from asking for a
-    // password in the middle of other work.
+    // This header gets the request past the daemon's cross-origin check. It also prevents a 401
+    // from opening the browser's password dialog while the user is working.
     headers: { 'x-requested-with': 'lampfield' },
     body: form === undefined ? null : new URLSearchParams(form),
     signal: AbortSignal.timeout(timeoutMs),
@@ -45,20 +54,30 @@ export async function fetchJson<TData>(path: string, options?: RequestOptions): 
   return (await response.json()) as TData
 }
 
-/** The outcome of a request. Both fields are absent while it is under way. */
+/** The result of a request. Both fields are absent until the request completes. */
 export interface QueryResult<TData> {
   readonly data?: TData
   readonly error?: string
 }
 
 interface QueryOptions {
-  /** When this changes, the node is asked again, and the last result is shown meanwhile. */
+  /**
+   * The request is repeated when any of these values changes. The previous result stays visible
+   * until the new one arrives.
+   */
   readonly refreshOn: readonly unknown[]
-  /** When this changes, the node is asked again, and the last result is dropped. */
+  /**
+   * When this key changes, the previous result is discarded immediately and the request is
+   * repeated.
+   */
   readonly resetKey?: string
   readonly timeoutMs?: number
 }
 
+/**
+ * A hook that fetches JSON from the daemon's API, and fetches it again as `QueryOptions` specifies.
+ * Responses to superseded requests are ignored.
+ */
 export function useQuery<TData>(
   path: string,
   { refreshOn, resetKey = '', timeoutMs = responseTimeoutMs }: QueryOptions,

@@ -1,4 +1,7 @@
-/** What people must know before they believe what the page shows. */
+/**
+ * Warning banners for anything that could make the displayed states unreliable, such as a lost
+ * connection, dead servers or alarms.
+ */
 import type { JSX } from 'preact'
 import { formatConditions, type Condition } from '../model/condition.ts'
 import type { LiveCluster } from './live-cluster.ts'

@@ -1,4 +1,7 @@
-/** What the page uses of the browser beside the network. A browser can refuse its storage. */
+/**
+ * Wrappers for local storage and the console. Storage errors are logged and ignored, because a
+ * browser may deny access to its storage.
+ */
 
 export function readLocalStorage(name: string): string | undefined {
   try {
@@ -17,7 +20,7 @@ export function writeLocalStorage(name: string, value: string): void {
   }
 }
 
-/** Logs a failure that the page can do without showing. */
+/** Logs a failure to the browser console, for errors that the user does not need to see. */
 export function logFailure(message: string, error: unknown): void {
   // oxlint-disable-next-line no-console -- A browser has no other log.
   console.debug(message, error)

@@ -1,4 +1,7 @@
-/** The page's connection with its node: an event stream, and polls for what comes with no event. */
+/**
+ * Keeps the web UI up to date with its daemon. Changes arrive over an event stream, and data for
+ * which there are no events is polled.
+ */
 import type {
   DatabaseValue,
   EntryView,
@@ -13,27 +16,37 @@ import { EventStream } from './event-stream.ts'
 import { isDeparture, withEvent } from './recent-events.ts'
 import type { LampStates, StateStore } from './state-store.ts'
 
-/** A poll also finds out that a silent connection is dead. */
+/**
+ * Interval between polls for the node's status and members. Polling also detects a connection that
+ * has died silently.
+ */
 const pollIntervalMs = 2000
 const hintsPollIntervalMs = 30_000
 /**
- * A new expiry of an unchanged value comes with no event. The node reads all values to
- * answer, so with 100,000 it is asked every 30 s.
+ * Scales the interval between polls for expiry times with the number of shared values, because the
+ * daemon scans all of them to respond: 100,000 values give 30 s. Polling is needed because renewing
+ * the expiry of an unchanged value emits no event.
  */
 const expiryPollIntervalMsPerValue = 0.3
 
-/** All that the page knows beside the cluster state. A change makes a new one. */
+/**
+ * Everything that the web UI knows apart from the values of keys. The object is immutable, and is
+ * replaced on every change.
+ */
 export interface ClusterOverview {
   readonly node?: NodeInfo
   readonly members: readonly Member[]
   readonly hints: readonly Hint[]
-  /** Newest first. */
+  /** The events shown in the live feed, newest first. */
   readonly recentEvents: readonly StreamedEvent[]
-  /** `refused`: the node wants another token. */
+  /**
+   * State of the connection to the daemon. `refused` means that the daemon no longer accepts the
+   * token.
+   */
   readonly connection: 'connecting' | 'live' | 'lost' | 'refused'
-  /** When the node last answered. */
+  /** When the last response or event arrived from the daemon, in milliseconds since the epoch. */
   readonly lastSeenAt: number
-  /** False with the read-only token. */
+  /** Whether the user may make changes. False when logged in with the read-only token. */
   readonly canWrite: boolean
 }
 
@@ -67,15 +80,20 @@ export class NodeConnection {
 
   constructor(readonly states: StateStore) {}
 
-  /** Keeps the overview and the states current. Returns the function that ends it. */
+  /**
+   * Starts keeping the overview and the state store up to date, and calls `onChange` after each
+   * update. Returns a function that stops the updates.
+   */
   start(onChange: () => void): () => void {
     this.#onChange = onChange
-    // A browser opens few connections to one server, so a hidden tab must not keep one.
+    // Close the event stream while the tab is hidden, because a browser allows only a few
+    // connections per server across all tabs.
     const pollIfVisible = (): void => (document.hidden ? this.#stream.close() : void this.#poll())
     const timer = setInterval(pollIfVisible, pollIntervalMs)
     document.addEventListener('visibilitychange', pollIfVisible)
 
-    // Everyone who sees the page is logged in.
+    // Open the stream without waiting for the first poll to verify the token. The user must have
+    // just logged in to load the web UI.
     if (!document.hidden) this.#stream.open({ withPastEvents: true })
     void this.#poll()
     return () => {
@@ -85,7 +103,10 @@ export class NodeConnection {
     }
   }
 
-  /** Asks the node now. */
+  /**
+   * Immediately fetches the data that the event stream does not carry: node status, members, hints,
+   * and the last known lamps of dead servers.
+   */
   async refresh(): Promise<void> {
     const { withdrawn } = this.states
     const [response, members] = await Promise.all([
@@ -144,7 +165,8 @@ export class NodeConnection {
   #applyEvent(event: StreamedEvent): void {
     if (event.type === 'change') return this.states.applyChange(event)
 
-    // Lamps that others report too are still under its name. A new snapshot names the others.
+    // When a server dies or leaves, lamps that other servers also report are still attributed to
+    // it. Request a new snapshot to get their current reporters.
     if (isDeparture(event)) this.#stream.needsSnapshot = true
     void this.#poll()
   }

@@ -1,22 +1,37 @@
-/** The server-sent events of the node. A new connection continues after the last one that arrived. */
+/**
+ * Receives the daemon's server-sent events. After a reconnect, the stream resumes from the last
+ * event received.
+ */
 import type { EndEvent, ResetEvent, SnapshotEvent, StreamedEvent } from '../api/schemas.ts'
 import { apiBaseUrl } from './api.ts'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
 
-/** In a storm the page gets ten parts a second. People see no more, and the node has other work. */
+/**
+ * Asks the daemon to batch events, so that a burst causes at most ten updates per second. Users
+ * could not follow more, and sending them would cost the daemon time.
+ */
 const gatherMs = 100
-/** The feed begins with this many past events, the most that a node sends. */
+/**
+ * Number of past events requested to fill the live feed at startup. This is the maximum that the
+ * API allows.
+ */
 const pastEventCount = 1000
 
 export interface StreamHandlers {
   onStatus(status: 'live' | 'lost'): void
   onSnapshot(channel: string, values: SnapshotEvent['values']): void
-  /** A past event happened before the snapshot that will follow. */
+  /**
+   * Called for each event. `isPast` marks a replayed event, whose effect is already included in the
+   * snapshot that follows.
+   */
   onEvent(event: StreamedEvent, timing: { readonly isPast: boolean }): void
 }
 
 export class EventStream {
-  /** Whether the next connection must begin with the cluster state. */
+  /**
+   * Whether the next connection must start with a fresh snapshot of the cluster state, instead of
+   * resuming after the last event.
+   */
   needsSnapshot = false
   #source: EventSource | undefined
   #lastEventId = ''
@@ -53,9 +68,9 @@ export class EventStream {
       hasOpened = true
       this.handlers.onStatus('live')
     })
-    // The browser would connect again by itself, but then it could ask for a password. After an
-    // open stream the next poll finds out more: the node also ends a stream when other tabs
-    // have newer ones.
+    // Close the source on error, because the browser's automatic reconnect could open a password
+    // dialog. If the stream had been open, let the next poll decide whether the connection is lost:
+    // the daemon also closes a stream to make room for other tabs.
     source.addEventListener('error', () => {
       this.close()
       if (!hasOpened) this.handlers.onStatus('lost')
@@ -63,7 +78,8 @@ export class EventStream {
   }
 
   #dispatchEvents(source: EventSource, { isPast }: { readonly isPast: boolean }): void {
-    // No other event comes between the parts of a snapshot.
+    // Collects the chunks of one channel's snapshot. The daemon sends them consecutively, with no
+    // other events in between.
     const snapshotParts: SnapshotEvent['values'][] = []
 
     const onMessage = ({ data, lastEventId }: MessageEvent<string>): void => {
@@ -94,7 +110,10 @@ export class EventStream {
   }
 }
 
-/** The same in all tabs. Without the storage of the browser each tab has its own. */
+/**
+ * Returns a random ID that all tabs of this browser share, so that the daemon can limit the streams
+ * per browser. If local storage is unavailable, each call returns a new ID.
+ */
 function ensureBrowserId(): string {
   const id = readLocalStorage('browser') ?? crypto.getRandomValues(new Uint32Array(2)).join('-')
   writeLocalStorage('browser', id)

@@ -1,8 +1,11 @@
-/** The words and times that the page shows. */
+/** Formats states, values, counts and times for display in the web UI. */
 import { findBuiltInChannel } from '../model/built-in-channels.ts'
 import type { DeviceState } from '../model/device-state.ts'
 
-/** The words for the states. Those that need attention are first. */
+/**
+ * The display label of each device state. States that need attention come first, and the legend
+ * uses this order.
+ */
 export const stateLabels: Readonly<Record<DeviceState, string>> = {
   RINGING: 'Ringing',
   RINGINUSE: 'Ringing, in use',
@@ -17,18 +20,18 @@ export const stateLabels: Readonly<Record<DeviceState, string>> = {
 export const stateLabelOf = (state: unknown): string =>
   stateLabels[state as DeviceState] ?? 'No state'
 
-/** A value of any channel. Null stands for a key without a value. */
+/** Formats a value of any channel for display. Null means that the key has no value. */
 export function formatValue(channel: string, value: unknown): string {
   if (channel === 'device_state') return stateLabelOf(value)
   if (value === null) return 'Deleted'
   return findBuiltInChannel(channel)?.format(value) ?? JSON.stringify(value)
 }
 
-/** Such as "dead: its port is closed". */
+/** Formats a member's status with its reason, such as "dead: its port is closed". */
 export const formatStatus = (status: string, reason: string | undefined): string =>
   reason === undefined ? status : `${status}: ${reason}`
 
-/** Such as "1 server" and "3 servers". */
+/** Formats a count with its noun, such as "1 server" or "3 servers". */
 export const formatCount = (count: number, noun: string): string =>
   `${count.toLocaleString()} ${noun}${count === 1 ? '' : 's'}`
 
@@ -39,25 +42,28 @@ const timeWithSecondsFormat = new Intl.DateTimeFormat(undefined, {
 const shortTimeFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'short', hour12: false })
 const dayFormat = new Intl.DateTimeFormat(undefined, { month: 'short', day: 'numeric' })
 
-/** The time of day, with the date if it was not today. */
+/** Formats a time of day, preceded by the date unless it is today. */
 function formatTimeWith(format: Intl.DateTimeFormat, time: string | number): string {
   const date = new Date(time)
   return date.toDateString() === new Date().toDateString()
     ? format.format(date)
     : `${dayFormat.format(date)} ${format.format(date)}`
 }
-/** With seconds. */
+/** Formats a time of day with seconds, preceded by the date unless it is today. */
 export const formatTime = (time: string | number): string =>
   formatTimeWith(timeWithSecondsFormat, time)
-/** With minutes only. */
+/** Formats a time of day without seconds, preceded by the date unless it is today. */
 export const formatShortTime = (time: string | number): string =>
   formatTimeWith(shortTimeFormat, time)
 
-/** Follows the other details of a value. It is empty for one that does not expire. */
+/**
+ * Returns the " · expires …" suffix for the details of a value, or an empty string if the value
+ * does not expire.
+ */
 export const formatExpiryNote = (expiresAt: number | undefined): string =>
   expiresAt === undefined ? '' : ` · expires ${formatTime(expiresAt)}`
 
-/** A duration for people. */
+/** Formats a duration in the most suitable units, such as "2.5 ms" or "3 h 20 min". */
 export function formatDuration(ms: number): string {
   if (ms < 1000) return `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`
   const [days, hours, wholeMinutes] = [ms / 86_400_000, ms / 3_600_000, ms / 60_000].map(

@@ -1,9 +1,12 @@
-/** Arranges the lamps in groups and rows, so that only the rows in sight need to be drawn. */
+/**
+ * Lays out the lamps in groups and rows with known positions, so that only the visible rows need to
+ * be rendered.
+ */
 import type { LiveCluster } from './live-cluster.ts'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
 
-/** The state by which the lamps of dead servers are counted and filtered. */
+/** A pseudo-state under which the lamps of dead servers are counted and filtered. */
 export const lastKnownState = 'last known'
 
 export const headingHeight = 36
@@ -12,24 +15,30 @@ export const rowHeights: Readonly<Record<ViewSettings['density'], number>> = {
   dense: 32,
 }
 const normalLampWidth = 176
-/** A dense lamp is as wide as its mark and the longest label of its group, up to a limit. */
+/**
+ * Determines the width of a lamp in the dense view: the state icon plus the longest label in the
+ * group, up to `maxCharacters`. `mark` (the icon) and `character` are widths in pixels.
+ */
 const denseLampMetrics = { mark: 30, character: 8.5, maxCharacters: 12 }
 
 export interface LampRow {
   readonly top: number
   readonly group: string
-  /** How many lamps the group has. */
+  /** Total number of lamps in this row's group. */
   readonly groupSize: number
   readonly columns: number
-  /** Empty for the heading of the group. */
+  /** The devices in this row. Empty if the row is a group heading. */
   readonly devices: readonly string[]
-  /** The position of the first device among all that are shown. */
+  /** Index of the row's first device among all devices that pass the filters. */
   readonly firstIndex: number
 }
 
 const kindPattern = /^([^/:@]+)[/:](?=.)/
 
-/** The label of a dense lamp: `100` for `PJSIP/100`. */
+/**
+ * Returns the device name without its technology prefix, for the dense view: `PJSIP/100` becomes
+ * `100`.
+ */
 export const shortNameOf = (device: string): string => device.replace(kindPattern, '')
 
 export function layOutRows(
@@ -61,7 +70,10 @@ export function layOutRows(
   return rows
 }
 
-/** The devices that pass the search and the filter by state, by the sorted names of their groups. */
+/**
+ * Groups the devices that match the search and the state filter. Returns pairs of group name and
+ * devices, sorted by group name.
+ */
 function groupDevicesForView(
   live: LiveCluster,
   search: SearchFilter,

@@ -1,4 +1,7 @@
-/** The field of lamps on the page. */
+/**
+ * The main panel of the web UI: a grid with one BLF lamp for each device, and the controls to group
+ * and filter it.
+ */
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import {
@@ -76,7 +79,7 @@ interface LegendProps {
   readonly onChoose: (state: string) => void
 }
 
-/** How many lamps are in each state. A click shows only these. */
+/** Shows how many lamps are in each state. Clicking a state filters the grid to that state. */
 function Legend({ live, selectedState, onChoose }: LegendProps): JSX.Element {
   const counts = new Map<unknown, number>()
   for (const { value } of live.states.devices.values()) {
@@ -103,7 +106,10 @@ function Legend({ live, selectedState, onChoose }: LegendProps): JSX.Element {
   )
 }
 
-/** The part of a list that is in sight. Call the function when the list was scrolled. */
+/**
+ * Tracks the scroll position and size of a list. Returns the viewport, and a function that the list
+ * must call from its scroll handler.
+ */
 function useViewport(
   listRef: RefObject<HTMLElement | null>,
 ): readonly [
@@ -124,9 +130,9 @@ function useViewport(
 }
 
 /**
- * Only the rows in sight are in the document, so 20,000 devices cost no more than 200. The list has
- * the focus and names its active lamp, because a lamp that is scrolled out of sight cannot keep the
- * focus.
+ * Renders the lamps as a virtualised list: only visible rows are in the DOM, so 20,000 devices cost
+ * no more than 200. Keyboard focus stays on the list, which points to the selected lamp with
+ * `aria-activedescendant`, because a lamp would lose the focus when it is scrolled out of the DOM.
  */
 function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element {
   const [activeDevice, setActiveDevice] = useState<string>()
@@ -245,7 +251,7 @@ interface LampProps {
   readonly label: string
   readonly lampState: KeyState
   readonly isActive: boolean
-  /** Among how many lamps. */
+  /** The lamp's 1-based position and the total number of lamps, for screen readers. */
   readonly position: readonly [number, number]
   readonly onClick: () => void
 }

@@ -1,20 +1,26 @@
-/** The hook through which the components get what the page knows of the cluster. */
+/** The Preact hook that gives components a live view of the cluster. */
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
 import type { Member } from '../api/schemas.ts'
 import { NodeConnection, type ClusterOverview } from './connection.ts'
 import { StateStore } from './state-store.ts'
 
 export interface LiveCluster extends ClusterOverview {
-  /** It changes in place, since 20,000 lamps are too many to copy for each event. */
+  /**
+   * The current value of every key. The store is mutated in place, because copying 20,000 lamps on
+   * each event would be too slow.
+   */
   readonly states: StateStore
   readonly nameOf: (entity: string | null) => string
-  /** Asks the node now. */
+  /** Fetches the node's status and members immediately, instead of waiting for the next poll. */
   readonly refresh: () => Promise<void>
 }
 
 export const isLiveMember = ({ status }: Member): boolean => status !== 'dead' && status !== 'left'
 
-/** Renders its component again after a change, at most once for each frame. */
+/**
+ * Connects to the daemon and returns the current view of the cluster. The calling component
+ * re-renders after changes, at most once per animation frame.
+ */
 export function useLiveCluster(): LiveCluster {
   const [connection] = useState(() => new NodeConnection(new StateStore()))
   const [overview, setOverview] = useState(connection.overview)

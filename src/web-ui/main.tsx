@@ -1,4 +1,7 @@
-/** The page: its header, and the layout of its parts. */
+/**
+ * Entry point of the web UI: renders the header, and lays out the lamp panel, the cards and the
+ * dialogs.
+ */
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'
@@ -133,7 +136,10 @@ function App(): JSX.Element {
   )
 }
 
-/** Colours as in the system, light or dark. */
+/**
+ * A button that cycles through the system, light and dark colour themes, and remembers the choice
+ * in local storage.
+ */
 function ThemeButton(): JSX.Element {
   const themes = ['system', 'light', 'dark'] as const
   const [theme, setTheme] = useState(

@@ -1,12 +1,12 @@
-/** How states and names are drawn everywhere on the page. */
+/** Small components that render state icons and names consistently throughout the web UI. */
 import type { CSSProperties, JSX } from 'preact'
 
-/** For the style of an element: makes the colour of a state its `--state`. */
+/** Returns an inline style that sets the CSS variable `--state` to the colour of a device state. */
 export const stateColourStyle = (state: unknown): CSSProperties => ({
   '--state': `var(--${String(state ?? 'INVALID')})`,
 })
 
-/** The shape of a state in its colour. */
+/** Renders the icon of a device state. Each state has its own shape and colour. */
 export const StateIcon = ({ state }: { readonly state: unknown }): JSX.Element => (
   <svg class="mark" style={stateColourStyle(state)} aria-hidden="true">
     <use href={`#${String(state ?? 'INVALID')}`} />
@@ -14,8 +14,9 @@ export const StateIcon = ({ state }: { readonly state: unknown }): JSX.Element =
 )
 
 /**
- * The name of a device, mailbox or server as text of its own: it neither turns the text around it
- * nor hides its own order.
+ * Renders untrusted text, such as a device, mailbox or server name, in bidirectional isolation.
+ * Right-to-left characters then cannot reorder the surrounding text, and Unicode direction controls
+ * are replaced so that they cannot disguise the name itself.
  */
 export const IsolatedText = ({ children }: { readonly children: string }): JSX.Element => (
   <bdi dir="ltr">

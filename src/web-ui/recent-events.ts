@@ -1,12 +1,18 @@
-/** The events in the page's feed, newest first. A server that dies or leaves takes one line. */
+/**
+ * Maintains the list of events in the live feed, newest first. When a server dies or leaves, the
+ * resulting flood of state changes is collapsed into one line.
+ */
 import type { MemberEvent, StreamedEvent } from '../api/schemas.ts'
 
-/** Older lines are in `lampfield watch` and in the log. */
+/**
+ * Number of events that the live feed retains. For more, users have `lampfield watch` and the log.
+ */
 const maxRecentEvents = 200
 
 /**
- * A node begins to discard the states of a server just before it reports the new status, and goes
- * on in steps afterwards.
+ * The time window around a server's death or departure in which its device state changes are
+ * attributed to that event. The node starts to discard the server's states just before it reports
+ * the new status, and continues in batches afterwards.
  */
 const discardWindowMs = { before: 250, after: 5000 }
 
@@ -29,7 +35,10 @@ export function withEvent(
   return [event, ...remaining.slice(0, maxRecentEvents - 1)]
 }
 
-/** Removes the lines that a departure replaces: the suspicion, and the first discarded states. */
+/**
+ * Removes the feed entries that a server's death or departure makes redundant: the preceding
+ * "suspect" event, and the changes from discarding its states.
+ */
 function withoutSupersededEvents(
   recentEvents: readonly StreamedEvent[],
   departure: MemberEvent,

@@ -1,8 +1,8 @@
-/** The search field of the page. */
+/** Turns the text in the web UI's search field into a filter for lamps and list items. */
 import { createGlobMatcher } from '../model/name.ts'
 import { stateLabels } from './format.ts'
 
-/** What a line of the page can be found by. */
+/** The properties of a lamp or list item that a search can match. */
 export interface Searchable {
   readonly names: readonly string[]
   readonly server?: string
@@ -10,7 +10,10 @@ export interface Searchable {
 }
 export type SearchFilter = (item: Searchable) => boolean
 
-/** Words for states. Those that contain another one are first. */
+/**
+ * The phrases that select a device state in a search. Longer ones come first, so that "not in use"
+ * is matched before "in use".
+ */
 const statePhrases = Object.entries(stateLabels)
   .flatMap(([state, word]) =>
     [state, word].map((phrase) => ({ state, phrase: phrase.toLowerCase() })),
@@ -18,8 +21,9 @@ const statePhrases = Object.entries(stateLabels)
   .sort((a, b) => b.phrase.length - a.phrase.length)
 
 /**
- * A test for what people type: parts of names, `PJSIP/*` for whole names, names of servers and
- * words for states, in any order and case. A line must fit all of them.
+ * Creates a filter from the text in the search field. A term can be part of a name, a glob for a
+ * whole name (`PJSIP/*`), a server name or a state. An item must match all terms, regardless of
+ * their order and case.
  */
 export function createSearchFilter(text: string): SearchFilter {
   let remainingText = ` ${text.toLowerCase().replaceAll(/\s+/g, ' ')} `

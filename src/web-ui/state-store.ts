@@ -1,15 +1,22 @@
-/** The page's copy of the cluster state, with the last lamps of dead servers. It sends no requests. */
+/**
+ * The web UI's in-memory copy of the cluster state, plus the last known lamps of dead servers.
+ * `NodeConnection` fills it; the store itself sends no requests.
+ */
 import type { BuiltInChannelName } from '../model/built-in-channels.ts'
 import type { BuiltInValues } from '../model/channel.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import type { ChangeEvent, SnapshotEvent } from '../api/schemas.ts'
 
-/** The cluster state of a key, and the server with the newest report. */
+/**
+ * The cluster-wide value of a key. `by` is the entity ID of the server that reported it most
+ * recently.
+ */
 export interface KeyState<Value = unknown> {
   readonly value: Value
   readonly by: string | null
   /**
-   * Only for a lamp of a dead server: when its state was last known, in milliseconds since 1970.
+   * Set only on a lamp that no live server reports any more: when its state was last known, in
+   * milliseconds since the epoch.
    */
   readonly lastKnownAt?: number
 }
@@ -17,17 +24,16 @@ export interface KeyState<Value = unknown> {
 export type LampStates = ReadonlyMap<string, KeyState>
 
 export class StateStore {
-  /** When shared values expire, by key. */
+  /** Expiry times of shared values by key, in milliseconds since the epoch. */
   expiries: Map<string, number | undefined> = new Map()
-  /** The cluster state of each channel. */
   readonly #statesByChannel = new Map<string, Map<string, KeyState>>()
   #lastKnownByPeer: ReadonlyMap<string, LampStates> = new Map()
   /**
-   * Lamps that have lost their state. They stay in place until the next poll has shown whether their
-   * server died, since the events of its lamps can arrive before that of its status.
+   * Lamps whose state was just removed. They stay visible until the next poll shows whether their
+   * server died, because the removals can arrive before the event that reports the server's death.
    */
   readonly #withdrawn = new Map<string, KeyState>()
-  /** Sorted keys of each channel, until one appears or disappears. */
+  /** Cache of each channel's sorted keys, invalidated when a key is added or removed. */
   readonly #sortedKeys = new Map<string, readonly string[]>()
 
   stateOf<Name extends BuiltInChannelName>(
@@ -39,7 +45,7 @@ export class StateStore {
     >
   }
 
-  /** The keys of a channel in order, with their states. */
+  /** Returns the keys of a channel with their states, sorted by key. */
   sortedEntries<Name extends BuiltInChannelName>(
     channel: Name,
   ): (KeyState<BuiltInValues[Name]> & { readonly key: string })[] {
@@ -51,7 +57,10 @@ export class StateStore {
     return this.stateOf('device_state')
   }
 
-  /** What the lamp of a device shows. */
+  /**
+   * Returns the state to show on a device's lamp: its current state, or else the last known state
+   * from a dead server.
+   */
   lampStateOf(device: string): KeyState | undefined {
     return (
       this.devices.get(device) ??
@@ -59,12 +68,15 @@ export class StateStore {
     )
   }
 
-  /** Names of all lamps in order, with those of dead servers. */
+  /**
+   * The sorted names of all devices that have a lamp, including devices that only a dead server
+   * reported.
+   */
   get sortedDevices(): readonly string[] {
     return this.#getSortedKeys('device_state', [this.devices, ...this.#lastKnownLamps])
   }
 
-  /** The devices of each dead server by its peer ID, as they were when it died. */
+  /** The device states that each dead server reported before it died, keyed by its peer ID. */
   get lastKnown(): ReadonlyMap<string, LampStates> {
     return this.#lastKnownByPeer
   }
@@ -73,7 +85,11 @@ export class StateStore {
     return new Map(this.#withdrawn)
   }
 
-  /** A poll has shown which servers are dead. `withdrawn` is from its beginning. */
+  /**
+   * Applies the result of a poll. `lastKnown` has the lamps of the servers that are now dead.
+   * `withdrawn` has the lamps that had lost their state before the poll started, which no longer
+   * need to be held back.
+   */
   applyPoll(lastKnown: ReadonlyMap<string, LampStates>, withdrawn: LampStates): void {
     const hasSameDeadServers =
       [...lastKnown.keys()].join() === [...this.#lastKnownByPeer.keys()].join()
@@ -124,7 +140,10 @@ export class StateStore {
   }
 }
 
-/** Puts 999 before 1000. `Intl.Collator` would be too slow for 20,000 lamps. */
+/**
+ * Sorts names in natural order, so that 999 comes before 1000. `Intl.Collator` would be too slow
+ * for 20,000 lamps.
+ */
 function sortNumerically(names: readonly string[]): string[] {
   const padNumbers = (name: string): string =>
     name.replaceAll(/\d+/g, (digits) => digits.padStart(16, '0'))

@@ -1,4 +1,7 @@
-/** How the page is searched and arranged. It is in the URL, for bookmarks and wall displays. */
+/**
+ * The user's search, filter and layout settings. They are stored in the URL, so that a view can be
+ * bookmarked or opened on a wall display.
+ */
 import { useState } from 'preact/hooks'
 
 const groupings = ['kind', 'server', 'none'] as const
@@ -7,7 +10,7 @@ export interface ViewSettings {
   readonly search: string
   readonly group: (typeof groupings)[number]
   readonly density: 'normal' | 'dense'
-  /** Only lamps in this state are shown. Empty: all lamps. */
+  /** Only lamps in this state are shown. An empty string shows all lamps. */
   readonly state: string
 }
 
@@ -40,7 +43,8 @@ function writeViewToUrl(view: ViewSettings): void {
   const changed = Object.entries(view).filter(
     ([name, value]) => value !== defaults[name as keyof ViewSettings],
   )
-  // Unlike `location`, this keeps a name and a password, which `replaceState` must not change.
+  // Start from `document.URL`, which unlike `location` includes any user name and password.
+  // `replaceState` throws if the new URL has different credentials.
   const url = new URL(document.URL)
   url.search = new URLSearchParams(changed).toString()
   history.replaceState(null, '', url)

@@ -1,4 +1,4 @@
-/** The card of the recent events. */
+/** The "Live feed" card, which lists recent events. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { StreamedEvent } from '../../api/schemas.ts'
@@ -39,7 +39,10 @@ export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
   )
 }
 
-/** Each event keeps its line, so a new one costs one line. */
+/**
+ * A stable Preact key for each event, so that a new event adds one list item instead of updating
+ * all of them.
+ */
 const renderKeys = new WeakMap<StreamedEvent, number>()
 let lastRenderKey = 0
 function ensureRenderKey(event: StreamedEvent): number {

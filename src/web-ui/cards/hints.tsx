@@ -1,4 +1,7 @@
-/** The card of the hints: extensions, and what phones show for them. */
+/**
+ * The "Hints" card, which lists extensions with their devices and the state that their BLF lamps
+ * show.
+ */
 import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../model/device-state.ts'
 import { extensionStateOf } from '../../model/hint.ts'

@@ -1,10 +1,10 @@
-/** What the cards share whose lists the search field filters. */
+/** The paged list and helpers shared by all cards that the search field filters. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { LiveCluster } from '../live-cluster.ts'
 import type { SearchFilter } from '../search.ts'
 
-/** A long list grows by this many lines. */
+/** Number of items that a list shows at first, and that each click on "Show more" adds. */
 const pageSize = 50
 
 export interface SearchableCardProps {
@@ -16,11 +16,11 @@ interface PagedListProps<Item> {
   readonly label: string
   readonly items: readonly Item[]
   readonly children: (item: Item) => JSX.Element
-  /** What an empty list says. */
+  /** The message to show when the list has no items. */
   readonly emptyMessage: ComponentChildren
 }
 
-/** The first lines of a list, and how many more there are. */
+/** Renders the first items of a list, followed by a "Show more" button if there are others. */
 export function PagedList<Item>({
   label,
   items,
@@ -44,12 +44,17 @@ export function PagedList<Item>({
   )
 }
 
-/** How many lines a search has found. */
+/**
+ * Formats the count in a card's heading: the total, or "N found" when a search hides some items.
+ */
 export const formatMatchCount = (matching: readonly unknown[], all: readonly unknown[]): string =>
   matching.length === all.length
     ? all.length.toLocaleString()
     : `${matching.length.toLocaleString()} found`
 
-/** The style sheet moves a card with hits to the top during a search. */
+/**
+ * Returns the CSS classes of a card. During a search, the style sheet moves cards with the class
+ * `hits` to the top.
+ */
 export const cardClassOf = (matching: readonly unknown[]): string =>
   matching.length > 0 ? 'card hits' : 'card'

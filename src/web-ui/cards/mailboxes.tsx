@@ -1,4 +1,4 @@
-/** The card of the mailboxes. Those with new messages are first. */
+/** The "Mailboxes" card, which lists voicemail counts. Mailboxes with new messages come first. */
 import type { JSX } from 'preact'
 import { IsolatedText } from '../marks.tsx'
 import { formatValue } from '../format.ts'

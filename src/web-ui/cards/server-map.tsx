@@ -1,6 +1,6 @@
 /**
- * The map of the cluster: the live servers on an ellipse with their connections, and the dead ones
- * behind a line.
+ * Draws the cluster map: live servers on an ellipse with lines for their connections, and dead
+ * servers behind a divider.
  */
 import type { JSX } from 'preact'
 import { maxServersOnMap } from '../../api/inspection/connections.ts'
@@ -11,7 +11,10 @@ interface MapPoint {
   readonly member: Member
   readonly x: number
   readonly y: number
-  /** The name stands on the side that no connection crosses. */
+  /**
+   * Whether the server's name is drawn above its dot rather than below. Names go on the outside of
+   * the ellipse, where no connection line crosses them.
+   */
   readonly isNameAbove: boolean
 }
 

@@ -1,4 +1,4 @@
-/** The card of the servers: their map, and the status of each. */
+/** The "Servers" card, which shows the cluster map and the status of each server. */
 import type { JSX } from 'preact'
 import type { Member } from '../../api/schemas.ts'
 import { isLiveMember } from '../live-cluster.ts'
@@ -8,7 +8,7 @@ import { ServerMap } from './server-map.tsx'
 
 interface ServerActions {
   readonly canWrite: boolean
-  /** Shows the lamps of a server. */
+  /** Called when the user clicks a server's name, to show only that server's lamps. */
   readonly onChoose: (name: string) => void
   readonly onForget: (member: Member) => void
 }

@@ -1,4 +1,4 @@
-/** The card that sets or withdraws the state of any `Custom:` device. */
+/** The "Set a state" card, a form that sets or withdraws the state of any `Custom:` device. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -13,7 +13,8 @@ export function SetStateCard({
 }): JSX.Element {
   const [name, setName] = useState('')
   const [state, setState] = useState<DeviceState>('INUSE')
-  // People also type or paste the whole name.
+  // The form already shows the `Custom:` prefix, but accept a name that was typed or pasted with
+  // it.
   const device = `Custom:${name.trim().replace(/^custom:/i, '')}`
   const path = `/deviceStates/${encodeKeyForPath(device)}`
 

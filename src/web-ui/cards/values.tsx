@@ -1,4 +1,4 @@
-/** The card of the shared values of `lampfield db`. */
+/** The "Values" card, which lists and edits the shared values that `lampfield db` manages. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DatabaseValue } from '../../api/schemas.ts'

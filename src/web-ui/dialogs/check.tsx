@@ -1,4 +1,7 @@
-/** The dialog with the result of a comparison with all other servers. */
+/**
+ * The dialog that shows the result of a cluster check, which compares this node with all other
+ * servers.
+ */
 import type { JSX } from 'preact'
 import type { Check } from '../../api/schemas.ts'
 import type { QueryResult } from '../api.ts'

@@ -1,4 +1,4 @@
-/** The frame of every dialog, and how a dialog reports a failed request. */
+/** The modal frame that all dialogs share, and helpers for showing a failed request in a dialog. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 
@@ -13,7 +13,8 @@ export function Dialog({ id, title, onClose, children }: DialogProps): JSX.Eleme
   const dialogRef = useRef<HTMLDialogElement>(null)
   useEffect(() => dialogRef.current!.showModal(), [])
   return (
-    // A click beside the sheet lands on the dialog itself.
+    // Close on a click on the backdrop. Only those clicks have the <dialog> element itself as their
+    // target, because the inner <div> covers the rest.
     <dialog
       id={id}
       ref={dialogRef}
@@ -48,7 +49,7 @@ export function ErrorMessage({
 }
 
 interface Action {
-  /** Why the last attempt failed. */
+  /** The error message of the last action, if it failed. */
   readonly error: string | undefined
   readonly runAction: (request: () => Promise<unknown>) => void
 }

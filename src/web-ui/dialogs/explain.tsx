@@ -1,4 +1,7 @@
-/** The dialog of a lamp: why it shows its state, now and during the last hour. */
+/**
+ * The dialog that explains a lamp's state: what each server reports now, and what changed during
+ * the last hour.
+ */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { isCustomDevice } from '../../model/name.ts'
@@ -25,7 +28,8 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   const lastKnownAt = live.states.lampStateOf(device)?.lastKnownAt
   const path = encodeKeyForPath(device)
 
-  // `live.node` is replaced at each poll, which finds reports that leave the lamp as it is.
+  // Also refresh after every poll, which replaces `live.node`. That picks up changes to a server's
+  // report that don't affect the lamp's combined state.
   const { data, error } = useQuery<Explanation>(`/explain/${path}`, {
     refreshOn: [state, live.node],
   })
@@ -71,7 +75,10 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   )
 }
 
-/** The cluster state as a bar, and below it what each server reported. */
+/**
+ * Renders a device's state over time as a coloured bar, followed by the list of what each server
+ * reported.
+ */
 function Timeline({
   history: { since, events },
   state,

@@ -1,4 +1,4 @@
-/** The dialog that asks before a dead server is removed from all member lists. */
+/** The confirmation dialog for removing a dead server from the member lists of all nodes. */
 import type { JSX } from 'preact'
 import type { Member } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'

@@ -1,4 +1,4 @@
-/** The buttons that switch a `Custom:` lamp in its dialog. */
+/** The buttons in a lamp's dialog that set or withdraw the state of a `Custom:` device. */
 import type { JSX } from 'preact'
 import type { DeviceState } from '../../model/device-state.ts'
 import { encodeKeyForPath } from '../../api/client/path.ts'

@@ -10,7 +10,7 @@ import { formatTime } from '../format.ts'
 import { ErrorMessage, Dialog, useAction } from './dialog.tsx'
 
 interface ValueEditorProps {
-  /** The value to edit. A new one has an empty key. */
+  /** The shared value to edit. Its key is empty when the user is adding a new value. */
   readonly initialValue: DatabaseValue
   readonly live: LiveCluster
   readonly showNotice: (message: string) => void
