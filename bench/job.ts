@@ -1,6 +1,6 @@
 /**
- * A job is one run of one suite on one build. It has its own process, `runner.ts`, so that Ctrl-C
- * need not wait for it and nothing that it starts outlives it.
+ * Runs a job, which is one suite on one build, in a child process (`runner.ts`). Ctrl-C therefore
+ * never has to wait for a suite, and nothing that a suite starts outlives it.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -32,17 +32,23 @@ export type JobOutcome =
   | { readonly kind: 'done' }
   | { readonly kind: 'failed'; readonly reason: string }
 
-/** The kernel removes all processes, networks and mounts of these namespaces with the runner. */
+/**
+ * Command prefix that starts the runner in private mount, network and PID namespaces. When the
+ * runner exits, the kernel removes all of their processes, networks and mounts.
+ */
 const unshare = [
   'unshare',
   ...(process.getuid?.() === 0 ? [] : ['--map-root-user']),
   ...'--mount --net --pid --fork --kill-child --mount-proc'.split(' '),
 ]
 
-/** Only root has the network tools on its path. */
+/**
+ * Adds the sbin directories, where the network tools are, because normally only root has them on
+ * its PATH.
+ */
 const env = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin` }
 
-/** Returns undefined if this machine can run the suite. */
+/** Returns why this machine cannot run the suite, or undefined if it can. */
 export function reasonToSkip({ network, needs = [] }: Suite): string | undefined {
   if (network !== 'namespaces') return undefined
   if (!succeeds([...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge'])) {

@@ -1,4 +1,7 @@
-/** The command line of the bench. A bad one is refused before anything is built. */
+/**
+ * Parses and validates the benchmark's command line, so that mistakes are reported before anything
+ * is built.
+ */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync } from 'node:fs'
 import { parseArgs } from 'node:util'
@@ -8,11 +11,11 @@ import { defaultSuites, extraSuites, publishedSuites, slowSuites, suites } from 
 
 export interface BenchOptions {
   readonly suites: readonly string[]
-  /** Undefined if the user has chosen none. */
+  /** The products selected with `--product`, or undefined if that flag was not given. */
   readonly products: readonly string[] | undefined
   readonly sizes: Sizes
   readonly rounds: number
-  /** The revision of this checkout. */
+  /** The short git commit hash of this checkout. */
   readonly revision: string
   readonly against: string | undefined
   readonly json: boolean
@@ -82,7 +85,10 @@ const sizeFlags = ['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as
 
 type FlagValues = ReturnType<typeof parseFlags>
 
-/** Also creates the output directory. Exits after `--help`, and with status 2 after a mistake. */
+/**
+ * Parses the command line and creates the output directory. Exits the process after `--help`, or
+ * with status 2 on a usage error.
+ */
 export function readOptions(): BenchOptions {
   const values = parseFlags()
   if (values.help) {
@@ -215,7 +221,10 @@ function createOutput(directory: string): void {
   }
 }
 
-/** Returns undefined if the command fails, as it does without git or outside a clone. */
+/**
+ * Runs git and returns its output. Returns undefined on failure, for example if git is not
+ * installed or this is not a clone.
+ */
 function git(...args: readonly string[]): string | undefined {
   const { status, stdout } = spawnSync('git', args, { encoding: 'utf8' })
   return status === 0 ? stdout.trim() : undefined

@@ -1,3 +1,7 @@
+/**
+ * The registry of all products that the benchmarks can compare, by the name that `--product`
+ * accepts.
+ */
 import { automerge } from './products/automerge.ts'
 import { corosync, corosyncPacked } from './products/corosync.ts'
 import { bareGossipsub } from './products/gossipsub/product.ts'
@@ -27,7 +31,7 @@ export const products: Readonly<Record<string, Product>> = {
   'automerge-repo': automerge,
 }
 
-/** Earlier names that `--product` still accepts. */
+/** Maps former product names, which `--product` still accepts, to the current names. */
 export const productAliases: ReadonlyMap<string, string> = new Map([
   ['Lampfield as the program', 'Lampfield with history and metrics'],
 ])

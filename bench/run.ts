@@ -1,3 +1,4 @@
+/** Coordinates a whole benchmark run, from building the code to writing the reports. */
 import { writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
@@ -24,7 +25,10 @@ interface Build {
   readonly baseline?: string
 }
 
-/** Runs the chosen suites one after the other, prints and saves their results, and exits. */
+/**
+ * Runs the selected suites one after another, prints and saves their results, and then exits the
+ * process.
+ */
 export class BenchRun {
   readonly #options: BenchOptions
   readonly #machineDescription: string
@@ -65,7 +69,10 @@ export class BenchRun {
     this.#exit(hasFailed ? 'failed' : 'complete')
   }
 
-  /** Saves the rows so far. npm repeats the signal of the terminal, so this is called twice. */
+  /**
+   * Saves the results so far and exits. One Ctrl-C calls this twice, because npm forwards the
+   * signal that the terminal has already delivered.
+   */
   interrupt(): void {
     if (this.#isExiting) return
 
@@ -93,7 +100,7 @@ export class BenchRun {
       return { kind: 'done' }
     }
 
-    // The builds take turns, so that both meet the same load of the machine.
+    // Alternate between the builds, so that changes in the machine's load affect both alike.
     const interleavedBuilds = Array.from({ length: this.#options.rounds }, () => builds).flat()
     for (const build of interleavedBuilds) {
       const outcome = await this.#runJob(result, build)
@@ -114,14 +121,15 @@ export class BenchRun {
     )
     const stepOf = (row: string): number => this.#stepsDone + Math.max(0, planned.indexOf(row)) + 1
 
-    // A planned row is complete when the next one begins.
+    // For a suite that declares its rows in advance, print each row as soon as the next one begins.
     let current = ''
     const printCurrent = (): void => {
       if (!planned.includes(current)) return
       this.#terminal.printRow(stepOf(current), result, { name: current, baseline }, labelWidth)
     }
 
-    // The other products do not depend on the build, and run only once in a round.
+    // Skip the other products for the baseline build, because their results don't depend on the
+    // Lampfield version.
     const isBaseline = baseline !== undefined
     const compared = this.#selectProducts(result).filter(
       (name) => !isBaseline || name.startsWith('Lampfield'),
@@ -155,7 +163,10 @@ export class BenchRun {
     return outcome
   }
 
-  /** Returns the chosen products that are installed, and marks the others as left out. */
+  /**
+   * Returns the selected products that are installed, and records the missing ones as left out of
+   * the result.
+   */
   #selectProducts({ name: suiteName, suite, leftOut }: SuiteResult): string[] {
     const published = this.#options.readme ? publishedSuites[suiteName]?.products : undefined
     const chosen = this.#options.products ?? published ?? Object.keys(products)
@@ -177,7 +188,10 @@ export class BenchRun {
     return Math.max(1, this.#plannedRowsOf(suite).length)
   }
 
-  /** Prints what is not printed yet, and writes the files of a suite. */
+  /**
+   * Writes a suite's JSON and SVG files, and prints its footnotes. Also prints its table, unless
+   * that was already printed row by row.
+   */
   #report(result: SuiteResult): void {
     if (!result.isEmpty) {
       const path = join(this.#options.out, result.name)
@@ -208,7 +222,8 @@ export class BenchRun {
       suites: this.#results,
     }
     const json = this.#options.json ? `${JSON.stringify(data)}\n` : ''
-    // A pipe accepts a long string in parts, so the exit must wait.
+    // Exit only after the output has been flushed, because a long write to a pipe completes
+    // asynchronously.
     process.stdout.write(json, () => process.exit(exitCodes[status]))
   }
 }

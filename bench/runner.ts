@@ -1,4 +1,7 @@
-/** The process of a job. It runs the suite, and sends its events to `job.ts`. */
+/**
+ * Entry point of the child process that runs one suite. It sends progress and samples to the parent
+ * (`job.ts`) over IPC.
+ */
 import { inspect } from 'node:util'
 import { prepareNamespaces } from './harness/namespace-host.ts'
 import { MeasurementError, type Row } from './harness/suite.ts'
@@ -62,7 +65,8 @@ function fail(error: unknown): void {
 process.once('message', (job: Job) => void run(job).catch(fail))
 process.on('disconnect', () => process.exit())
 
-// When a participant fails, all waits for it are rejected. The suite reports the one it awaits.
+// Ignore unhandled `MeasurementError`s. When a participant fails, every pending wait for it is
+// rejected, and the suite already reports the one that it was awaiting.
 process.on('unhandledRejection', (error) => {
   if (!(error instanceof MeasurementError)) fail(error)
 })

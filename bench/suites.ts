@@ -1,4 +1,7 @@
-/** The table of all suites. A new one is a file in `suites`, and a row here. */
+/**
+ * The registry of all benchmark suites. To add a suite, create a file in `suites/` and list it
+ * here.
+ */
 import type { Suite } from './harness/suite.ts'
 import { asterisk } from './suites/asterisk.ts'
 import { bulk } from './suites/bulk.ts'
@@ -29,7 +32,7 @@ import { versus } from './suites/versus.ts'
 
 type Suites = Readonly<Record<string, Suite>>
 
-/** These run by default. */
+/** The suites that run when none are selected on the command line. */
 export const defaultSuites: Suites = {
   real,
   discovery,
@@ -39,7 +42,7 @@ export const defaultSuites: Suites = {
   cuts,
 }
 
-/** `--all` adds these. */
+/** The suites that `--all` runs in addition to the default ones. */
 export const extraSuites: Suites = {
   healing,
   connection,
@@ -57,7 +60,7 @@ export const extraSuites: Suites = {
   versus,
 }
 
-/** Each of these takes minutes, and runs with `--only`. */
+/** Suites that take minutes each. `--all` skips them, so select them with `--only`. */
 export const slowSuites: Suites = {
   headline,
   'tcp-loss': tcpLoss,
@@ -70,12 +73,18 @@ export const slowSuites: Suites = {
 export const suites: Suites = { ...defaultSuites, ...extraSuites, ...slowSuites }
 
 interface PublishOptions {
-  /** Set it only if the plot shows more than the table. */
+  /**
+   * Whether to publish a plot next to the table. Set this only if the plot reveals something that
+   * the table does not.
+   */
   readonly hasPlot?: boolean
   readonly products?: readonly string[]
 }
 
-/** The tables of measurements.md, which `--readme` measures. Each answers a user's question. */
+/**
+ * The suites that `--readme` runs to fill the tables in measurements.md. Each was chosen because it
+ * answers a question that users have.
+ */
 export const publishedSuites: Readonly<Record<string, PublishOptions>> = {
   headline: { products: ['Lampfield daemon', 'corosync'] },
   asterisk: {},

@@ -1,16 +1,22 @@
-/** Bundles a checkout with its libraries, so that each process starts quickly. */
+/**
+ * Builds the code that the benchmarks run. Lampfield is bundled with its dependencies, so that each
+ * process starts quickly.
+ */
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, rmSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
 import { gossipsubBundle } from '../products/gossipsub/product.ts'
 
-/** From here the worker finds the packages of both `bench/package.json` and `package.json`. */
+/**
+ * Path of the bundled worker script. It is inside `bench/node_modules`, so that the worker can
+ * import the packages of both `bench/package.json` and the root `package.json`.
+ */
 export const workerFile: string = resolve('bench/node_modules/.cache/worker.mjs')
 
 /**
- * The modules of `src` that the built library exports, if the checkout has them. The last two are
- * the paths that the API server and the heap setting had up to release 0.8.
+ * The modules under `src` that the bundled library re-exports, where they exist in the checkout.
+ * The last two are the paths that the API server and the heap tuning had up to release 0.8.
  */
 const modules = [
   'index',
@@ -59,11 +65,15 @@ export async function buildGossipsub(): Promise<void> {
   await build({ ...bundledBuildOptions, entryPoints, outfile: gossipsubBundle })
 }
 
-/** `source` is the directory of a checkout, or a git revision. Returns the path of the library. */
+/**
+ * Bundles the library and the CLI from `source`, which is a checkout directory or a git revision.
+ * Returns the path of the library bundle.
+ */
 export async function buildLampfield(source: string, name: string): Promise<string> {
   const isDirectory = existsSync(`${source}/src`)
   const checkout = isDirectory ? source : unpackRevision(source)
-  // Another checkout has its own libraries.
+  // A checkout directory has its own `node_modules`. An unpacked git revision uses ours, so it
+  // needs the aliases.
   const options = isDirectory
     ? bundledBuildOptions
     : { ...bundledBuildOptions, alias: formerAliases }
@@ -79,7 +89,8 @@ export async function buildLampfield(source: string, name: string): Promise<stri
       stdin: { contents, resolveDir: resolve(checkout) },
       outfile: library,
     }),
-    // It is split as by `npm run build:program`, so a daemon loads what an installed one does.
+    // Split the CLI into chunks as `npm run build:program` does, so that the daemon loads the same
+    // code as an installed one.
     build({
       ...options,
       entryPoints: [`${checkout}/src/cli/main.ts`],
@@ -90,12 +101,18 @@ export async function buildLampfield(source: string, name: string): Promise<stri
   return library
 }
 
-/** The `lampfield` command of a built library. It reads `package.json` two directories up. */
+/**
+ * Returns the path of the `lampfield` command that was built along with a library bundle. The
+ * command must be two directories below the repository root, because it reads `../../package.json`.
+ */
 export function executableOf(library: string): string {
   return resolve(`.artifacts/program-${basename(library, '.mjs')}/main.js`)
 }
 
-/** The sources lie inside this checkout until the process exits, and so use its libraries. */
+/**
+ * Extracts the sources of a git revision into a directory that is removed on exit. The directory is
+ * inside this checkout, so that the sources resolve their imports from our `node_modules`.
+ */
 function unpackRevision(revision: string): string {
   const directory = `.artifacts/revision-${process.pid}`
   mkdirSync(directory, { recursive: true })

@@ -1,6 +1,9 @@
 type Task = () => void | Promise<void>
 
-/** Takes the place of a test for the fixtures of `test/`, and removes what they have created. */
+/**
+ * Stands in for the Vitest test context, so that benchmarks can reuse the fixtures in `test/`.
+ * Disposing it runs the fixtures' cleanup tasks in reverse order.
+ */
 export class Cleanup implements AsyncDisposable {
   readonly #tasks: Task[] = []
 

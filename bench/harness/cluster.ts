@@ -1,3 +1,4 @@
+/** Starts and drives a cluster of real processes for a benchmark. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ParticipantOptions } from '../products/product.ts'
 import { executableOf } from './build.ts'
@@ -7,19 +8,20 @@ import { sum } from './numbers.ts'
 import type { Bench } from './suite.ts'
 import { repeatUntil } from './time.ts'
 
-/** libp2p and gossipsub finish the setup of a connection within this time. */
+/** Time allowed for libp2p and gossipsub to finish setting up a new connection. */
 export const settleMs = 1000
 
 export type Usage = CommandResult<'usage'>
 
 export interface ClusterOptions extends Pick<ParticipantOptions, 'group' | 'mdns'> {
-  /** The default is the library. */
+  /** Name of the product to benchmark. Defaults to the Lampfield library. */
   readonly product?: string
 }
 
 /**
- * The participants of one product, each on its own host. Each `until…` method resolves with the
- * time at which the last host met the condition. By default it waits for all running hosts.
+ * A cluster of participants (instances of the product being benchmarked), each on its own host.
+ * Every `until…` method waits for a condition on all running hosts by default, and resolves with
+ * the time at which the last host met it.
  */
 export class Cluster implements AsyncDisposable {
   readonly #lampfield: string
@@ -56,7 +58,10 @@ export class Cluster implements AsyncDisposable {
     return this.running.filter((other) => other !== host)
   }
 
-  /** Starts participants, and lets them settle. Returns the time at which all saw each other. */
+  /**
+   * Starts a participant on each host, and waits for their connections to settle. Returns the time
+   * at which all participants had seen each other.
+   */
   async start(hosts = this.hosts): Promise<number> {
     if (this.#server?.isRunning === false) {
       this.#server.start()
@@ -69,17 +74,24 @@ export class Cluster implements AsyncDisposable {
     return metAt
   }
 
-  /** Starts one participant. Returns the time at which its worker began to load the product. */
+  /**
+   * Starts a participant on one host. Returns the time at which its worker process began to load
+   * the product.
+   */
   join(host: Host): Promise<number> {
     host.start()
     return host.call('join', this.#product, this.#participantOptionsOf(host))
   }
 
-  /** Each participant publishes its presence until all others see it. Returns that time. */
+  /**
+   * Makes each participant publish a presence key until all the others have received it. Returns
+   * the time at which that was achieved.
+   */
   async exchangePresence(): Promise<number> {
     const met = latestTime(this.running, (host) => this.untilSeesOthers(host))
 
-    // Some products lose what is published before all are connected.
+    // Publish repeatedly, because some products lose messages that are sent before all participants
+    // are connected.
     await repeatUntil(met, () =>
       latestTime(this.running, (host) => host.call('set', this.#presenceKeyOf(host), 'INUSE')),
     )
@@ -87,8 +99,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Nodes of Lampfield converge through relays, and go on with their handshakes afterwards. This
-   * waits until each pair has a direct connection.
+   * Waits until every pair of Lampfield nodes has a direct connection. Convergence does not imply
+   * this, because nodes can converge through relays while their handshakes are still in progress.
    */
   async untilFullMesh(): Promise<void> {
     const others = this.running.length - 1
@@ -101,12 +113,15 @@ export class Cluster implements AsyncDisposable {
     )
   }
 
-  /** Waits until the observers have dropped the states of a host. */
+  /** Waits until the observers have noticed that a host is gone, and have dropped its states. */
   untilDropped(host: Host, observers = this.othersThan(host)): Promise<number> {
     return this.untilValue(this.#presenceKeyOf(host), undefined, observers)
   }
 
-  /** Waits until an isolated host and the others have dropped each other's states. */
+  /**
+   * Waits until both sides of a partition have noticed it: the isolated host and the other hosts
+   * have dropped each other's states.
+   */
   async untilSplit(isolated: Host): Promise<number> {
     const droppedAt = await this.untilDropped(isolated)
     const aloneAt = await latestTime(this.othersThan(isolated), (other) =>
@@ -119,17 +134,26 @@ export class Cluster implements AsyncDisposable {
     return latestTime(hosts, (host) => host.call('untilValue', key, value))
   }
 
-  /** `keys` is the total of all bursts so far. */
+  /**
+   * Waits until the hosts have received the keys written by `writeBurst`. `keys` is the cumulative
+   * total of all bursts so far.
+   */
   untilBurst(keys: number, hosts = this.running): Promise<number> {
     return latestTime(hosts, (host) => host.call('untilBurst', keys))
   }
 
-  /** Waits until exactly this many keys have the value of the round. */
+  /**
+   * Waits until each host sees exactly `keys` keys with the value that `writeRound` wrote for this
+   * round.
+   */
   untilRound(round: number, keys: number, hosts = this.running): Promise<number> {
     return latestTime(hosts, (host) => host.call('untilRound', round, keys))
   }
 
-  /** Each host gives its own keys the value of the round. Returns when the first one began. */
+  /**
+   * Makes each host set its own `keys` keys to a value derived from the round number. Returns the
+   * time at which the first host started writing.
+   */
   async writeRound(round: number, keys: number, hosts = this.running): Promise<number> {
     const writes = hosts.map((host) =>
       host.call('writeRound', round, { first: this.hosts.indexOf(host) * keys, keys }),

@@ -1,4 +1,6 @@
-/** The workload on which products are compared. */
+/**
+ * The workload used to compare Lampfield with other products: idle CPU, single changes and bursts.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { collectSamples, timeSingleChanges, type BurstWriter } from './measures.ts'
 import type { Cluster } from './cluster.ts'
@@ -6,22 +8,31 @@ import { cpuMs } from './processes.ts'
 import { formatCount, type Row } from './suite.ts'
 import { now, withTimeout } from './time.ts'
 
-/** V8 has compiled the code of a change after this many, as on a server that runs all day. */
+/**
+ * Number of changes made before measuring, so that V8 has optimised the write path as it would have
+ * on a long-running server.
+ */
 const warmUpChanges = 2000
 const burstTimeoutMs = 10_000
 
-/** All bursts together stay below the default of `entries_max`. */
+/**
+ * Sizes of the small and large bursts. They are chosen so that all bursts together stay below the
+ * default of `entries_max`.
+ */
 const smallBurst = { changes: 300, warmUps: 40, samples: 30 }
 const largeBurst = { changes: 20_000, warmUps: 2, samples: 7 }
 
-/** With many short samples, one garbage collection does not move the median. */
+/**
+ * Idle CPU is measured in several short samples, so that a single garbage collection does not
+ * affect the median.
+ */
 const idle = { samples: 5, eachMs: 1000 }
 
 export async function warmUp(cluster: Cluster): Promise<void> {
   await cluster.first.call('warmUp', warmUpChanges)
 }
 
-/** The CPU time of all processes of the product, divided among its participants. */
+/** Measures the idle CPU usage per participant, summed over all of the product's processes. */
 export async function measureIdle(cluster: Cluster, row: Row): Promise<void> {
   for (let sampleIndex = 0; sampleIndex < idle.samples; sampleIndex += 1) {
     const before = { at: now(), cpuMs: cpuMs() }
@@ -66,7 +77,8 @@ async function sampleBursts(
     return { elapsedMs, processorMs: cpuMs() - cpuMsBefore }
   }
 
-  // A slow product has time for fewer bursts. Its first one is still a warm-up.
+  // A slow product completes fewer bursts within the time limit. Always discard at least the first
+  // burst as a warm-up.
   const all = await collectSamples(measureBurst, {
     count: warmUps + samples,
     withinMs: burstTimeoutMs,

@@ -1,4 +1,7 @@
-/** The built `lampfield start` on a host, driven as an administrator does: by commands and HTTP. */
+/**
+ * Runs the built daemon (`lampfield start`) on a host, and drives it as an administrator would,
+ * with CLI commands and HTTP requests.
+ */
 import { execFile, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
@@ -13,7 +16,10 @@ import { poll } from './time.ts'
 
 const timeoutMs = 120_000
 
-/** Node.js loads this before the daemon. It answers each message with the size of the heap. */
+/**
+ * A script that Node.js preloads into the daemon. On each IPC message it forces a garbage
+ * collection and replies with the heap size.
+ */
 const heapProbe = `process.on('message', () => {
   gc()
   process.send(process.memoryUsage().heapUsed)
@@ -25,7 +31,10 @@ export class Daemon implements AsyncDisposable {
   readonly #env: NodeJS.ProcessEnv
   readonly #process: ChildProcess
 
-  /** Resolves when the daemon responds, and has joined its peer if it has one. */
+  /**
+   * Starts a daemon. Resolves once it responds to requests and, if `peer` is given, has joined that
+   * daemon.
+   */
   static async start(bench: Bench, host: NamespaceHost, peer?: Daemon): Promise<Daemon> {
     const daemon = new Daemon(bench, host, peer)
     const members = peer === undefined ? 1 : 2
@@ -59,13 +68,16 @@ export class Daemon implements AsyncDisposable {
     this.#process = host.spawnNode([...probe, ...command], this.#env)
   }
 
-  /** Runs a command of `lampfield`. */
+  /** Runs a `lampfield` CLI command against this daemon. */
   async run(...args: readonly string[]): Promise<void> {
     const options = { env: this.#env, maxBuffer: Infinity }
     await promisify(execFile)(process.execPath, [this.#executable, ...args], options)
   }
 
-  /** `path` follows `/api/v1/`. Rejects unless the status is a success. */
+  /**
+   * Sends a request to the daemon's control socket. `path` is relative to `/api/v1/`. Rejects
+   * unless the response status indicates success.
+   */
   async request(method: 'GET' | 'PUT', path: string): Promise<IncomingMessage> {
     const options = { socketPath: this.#socketPath, method, path: `/api/v1/${path}`, agent: false }
     const [response] = (await once(request(options).end(), 'response')) as [IncomingMessage]
@@ -92,7 +104,7 @@ export class Daemon implements AsyncDisposable {
     return memoryOf(this.#process.pid!)
   }
 
-  /** Collects the garbage first. */
+  /** Returns the size of the daemon's heap after a forced garbage collection. */
   async heapBytes(): Promise<number> {
     this.#process.send('heap')
     const [bytes] = (await once(this.#process, 'message')) as [number]

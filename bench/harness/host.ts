@@ -1,3 +1,7 @@
+/**
+ * The base class for benchmark hosts, and the IPC through which a suite controls the worker process
+ * on each host.
+ */
 import type { ChildProcess, SpawnOptions } from 'node:child_process'
 import { once } from 'node:events'
 import { workerFile } from './build.ts'
@@ -6,15 +10,21 @@ import { now, withTimeout } from './time.ts'
 import type { Commands } from './worker/commands.ts'
 import type { Request, Response } from './worker/main.ts'
 
-/** Further options of Node.js for each worker, such as `--cpu-prof`. */
+/** Extra Node.js options for each worker process, such as `--cpu-prof`. */
 const nodeOptions = (process.env['BENCH_NODE'] ?? '').split(' ').filter(Boolean)
 
-/** No command takes this long, unless the product has lost a change. */
+/** Timeout for a worker command. It is only reached if the product has lost a change. */
 const commandTimeoutMs = 180_000
-/** A join can start several nodes of a large cluster. */
+/**
+ * Timeout for the `join` command, which is longer because one worker may start several nodes of a
+ * large cluster.
+ */
 const joinTimeoutMs = 600_000
 
-/** The default serialization would turn an undefined argument into null. */
+/**
+ * Options for spawning a child with an IPC channel. Advanced serialization is needed, because the
+ * default (JSON) would turn an undefined argument into null.
+ */
 export const ipcSpawnOptions: SpawnOptions = {
   stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
   serialization: 'advanced',
@@ -22,7 +32,10 @@ export const ipcSpawnOptions: SpawnOptions = {
 
 export type CommandResult<Command extends keyof Commands> = Awaited<ReturnType<Commands[Command]>>
 
-/** A place on a network, and the worker process that runs there. */
+/**
+ * A stand-in for one machine in a benchmark: a network address, and the worker process that runs
+ * there.
+ */
 export abstract class Host {
   #worker: ChildProcess | undefined
   readonly #pending = new Map<number, (response: Response) => void>()
@@ -34,9 +47,14 @@ export abstract class Host {
     readonly directory: string,
   ) {}
 
-  /** Starts a network partition between this host and all others. Returns the time. */
+  /**
+   * Starts a network partition between this host and all others. Returns the time at which it
+   * started.
+   */
   abstract isolate(): number
-  /** Heals the partition. Returns the time. */
+  /**
+   * Heals the network partition that `isolate` started. Returns the time at which it was healed.
+   */
   abstract reconnect(): number
 
   protected abstract spawnNode(args: readonly string[]): ChildProcess
@@ -46,7 +64,10 @@ export abstract class Host {
     return this.#worker !== undefined
   }
 
-  /** Starts the worker. Node.js queues the commands until it is ready. */
+  /**
+   * Starts the worker process. Commands can be sent right away, because Node.js queues them until
+   * the worker is ready.
+   */
   start(): void {
     const worker = this.spawnNode(['--expose-gc', ...nodeOptions, workerFile])
     this.#worker = worker
@@ -56,7 +77,10 @@ export abstract class Host {
     worker.on('exit', (code, signal) => this.#onFailure(worker, `it exited with ${signal ?? code}`))
   }
 
-  /** Runs a command in the worker. */
+  /**
+   * Runs a command in the worker process and returns its result. Rejects with a `MeasurementError`
+   * if the command fails or times out.
+   */
   async call<Command extends keyof Commands>(
     command: Command,
     ...args: Parameters<Commands[Command]>
@@ -72,7 +96,10 @@ export abstract class Host {
     return response.result as CommandResult<Command>
   }
 
-  /** Sends `SIGKILL` to all processes of the host. Returns the time. */
+  /**
+   * Simulates a crash by sending `SIGKILL` to all processes of the host. Returns the time of the
+   * kill.
+   */
   kill(): number {
     const killedAt = now()
     if (this.#worker !== undefined) this.killProcess(this.#worker)
@@ -83,7 +110,8 @@ export abstract class Host {
   }
 
   async remove(): Promise<void> {
-    // A process writes its profile only if it exits by itself.
+    // The worker may be running under a profiler, so let it exit normally. A killed process would
+    // not write its profile.
     if (nodeOptions.length > 0 && this.#worker?.connected === true) {
       this.#worker.disconnect()
       await once(this.#worker, 'exit')

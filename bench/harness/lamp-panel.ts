@@ -1,19 +1,23 @@
+/** Observes the lamps of a real Asterisk server through its manager interface (AMI). */
 import type { AmiMessage } from '../../test/support/pbx/manager.ts'
 import type { PbxServer } from '../../test/support/pbx/server.ts'
 import { now } from './time.ts'
 
-/** Whether each lamp is on, by the name of its device or mailbox. */
+/** Maps a device or mailbox name to whether its lamp is lit. */
 export type Lamps = ReadonlyMap<string, boolean>
 
 /**
- * The BLF and MWI lamps of one Asterisk. Like a phone, the panel follows events and does not poll,
- * so waiting costs no CPU time.
+ * Tracks the busy (BLF) and message waiting (MWI) lamps of one Asterisk. Like a phone, the panel
+ * listens for events instead of polling, so waiting uses no CPU time.
  */
 export class LampPanel {
   readonly #lamps = new Map<string, boolean>()
   #onChange = (): void => {}
 
-  /** Call it again after each start of Asterisk. */
+  /**
+   * Subscribes to a server's events and loads its current device states. Must be called again after
+   * each restart of Asterisk.
+   */
   async connect({ manager }: PbxServer): Promise<void> {
     this.#lamps.clear()
     manager.onEvent = (event) => {
@@ -23,7 +27,10 @@ export class LampPanel {
     await manager.action('DeviceStateList')
   }
 
-  /** Resolves with the time at which all these lamps are right, or with Infinity at the limit. */
+  /**
+   * Resolves with the time at which all lamps match `expected`, or with Infinity if they don't
+   * within `limitMs`.
+   */
   untilShown(expected: Lamps, limitMs: number): Promise<number> {
     return new Promise((resolve) => {
       const finish = (at: number): void => {
@@ -40,14 +47,15 @@ export class LampPanel {
     })
   }
 
-  /** The names of the lamps that differ from what is expected. */
+  /** Returns the names of the lamps that don't match `expected`. */
   wrongLamps(expected: Lamps): string[] {
     return [...expected].filter(([name, isOn]) => this.#isOn(name) !== isOn).map(([name]) => name)
   }
 
   /**
-   * Asterisk cannot list its cached mailboxes, so the MWI device stands in until the first event of
-   * a mailbox. After that the device is ignored, because other servers can publish it too.
+   * Returns whether a lamp is lit. Asterisk cannot list its cached mailboxes, so a mailbox's `MWI:`
+   * device is used until the first event for the mailbox arrives. After that the device is ignored,
+   * because other servers can publish it too.
    */
   #isOn(name: string): boolean | undefined {
     return this.#lamps.get(name) ?? this.#lamps.get(`MWI:${name}`)

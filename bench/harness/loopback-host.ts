@@ -1,3 +1,6 @@
+/**
+ * Benchmark hosts that share the loopback interface, for suites that must run without privileges.
+ */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
@@ -10,12 +13,16 @@ import { now } from './time.ts'
 
 const address = '127.0.0.1'
 
-/** The ports lie below the ephemeral range, so that each stays free while its node restarts. */
+/**
+ * The port that was allocated last. Ports are taken from below the ephemeral range, so that no
+ * outgoing connection grabs a node's port while the node restarts.
+ */
 let lastPort = randomInt(24_000, 32_000)
 
 /**
- * A port of the loopback interface, without a directory. It needs no privileges and no tools. A
- * partition resets its connections, like a firewall that rejects packets.
+ * A host that is just a port on the loopback interface, with no data directory. It needs neither
+ * privileges nor extra tools. A partition resets its connections, like a firewall that rejects
+ * packets.
  */
 export class LoopbackHost extends Host {
   static async createMany(count: number): Promise<LoopbackHost[]> {

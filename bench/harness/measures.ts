@@ -1,12 +1,20 @@
-/** The measurements that several suites make on a running cluster. All return milliseconds. */
+/**
+ * Timing measurements that several suites make on a running cluster. All times are in milliseconds.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from './cluster.ts'
 import { MeasurementError } from './suite.ts'
 import { now } from './time.ts'
 
-/** With more processes, a suite would only measure how the machine shares its cores. */
+/**
+ * Largest number of node processes for a timing suite. With more, the results would mostly reflect
+ * contention for the machine's cores.
+ */
 const maxProcesses = 16
-/** Healing depends on when a partition ends within a dial, which lasts this long. */
+/**
+ * Duration of one connection attempt. The time to heal depends on how far an attempt has got when
+ * the partition ends, so samples are spread across this period.
+ */
 const dialMs = 1500
 
 export function assertFitsMachine(nodes: number): void {
@@ -18,8 +26,9 @@ export function assertFitsMachine(nodes: number): void {
 }
 
 /**
- * Times changes of the first participant, each until all others show it. With `gapMs`, each follows
- * a change of another key by that time. A slow product gives fewer samples than `count`.
+ * Measures the latency of single changes, from the first participant's write until all the others
+ * have it. With `gapMs`, each timed change comes that long after a change to another key. A slow
+ * product may yield fewer than `count` samples.
  */
 export async function timeSingleChanges(
   cluster: Cluster,
@@ -33,7 +42,7 @@ export async function timeSingleChanges(
     value = value === 'INUSE' ? 'NOT_INUSE' : 'INUSE'
     const shown = cluster.untilValue(key, value, cluster.othersThan(writer))
 
-    // All processes are idle between two changes, as they are in a real cluster.
+    // Pause so that all processes go idle between changes, as they do in a real cluster.
     await sleep(25)
     const setAt =
       gapMs === undefined
@@ -42,19 +51,25 @@ export async function timeSingleChanges(
     return (await shown) - setAt
   }
 
-  // The first samples are discarded, because a slow product still works on earlier changes.
+  // Discard the first samples, because a slow product may still be processing earlier changes.
   await collectSamples(timeChange, { count: 0.3 * count, withinMs: 1000 })
   return collectSamples(timeChange, { count, withinMs: 4000 })
 }
 
-/** All participants change their keys at the same moment, until each shows all changes. */
+/**
+ * Makes all participants change their keys at the same moment, and returns the time until every
+ * participant has all the changes.
+ */
 export async function timeRound(cluster: Cluster, round: number, keys: number): Promise<number> {
   const converged = cluster.untilRound(round, keys * cluster.hosts.length)
   const startedAt = await cluster.writeRound(round, keys)
   return (await converged) - startedAt
 }
 
-/** The first participant sets new keys, until all show them. */
+/**
+ * Times bursts: the first participant writes a batch of new keys, and the clock runs until all
+ * participants have them.
+ */
 export class BurstWriter {
   #written = 0
 
@@ -70,7 +85,10 @@ export class BurstWriter {
   }
 }
 
-/** The last participant fails, until all others have dropped its states. */
+/**
+ * Kills or isolates the last participant, and returns the time until all the others have dropped
+ * its states.
+ */
 export async function timeFailure(cluster: Cluster, failure: 'kill' | 'isolate'): Promise<number> {
   const dropped = cluster.untilDropped(cluster.last)
   const failedAt = cluster.last[failure]()
@@ -78,8 +96,9 @@ export async function timeFailure(cluster: Cluster, failure: 'kill' | 'isolate')
 }
 
 /**
- * Isolates the last participant until both sides have dropped each other's states and have set new
- * keys. Each time is from the end of a partition until all show all keys.
+ * Measures how long network partitions take to heal. For each sample, the last participant is
+ * isolated until both sides have dropped each other's states and written new keys. The time runs
+ * from the end of the partition until all participants have all keys.
  */
 export function timePartitions(
   cluster: Cluster,
@@ -106,11 +125,16 @@ export function timePartitions(
 
 interface SampleLimits {
   readonly count: number
-  /** After this time, sampling stops as soon as it has three samples. */
+  /**
+   * Time budget for sampling. Once it is used up, sampling stops early, but not before there are
+   * three samples.
+   */
   readonly withinMs?: number
 }
 
-/** Takes one sample after the other. */
+/**
+ * Calls `takeSample` sequentially until there are `count` samples or the time budget is used up.
+ */
 export async function collectSamples<TSample>(
   takeSample: (index: number) => Promise<TSample>,
   { count, withinMs = Infinity }: SampleLimits,

@@ -1,4 +1,7 @@
-/** Hosts in Linux network namespaces, on a bridge that has no link to any other network. */
+/**
+ * Benchmark hosts in Linux network namespaces, connected by a bridge that is isolated from all
+ * other networks.
+ */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { Host, ipcSpawnOptions } from './host.ts'
@@ -7,15 +10,21 @@ import { killGroup } from './processes.ts'
 import { now } from './time.ts'
 
 const mountPoint = '/mnt'
-/** The host of a product's central server. */
+/** Address of the central server, for products that have one (such as Redis). */
 export const serverAddress = '10.77.0.250'
 export const tls = { certificate: `${mountPoint}/certificate.pem`, key: `${mountPoint}/key.pem` }
 const workerEnv: NodeJS.ProcessEnv = { ...process.env, NODE_EXTRA_CA_CERTS: tls.certificate }
 
-/** No name is used twice, because the kernel removes a namespace with a delay. */
+/**
+ * Counter that gives each namespace a unique name. Names are never reused, because the kernel
+ * removes a namespace asynchronously.
+ */
 let hostCount = 0
 
-/** Call it only inside the namespaces of a job, because it mounts over `/mnt` and `/run`. */
+/**
+ * Sets up the temporary file systems, the bridge and the TLS certificate that the hosts use. Call
+ * this only inside a job's private namespaces, because it mounts over `/mnt` and `/run`.
+ */
 export function prepareNamespaces(): void {
   run(`mount -t tmpfs none ${mountPoint}`)
   run('mount -t tmpfs none /run')
@@ -26,17 +35,23 @@ export function prepareNamespaces(): void {
   run(`openssl req -x509 ${key} ${subject} -out ${tls.certificate}`)
 }
 
-/** A host with its own TCP stack. A partition drops its packets, like a pulled cable. */
+/**
+ * A host in a network namespace, with its own TCP stack. A partition silently drops its packets,
+ * like a pulled cable.
+ */
 export class NamespaceHost extends Host {
   readonly #namespace: string
   readonly #ownsNamespace: boolean
 
-  /** New hosts with the addresses 10.77.0.1, 10.77.0.2 and so on. */
+  /** Creates `count` hosts with the addresses 10.77.0.1, 10.77.0.2 and so on. */
   static createMany(count: number): NamespaceHost[] {
     return range(count).map((number) => new NamespaceHost(`10.77.0.${number + 1}`))
   }
 
-  /** Without `namespace`, the host gets a new one on the bridge. */
+  /**
+   * Creates a host in an existing network namespace or, if `namespace` is omitted, in a new one
+   * attached to the bridge.
+   */
   constructor(address: string, namespace?: string) {
     hostCount += 1
     super(address, 4001, `${mountPoint}/host${hostCount}`)
@@ -59,9 +74,13 @@ export class NamespaceHost extends Host {
     return healedAt
   }
 
-  /** Drops incoming IP packets at random. The kernel would report an outgoing loss to TCP. */
+  /**
+   * Randomly drops a percentage of this host's incoming IP packets. Dropping outgoing packets would
+   * be unrealistic, because the kernel reports such a loss to the local TCP stack.
+   */
   dropPackets(percent: number): void {
-    // A virtual interface otherwise passes many TCP segments as one packet.
+    // Disable segmentation offload, with which the virtual interface would pass many TCP segments
+    // as a single packet.
     run(`ip -n ${this.#namespace} link set eth0 gso_max_segs 1`)
 
     const rule = `counter numgen random mod 1000000 < ${Math.round(percent * 10_000)} counter drop`
@@ -69,14 +88,19 @@ export class NamespaceHost extends Host {
     run(`ip netns exec ${this.#namespace} nft flush ruleset; table ip loss { ${chain}; }`)
   }
 
-  /** The counters start with `dropPackets`. */
+  /**
+   * Returns how many packets have arrived and how many were dropped since `dropPackets` was called.
+   */
   countPackets(): { readonly arrived: number; readonly dropped: number } {
     const rules = run(`ip netns exec ${this.#namespace} nft list ruleset`)
     const [arrived, dropped] = rules.match(/(?<=packets )\d+/g)!
     return { arrived: Number(arrived), dropped: Number(dropped) }
   }
 
-  /** The process leads a group, so that `killGroup` also kills its children. */
+  /**
+   * Spawns Node.js in this host's namespace. The process gets its own process group, so that
+   * `killGroup` also kills its children.
+   */
   spawnNode(args: readonly string[], env = workerEnv): ChildProcess {
     return spawn('ip', ['netns', 'exec', this.#namespace, process.execPath, ...args], {
       ...ipcSpawnOptions,
@@ -93,7 +117,8 @@ export class NamespaceHost extends Host {
     await super.remove()
     if (!this.#ownsNamespace) return
 
-    // With its link, the host would answer for its address until the namespace is gone.
+    // Delete the link explicitly. Namespaces are removed asynchronously, and until then the old
+    // host would keep responding on its address.
     run(`ip link delete ${this.#namespace}`)
     run(`ip netns delete ${this.#namespace}`)
   }
@@ -105,7 +130,7 @@ export class NamespaceHost extends Host {
     run(`ip -n ${name} address add ${this.address}/24 dev eth0`)
     run(`ip -n ${name} link set lo up`)
     run(`ip -n ${name} link set eth0 up`)
-    // The queries of mDNS follow the default route.
+    // Add a default route, because mDNS multicast queries are sent along it.
     run(`ip -n ${name} route add default dev eth0`)
   }
 }

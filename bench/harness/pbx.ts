@@ -1,4 +1,4 @@
-/** What the suites with real Asterisk servers have in common. */
+/** Helpers shared by the suites that run real Asterisk servers. */
 import { relative } from 'node:path'
 import { hasPrerequisites } from '../../test/support/machine.ts'
 import { hasAsterisk } from '../../test/support/pbx/debian.ts'
@@ -9,12 +9,18 @@ import { executableOf } from './build.ts'
 export const asteriskRequirement =
   'it needs root, and the Debian with Asterisk that "npm run test:asterisk" downloads once'
 
-/** The namespaces of a suite have no route to Debian's mirrors, so the system must exist. */
+/**
+ * Returns whether we are root and the Debian system with Asterisk has already been downloaded. A
+ * suite cannot download it, because its namespaces have no route to Debian's mirrors.
+ */
 export function canRunAsterisk(): boolean {
   return hasPrerequisites('root') && hasAsterisk(plainAsterisk.suite)
 }
 
-/** Connects each Asterisk to a node of the build that is measured. */
+/**
+ * Installs the Lampfield build being benchmarked on each server, and connects it to that server's
+ * Asterisk.
+ */
 export async function setUpLampfield(
   servers: readonly PbxServer[],
   library: string,
@@ -26,7 +32,7 @@ export async function setUpLampfield(
   }
 }
 
-/** It does not wait for the response. */
+/** Sets a device state in Asterisk, without waiting for the response. */
 export function setState({ manager }: PbxServer, device: string, state: string): void {
   void manager.action('Setvar', { Variable: `DEVICE_STATE(${device})`, Value: state })
 }

@@ -1,10 +1,16 @@
-/** A file for `lampfield db import` that compresses about as well as real names and numbers. */
+/**
+ * Generates a phone book for `lampfield db import`. The data compresses about as well as real names
+ * and numbers.
+ */
 import { createHash } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 
 export const phoneBookFamily = 'cidname'
 
-/** Each line has 36 bytes. `first` is the number of the first line. */
+/**
+ * Writes a CSV phone book with `valueCount` lines of 36 bytes each, and returns its path. `first`
+ * is the index of the first entry, and the same index always yields the same entry.
+ */
 export function writePhoneBook(directory: string, valueCount: number, first = 0): string {
   const file = `${directory}/phone-book.csv`
   const lines = Array.from({ length: valueCount }, (_, index) => phoneBookLine(first + index))
@@ -19,7 +25,7 @@ function phoneBookLine(index: number): string {
   return `${phoneBookFamily}/${number},${name}\n`
 }
 
-/** A syllable for each byte. */
+/** Builds a capitalised, name-like word with one syllable for each input byte. */
 function pronounceableWord(bytes: Uint8Array): string {
   const syllables = [...bytes].map(
     (byte) => `${'bdfghkmw'[byte % 8]}${'aeio'[(byte >> 3) % 4]}${'lnrs'[(byte >> 5) % 4]}`,

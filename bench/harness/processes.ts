@@ -1,4 +1,7 @@
-/** The processes of a suite, as the kernel reports them in the suite's PID namespace. */
+/**
+ * Reads the CPU time and memory of processes from `/proc`. Suites that use this run in their own
+ * PID namespace, so only their own processes are visible.
+ */
 import type { ChildProcess } from 'node:child_process'
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { basename } from 'node:path'
@@ -8,12 +11,12 @@ export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
   return codes.includes((error as NodeJS.ErrnoException).code ?? '')
 }
 
-/** Kills a detached process and all that it has started. */
+/** Kills a detached child process along with its whole process group. */
 export function killGroup({ pid }: ChildProcess): void {
   unlessExited(() => process.kill(-pid!, 'SIGKILL'))
 }
 
-/** The CPU time of all threads of a process. */
+/** Returns the CPU time that a process has used, summed over its threads. */
 export function cpuMsOf(pid: number): number {
   const timesNs = readdirSync(`/proc/${pid}/task`).flatMap((task) =>
     unlessExited(() =>
@@ -23,7 +26,10 @@ export function cpuMsOf(pid: number): number {
   return sum(timesNs) / 1e6
 }
 
-/** The CPU time of all other processes, or of those that run one executable. */
+/**
+ * Returns the total CPU time of all processes except this one, or only of those that run the named
+ * executable.
+ */
 export function cpuMs(executable?: string): number {
   const selected = otherProcesses().filter(
     ({ name }) => executable === undefined || name === executable,
@@ -43,11 +49,11 @@ export function memoryOf(pid: number): Memory {
 }
 
 /**
- * The resident memory of the largest process of the running product. If the product has daemons,
- * the workers are only their clients, and are ignored.
+ * Returns the resident memory of the running product's largest process. If the product runs
+ * daemons, the worker processes are merely their clients, and are ignored.
  */
 export function largestResidentBytes(): number {
-  // tsx runs esbuild to compile the bench.
+  // Ignore the esbuild process, which tsx starts to compile the benchmark code.
   const all = otherProcesses().filter(({ name }) => name !== 'esbuild')
   const daemons = all.filter(({ pid }) => !isWorker(pid))
   const selected = daemons.length > 0 ? daemons : all
@@ -68,7 +74,10 @@ function otherProcesses(): { pid: number; name: string }[] {
     )
 }
 
-/** The list has the result, or is empty if the process has exited meanwhile. */
+/**
+ * Runs an action on another process. Returns the result in a one-element array, or an empty array
+ * if that process has exited in the meantime.
+ */
 function unlessExited<Result>(action: () => Result): Result[] {
   try {
     return [action()]

@@ -1,7 +1,8 @@
+/** Measures the CPU time and network traffic that a workload costs each node. */
 import type { Cluster, Usage } from './cluster.ts'
 import { sum } from './numbers.ts'
 
-/** What the average node spent in some time. */
+/** The bytes sent and the CPU time used by the average node during `elapsedMs`. */
 export interface ResourceUsage {
   readonly elapsedMs: number
   readonly bytes: number

@@ -1,4 +1,7 @@
-/** The real node code on a simulated clock and network. It shows the protocol, not the machine. */
+/**
+ * Runs the real node code on a simulated clock and network, so that the results reflect the
+ * protocol rather than the speed of the machine.
+ */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
@@ -14,16 +17,16 @@ const states = ['INUSE', 'RINGING', 'BUSY'] as const
 export const lossModelNote =
   'A lost gossip message is repaired by anti-entropy, whereas TCP would retransmit it'
 
-/** One point of a curve. */
+/** The parameters of one simulation, which yields one point on a plotted curve. */
 export interface Scenario {
   readonly nodes: number
   readonly keys: number
   readonly lossPercent: number
-  /** Whether two nodes, numbered from 0, can connect. By default all can. */
+  /** Returns whether two nodes (numbered from 0) can connect directly. By default all pairs can. */
   readonly canConnect?: (a: number, b: number) => boolean
 }
 
-/** The scenario of which each curve varies one field. */
+/** Returns the base scenario for the user's options. Each suite then varies one of its fields. */
 export function scenarioOf({ nodes, keys = 10, lossPercent }: Sizes): Scenario {
   return { nodes: nodes?.[0] ?? 10, keys, lossPercent: lossPercent?.[0] ?? 0 }
 }
@@ -34,15 +37,18 @@ export function describeNetwork(sizes: Sizes): string {
   return `${lossPercent} % of the messages are lost. ${lossModelNote}. Seed ${sizes.seed}`
 }
 
-/** The sum of a node's traffic over some time. */
+/** The traffic that a node received during a measurement. */
 interface Traffic {
   readonly bytes: number
-  /** It is NaN for releases up to 0.6, whose simulated network does not count messages. */
+  /**
+   * Number of messages received. NaN for releases up to 0.6, whose simulated network does not count
+   * messages.
+   */
   readonly messages: number
 }
 
 export class Simulation {
-  /** The values that the nodes have written last, by key. */
+  /** The most recently written value of each key, which all nodes must converge to. */
   readonly #writtenValues = new Map<string, string>()
 
   static async start(bench: Bench, scenario: Scenario): Promise<Simulation> {
@@ -67,17 +73,23 @@ export class Simulation {
     readonly scenario: Scenario,
   ) {}
 
-  /** A large cluster has one round, because it is slow to simulate and its rounds differ little. */
+  /**
+   * Returns the numbers of the rounds to measure. A large cluster gets only one round, because it
+   * is slow to simulate and its rounds vary little.
+   */
   rounds(count: number): number[] {
     return range(this.scenario.nodes > 30 ? 1 : count)
   }
 
-  /** Lets this time pass and up to a second more, so that rounds do not align with heartbeats. */
+  /**
+   * Advances simulated time by `ms` plus up to a second of jitter, so that rounds don't align with
+   * heartbeats.
+   */
   async pause(ms: number): Promise<void> {
     await this.cluster.pass(ms + 1000 * this.cluster.random())
   }
 
-  /** Each node gives all its keys the value of the round. */
+  /** Makes every node set all of its keys to a value derived from the round number. */
   writeRound(round: number): void {
     const value = states[round % states.length]!
     for (const { node, name } of this.cluster.servers) {
@@ -89,7 +101,10 @@ export class Simulation {
     }
   }
 
-  /** Returns the time until all nodes show all that was written. */
+  /**
+   * Runs the simulation until all nodes have every written value, and returns the simulated time
+   * that this took.
+   */
   async converge(): Promise<number> {
     const written = [...this.#writtenValues]
     const isBehind = (node: Node): boolean =>
@@ -102,7 +117,8 @@ export class Simulation {
     }
     const elapsedMs = await this.cluster.until(hasConverged, timeoutMs, resolutionMs)
 
-    // Simulated time never returns to the event loop, where this process learns that it must exit.
+    // Yield to the real event loop, which simulated time never does. Otherwise this process would
+    // not notice that it has been told to exit.
     await setImmediate()
     if (elapsedMs === undefined) {
       throw new MeasurementError(`the nodes did not converge within ${timeoutMs / 1000} s`)
@@ -110,7 +126,7 @@ export class Simulation {
     return elapsedMs
   }
 
-  /** Returns what the average node receives during the work. */
+  /** Runs `work`, and returns the traffic that the average node received in the meantime. */
   async trafficDuring(work: () => Promise<unknown>): Promise<Traffic> {
     const bytesBefore = this.#mean('bytes_in')
     const messagesBefore = this.#mean('messages_in')
@@ -122,7 +138,9 @@ export class Simulation {
     }
   }
 
-  /** Adds the time to converge from now, and the traffic of that time. */
+  /**
+   * Waits for the cluster to converge, and adds the elapsed time and the traffic to the result row.
+   */
   async measureConvergence(row: Row): Promise<void> {
     const { bytes } = await this.trafficDuring(async () => {
       row.add('time to converge (ms)', await this.converge())
@@ -130,7 +148,9 @@ export class Simulation {
     row.add('received by each node (kB)', bytes / 1000)
   }
 
-  /** Measures rounds in which all nodes write at the same moment. */
+  /**
+   * Measures convergence over several rounds, in each of which all nodes write at the same moment.
+   */
   async measureRounds(row: Row, count: number): Promise<void> {
     for (const round of this.rounds(count)) {
       if (round > 0) await this.pause(1000)

@@ -1,4 +1,7 @@
-/** A head office and a branch behind a WAN link, with the kernel's TCP. */
+/**
+ * Sets up two sites, a head office and a branch, joined by an emulated WAN link that carries real
+ * TCP connections.
+ */
 import { Lan } from '../../test/support/lan.ts'
 import { addRouter, WanLink, type WanLinkOptions } from '../../test/support/wan-link.ts'
 import { Cleanup } from './cleanup.ts'
@@ -6,7 +9,7 @@ import { NamespaceHost } from './namespace-host.ts'
 
 const officeAddress = '10.77.0.1'
 
-/** Nodes have measured the round trip of a new link after this time. */
+/** Time allowed for nodes to measure the round-trip time of a new WAN link. */
 export const linkSettleMs = 5000
 
 export type LinkOptions = WanLinkOptions
@@ -15,7 +18,7 @@ export interface Sites extends AsyncDisposable {
   readonly office: NamespaceHost
   readonly branch: NamespaceHost
   readonly link: WanLink
-  /** Starts an upload that saturates the link of the branch. */
+  /** Starts a bulk upload, like an off-site backup, that saturates the branch's uplink. */
   startBackup(): Promise<unknown>
 }
 

@@ -1,7 +1,13 @@
-/** What a suite is, and what it can report. */
+/**
+ * The interface between a benchmark suite and the runner: what a suite declares, and how it reports
+ * results.
+ */
 import type { Product } from '../products/product.ts'
 
-/** The sizes that the user gave. A curve varies one list, and takes the first value of the others. */
+/**
+ * The workload parameters from the command line. A suite varies one of the lists, and uses only the
+ * first value of the others.
+ */
 export interface Sizes {
   readonly nodes?: readonly number[]
   /** The number of keys that each node changes. */
@@ -10,16 +16,25 @@ export interface Sizes {
   readonly partitionSeconds?: readonly number[]
   readonly seed: number
   readonly heartbeatMs: number
-  /** The user chose no suite, so the run takes fewer samples and omits its slowest points. */
+  /**
+   * True if the user did not select suites with `--only` or `--readme`. Suites then take fewer
+   * samples and skip their slowest data points.
+   */
   readonly isQuick: boolean
-  /** The run is for `--readme`, and omits the slowest points and the figures of other tables. */
+  /**
+   * True for a `--readme` run. Suites then skip their slowest data points, and any figures that
+   * another published table already has.
+   */
   readonly isPublished?: boolean
 }
 
-/** The limit of a cluster, as in the manual. */
+/** The largest number of entries that a cluster supports, according to the manual. */
 export const maxEntries = 100_000
 
-/** A curve leaves out those of its default points that cannot hold the user's keys. */
+/**
+ * Returns whether a cluster of this size stays within `maxEntries` with the requested keys per
+ * node. Suites skip the default sizes that don't.
+ */
 export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
   return nodes * keys <= maxEntries
 }
@@ -29,17 +44,29 @@ export type NetworkKind = 'simulated' | 'loopback' | 'namespaces'
 export interface Suite {
   readonly title: string | ((sizes: Sizes) => string)
   readonly network: NetworkKind
-  /** The commands that it needs, beside those for namespaces. */
+  /** External commands that the suite needs, in addition to those for creating namespaces. */
   readonly needs?: readonly string[]
-  /** The names of the products that it compares. */
+  /** Names of the products that the suite compares. */
   readonly products?: readonly string[]
-  /** Columns of text, which a reader needs to compare the rows. */
+  /**
+   * Extra text columns that help a reader compare the rows. Maps each column title to a function
+   * that returns the cell for a row.
+   */
   readonly notes?: Readonly<Record<string, (row: string) => string>>
-  /** The suite waits no longer than this. A sample that reaches it is printed as "over 30 s". */
+  /**
+   * The longest time that the suite waits for a sample. A sample that reaches the limit is printed
+   * as, for example, "over 30 s".
+   */
   readonly limitMs?: number
-  /** Makes the rows the points of a curve. The name of each row then begins with its number. */
+  /**
+   * If set, the rows are plotted as a curve along this x axis. Each row's name must then start with
+   * its x value, as in "8 nodes".
+   */
   readonly axis?: Axis
-  /** Only a suite that takes its sizes from the user has a plan. Its rows are printed one by one. */
+  /**
+   * Returns the rows that the suite will produce, so that they can be printed one by one as they
+   * complete. Only suites whose sizes can be set on the command line implement this.
+   */
   plan?(sizes: Sizes): Plan
   run(bench: Bench): Promise<void>
 }
@@ -54,32 +81,51 @@ export interface Axis {
   readonly scale: 'linear' | 'log'
 }
 
-/** One run of a suite. */
+/**
+ * The context for one run of a suite: its inputs, and the methods with which it reports results.
+ */
 export interface Bench {
-  /** The path of the built library. */
+  /** Path of the bundled Lampfield library to benchmark. */
   readonly lampfield: string
-  /** Whether this is the build of `--against`. Rows without Lampfield are not measured again. */
+  /**
+   * Whether this run measures the baseline build given by `--against`. Suites then skip the rows
+   * that don't involve Lampfield, which would be the same for both builds.
+   */
   readonly isBaseline: boolean
-  /** Those of the suite's products that are chosen and installed, by name. */
+  /**
+   * The products to compare, by name: those that the suite supports, the user has selected, and are
+   * installed.
+   */
   readonly products: ReadonlyMap<string, Product>
   readonly sizes: Sizes
-  /** Reports that the work on a row of the table begins. */
+  /**
+   * Starts a new row of the result table, and returns the object to which its samples are added.
+   */
   beginRow(row: string): Row
-  /** Plots this timeline instead of the rows. */
+  /** Makes the suite's plot show this timeline instead of the table rows. */
   drawTimeline(timeline: Timeline): void
-  /** Adds a sentence below the table, for a condition that is known only at run time. */
+  /** Adds a note below the result table, for details that are known only at run time. */
   remark(message: string): void
   leaveOut(what: string, reason: string): void
 }
 
 export interface Row {
-  /** A measure is a column of the table. Its name ends with its unit in brackets. */
+  /**
+   * Adds samples to a column of this row. `measure` is the column title, and ends with the unit in
+   * parentheses.
+   */
   add(measure: string, ...samples: readonly number[]): void
-  /** Runs the work. A `MeasurementError` is reported below the table, and the suite goes on. */
+  /**
+   * Runs a measurement. If it throws a `MeasurementError`, the failure is noted below the table and
+   * the suite continues.
+   */
   attempt(work: () => Promise<void>): Promise<void>
 }
 
-/** The keys that differ between nodes around a network partition. Times are in milliseconds. */
+/**
+ * The number of keys that differ between nodes before, during and after a network partition. Times
+ * are in milliseconds.
+ */
 export interface Timeline {
   readonly title: string
   readonly moments: readonly TimelinePoint[]
@@ -93,20 +139,26 @@ export interface TimelinePoint {
   readonly keys: number
 }
 
-/** The measured product failed or timed out. Any other error is a bug of the bench. */
+/**
+ * Thrown when the product being measured fails or times out. Any other error is a bug in the
+ * benchmark itself.
+ */
 export class MeasurementError extends Error {}
 
-/** For names of rows and titles: `counted(20000, 'key')` is "20,000 keys". */
+/** Formats a count for row names and titles: `formatCount(20000, 'key')` returns "20,000 keys". */
 export function formatCount(count: number, noun: string): string {
   return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 }
 
-/** The plan of a curve with a point for each size of the cluster. */
+/** Returns a plan with one row for each cluster size. */
 export function planOfClusters(counts: readonly number[]): Plan {
   return { rows: counts.map((count) => formatCount(count, 'node')), nodesMax: Math.max(...counts) }
 }
 
-/** The plan and the run of such a curve. A size that fails is reported, and the next one follows. */
+/**
+ * Builds the `plan` and `run` methods of a suite that measures one row for each cluster size. If
+ * one size fails, the failure is reported and the suite continues with the next.
+ */
 export function byClusterSize(
   nodeCountsOf: (sizes: Sizes) => readonly number[],
   measure: (bench: Bench, row: Row, count: number) => Promise<void>,

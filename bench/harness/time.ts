@@ -1,10 +1,17 @@
+/** The clock, timeouts and retries that the benchmarks use. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MeasurementError } from './suite.ts'
 
-/** Milliseconds on the monotonic clock, which all processes of the machine share. */
+/**
+ * Returns the monotonic time in milliseconds. All processes on the machine share this clock, so
+ * their timestamps can be compared.
+ */
 export const now = (): number => Number(process.hrtime.bigint()) / 1e6
 
-/** `what` is the subject of the error message: "a burst" took more than 10 s. */
+/**
+ * Rejects with a `MeasurementError` if `work` does not settle in time. `description` starts the
+ * error message, as in "a burst took more than 10 s".
+ */
 export function withTimeout<Value>(
   timeoutMs: number,
   description: string,
@@ -28,7 +35,10 @@ export async function poll(
   }
 }
 
-/** Repeats an action that can be lost, with growing pauses, until it has had its effect. */
+/**
+ * Repeats an action with exponential backoff until `effect` resolves. Use it for messages that may
+ * be lost.
+ */
 export async function repeatUntil(effect: Promise<unknown>, action: () => unknown): Promise<void> {
   const done = effect.then(() => true)
   for (let retryDelayMs = 500; ; retryDelayMs *= 2) {

@@ -10,7 +10,10 @@ interface Change {
   readonly patches: readonly { readonly path: readonly unknown[] }[]
 }
 
-/** One document, through a repository that all others synchronise with. */
+/**
+ * Benchmark adapter for automerge-repo. All participants edit one document, which they synchronise
+ * through a central server.
+ */
 export const automerge: Product = {
   encryption: 'TLS',
   storedBy: 'every node',
@@ -32,7 +35,7 @@ export const automerge: Product = {
     })
     const { url } = repository.create({})
 
-    // A participant asks for the address of the document first.
+    // Serve the document's URL over HTTPS, because participants need it before they can sync.
     server.on('request', (_, response) => response.end(url))
     await new Promise<void>((resolve) => void server.listen(port, address, resolve))
   },

@@ -8,8 +8,9 @@ import type { Product } from './product.ts'
 const executable = '/usr/sbin/corosync'
 
 /**
- * A closed process group (CPG), through a small program in C beside the worker. CPG stores nothing:
- * as in Asterisk's res_corosync, every member would repeat its states when another one joins.
+ * Creates a benchmark adapter for corosync. Each worker joins a closed process group (CPG) through
+ * a small C client. CPG stores no state, so each member would have to resend its states when
+ * another joins, as Asterisk's res_corosync does.
  */
 const corosyncWith = (messages: 'single' | 'packed'): Product => ({
   encryption: 'AES-256, SHA-256',
@@ -28,7 +29,8 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
     writeFileSync(key, Buffer.alloc(128, 'bench'))
     writeFileSync(configuration, formatConfiguration(addresses, key))
 
-    // Each daemon needs its own lock file, shared memory and state. The mounts are the worker's.
+    // Give each corosync daemon its own lock file, shared memory and state directory. These mounts
+    // are private to the worker's mount namespace.
     for (const mountPoint of ['/run', '/dev/shm', '/var/lib/corosync']) {
       execFileSync('mount', ['-t', 'tmpfs', 'none', mountPoint])
     }
@@ -48,11 +50,14 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
   },
 })
 
-/** A message for each change, as in res_corosync. */
+/** The corosync variant that sends one message per change, as Asterisk's res_corosync does. */
 export const corosync: Product = corosyncWith('single')
 export const corosyncPacked: Product = corosyncWith('packed')
 
-/** The defaults, but for real-time priority, which the bench may not use. */
+/**
+ * Returns a corosync.conf with the default tuning, except that real-time priority is off, because
+ * the benchmark is not permitted to use it.
+ */
 const formatConfiguration = (addresses: readonly string[], key: string): string => `totem {
   version: 2
   cluster_name: bench

@@ -1,6 +1,8 @@
 /*
- * A member of a closed process group of corosync. Each line of its input is a message to the group; with the argument "packed", all lines
- * that have arrived share one. Its output has each line of each message, and "Node/1 INUSE" or "Node/1" when node 1 joins or leaves.
+ * Connects the benchmark to a corosync closed process group (CPG) through standard input and output.
+ *
+ * Each input line is sent to the group as one message. With the argument "packed", all lines that are available are sent as one message.
+ * Every line received from the group is printed, as is "Node/1 INUSE" when node 1 joins and "Node/1" when it leaves.
  */
 #define _GNU_SOURCE
 #include <corosync/cpg.h>
@@ -28,7 +30,7 @@ static void check(const char *call, cs_error_t error) {
   exit(1);
 }
 
-/* While corosync's queue is full, it accepts no messages, and the client has to take those that arrive. */
+/* Sends a message to the group. While corosync's queue is full, retries and dispatches incoming messages so that the queue can drain. */
 static void publish(char *line, size_t length) {
   struct iovec part = {.iov_base = line, .iov_len = length};
   cs_error_t error;
@@ -47,7 +49,7 @@ int main(int argc, char **argv) {
   int descriptor;
   cpg_callbacks_t callbacks = {.cpg_deliver_fn = deliver, .cpg_confchg_fn = change};
   struct cpg_name group = {.length = 5, .value = "bench"};
-  /* The daemon needs a moment to start. */
+  /* Retry until the corosync daemon has started. */
   while (cpg_initialize(&handle, &callbacks) != CS_OK) usleep(20000);
   while (cpg_join(handle, &group) != CS_OK) usleep(20000);
   check("cpg_fd_get", cpg_fd_get(handle, &descriptor));

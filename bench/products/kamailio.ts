@@ -11,8 +11,9 @@ const tlsPort = 5061
 const eventPort = 5070
 
 /**
- * A hash table that DMQ replicates. The routing script passes each message of the others to the
- * worker.
+ * Benchmark adapter for Kamailio, using a hash table that its DMQ module replicates. The routing
+ * script forwards each replication message to the worker over UDP, which is how the worker observes
+ * changes.
  */
 export const kamailio: Product = {
   encryption: 'TLS',

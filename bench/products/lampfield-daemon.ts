@@ -12,7 +12,10 @@ type StreamEvent =
   | { readonly type: 'snapshot'; readonly values: readonly { key: string; value: string }[] }
   | { readonly type: 'reset' | 'end' }
 
-/** `lampfield start` as a process. The worker is an HTTP client on its control socket. */
+/**
+ * Benchmark adapter for the Lampfield daemon (`lampfield start`). The daemon is a separate process,
+ * and the worker is an HTTP client on its control socket.
+ */
 export const lampfieldDaemon: Product = {
   encryption: 'cluster key, noise',
   storedBy: 'every node',
@@ -26,7 +29,10 @@ export const lampfieldDaemon: Product = {
   },
 }
 
-/** Returns the path of the control socket. The daemon is killed with the worker. */
+/**
+ * Starts the daemon and returns the path of its control socket. The daemon is in the worker's
+ * process group, so it is killed with the worker.
+ */
 async function startDaemon({
   number,
   addresses,
@@ -39,7 +45,8 @@ async function startDaemon({
   writeFileSync(configuration, `${[...settings, ...peers].join('\n')}\n`)
   writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 
-  // A killed daemon leaves its socket behind.
+  // Remove any stale socket left by a killed daemon, because its existence is our sign that the new
+  // daemon is ready.
   const socketPath = `${directory}/control.sock`
   rmSync(socketPath, { force: true })
 
@@ -71,12 +78,15 @@ async function subscribe(socketPath: string, onValue: ValueListener): Promise<vo
   })
 }
 
-/** Pipelines a request for each change. The HTTP client of Node.js would wait for each response. */
+/**
+ * Returns a function that publishes each change as a pipelined HTTP request. It writes to a raw
+ * socket, because the HTTP client of Node.js would wait for each response.
+ */
 function createPublisher(socketPath: string): Publish {
   let socket: Socket | undefined
 
   return (key, value) => {
-    // The daemon closes an idle connection.
+    // Reconnect if necessary, because the daemon closes idle connections.
     if (socket?.writable !== true) socket = connect(socketPath).resume()
 
     const path = `/api/v1/deviceStates/${key}?deviceState=${value}`

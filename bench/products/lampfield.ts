@@ -1,9 +1,13 @@
+/** Benchmark adapters that run the Lampfield library inside the worker process. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DeviceState, Node, NodeOptions } from 'lampfield'
 import type { BuiltLibrary } from '../harness/build.ts'
 import type { NodeGroup, ValueListener, ParticipantOptions, Product, Publish } from './product.ts'
 
-/** A node that has opened no connection for this time has stopped dialling. */
+/**
+ * A node is assumed to have finished dialling when its connection count has not changed for this
+ * long.
+ */
 const diallingQuietMs = 2000
 
 const nodesOfProcess: Node[] = []
@@ -31,8 +35,8 @@ export const lampfield: Product = {
 }
 
 /**
- * The library with the daemon's data directory, history, metrics and settings of the garbage
- * collector. It runs inside the worker, and no change passes through HTTP.
+ * The library with the daemon's overhead added: a data directory, event history, metrics and
+ * garbage collector settings. It still runs inside the worker, so changes don't pass through HTTP.
  */
 export const lampfieldWithServer: Product = {
   ...lampfield,
@@ -61,7 +65,10 @@ export const lampfieldWithServer: Product = {
   },
 }
 
-/** Waits until each node of this process has a direct connection to this many others. */
+/**
+ * Waits until every node in this process is directly connected to at least `otherCount` live
+ * members.
+ */
 export async function untilConnected(otherCount: number): Promise<void> {
   const isConnected = (node: Node): boolean =>
     node.members().filter(({ status, connected }) => status === 'alive' && connected).length >=
@@ -79,13 +86,17 @@ function networkOptionsOf({
   return mdns ? { mdns } : { listen: [endpoints[number]!], peers: endpoints.slice(0, number) }
 }
 
-/** An empty value deletes the key. */
+/** Sets a device state, or deletes it if `value` is empty. */
 function publish(node: Node, key: string, value: string): void {
   if (value === '') void node.unset('device_state', key)
   else void node.set('device_state', key, value as DeviceState)
 }
 
-/** Beside the states, the node reports its own events as `Started`, `Contact` and `Suspicion`. */
+/**
+ * Starts a node that reports its state changes to `onValue`. Lifecycle events are reported as
+ * pseudo-keys: `Started` once the node runs, `Suspicion` when it suspects a member, and `Contact`
+ * for any other membership change.
+ */
 async function startNode(
   library: BuiltLibrary,
   number: number,
@@ -116,8 +127,11 @@ async function startNode(
 }
 
 /**
- * Each node starts when the one before it has joined, so groups must join in their order. The group
- * shows a value when all its nodes do. The number at the end of a key chooses the writer.
+ * Starts several nodes in this process, which together act as one participant. Each node starts
+ * after the previous one has joined, so groups must also be started in order.
+ *
+ * The group reports a value once all of its nodes have it. The number at the end of a key selects
+ * the node that writes it.
  */
 async function joinGroup(
   library: BuiltLibrary,
@@ -151,7 +165,10 @@ async function joinGroup(
   }
 }
 
-/** Waits until a node sees the others alive, and is connected with all or has stopped dialling. */
+/**
+ * Waits until a node sees `otherCount` other members alive, and has either connected to all of them
+ * or stopped dialling.
+ */
 async function untilJoined(node: Node, otherCount: number): Promise<void> {
   let last = { connections: 0, at: performance.now() }
   for (;;) {

@@ -4,18 +4,19 @@ import { retry, type Product } from './product.ts'
 const protocol = '/bench/1'
 
 /**
- * The least that a program on libp2p has to do: one open stream to each other participant, which
- * carries the bare values.
+ * Benchmark adapter for the minimum that any libp2p application must do: it holds one stream open
+ * to each other participant, and sends the raw values over it.
  */
 export const libp2pStream: Product = {
   encryption: 'noise',
   storedBy: 'none',
-  // Joining changes into messages is the work of a product.
+  // Bursts would need changes to be batched into messages, which is beyond this minimal baseline.
   supportsBursts: false,
   reportsFailure: false,
 
   async join({ address, addresses, number, lampfield }, onValue) {
-    // It gives Node 20 the function Promise.withResolvers, which libp2p needs.
+    // Import Lampfield only for its polyfill of `Promise.withResolvers`, which libp2p needs and
+    // Node.js 20 lacks.
     await import(lampfield)
     const { createLibp2p } = await import('libp2p')
     const { tcp } = await import('@libp2p/tcp')

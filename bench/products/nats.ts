@@ -3,7 +3,7 @@ import { runDaemon, type Product } from './product.ts'
 const executable = '/usr/sbin/nats-server'
 const port = 4222
 
-/** A key-value bucket of JetStream, in memory. */
+/** Benchmark adapter for NATS, using an in-memory JetStream key-value bucket. */
 export const nats: Product = {
   encryption: 'TLS',
   storedBy: 'one server',

@@ -1,6 +1,7 @@
 /**
- * These patterns let `npm run check` pass without the packages of `bench/package.json`. TypeScript
- * uses a pattern only where it finds no package, so CI, which installs them, checks the real types.
+ * Fallback module declarations that let `npm run check` pass when the packages of
+ * `bench/package.json` are not installed. TypeScript uses a wildcard declaration only if it cannot
+ * find the package, so CI, which installs them, checks against the real types.
  */
 declare module '@automerge/*'
 declare module '@msgpack/*'

@@ -1,3 +1,4 @@
+/** The interface that adapts a product to the benchmarks, and helpers for implementing it. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
@@ -5,66 +6,89 @@ import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { hasCode } from '../harness/processes.ts'
 
-/** Where a participant runs: on a host of its own, with an empty directory. */
+/**
+ * The environment of a participant, which is one instance of the product being benchmarked. Each
+ * participant has its own host and an empty directory.
+ */
 export interface ParticipantOptions {
-  /** Participants are numbered from 0. */
+  /** Index of this participant, starting at 0. */
   readonly number: number
   readonly address: string
-  /** The addresses of all participants, by number. */
+  /** The addresses of all participants, indexed by participant number. */
   readonly addresses: readonly string[]
-  /** The ports on which Lampfield listens, by number. */
+  /** The port on which each Lampfield participant listens, indexed by participant number. */
   readonly ports: readonly number[]
   /** The address of the central server, if the product has one. */
   readonly server: string
   readonly directory: string
-  /** The files of a TLS certificate for `server`, which the workers trust. */
+  /**
+   * Paths of the TLS certificate and private key for `server`. All workers trust this certificate.
+   */
   readonly tls: { readonly certificate: string; readonly key: string }
-  /** The path of the built library. */
+  /** Path of the bundled Lampfield library. */
   readonly lampfield: string
   /** The path of the built `lampfield` command. */
   readonly executable: string
   readonly group?: NodeGroup
-  /** Whether Lampfield finds its peers by mDNS. Otherwise it gets their addresses. */
+  /** Whether Lampfield discovers its peers by mDNS instead of being given their addresses. */
   readonly mdns?: boolean
 }
 
-/** Several nodes of Lampfield in one process, which act as one participant. */
+/**
+ * Settings for running several Lampfield nodes in one process, where they act as a single
+ * participant.
+ */
 export interface NodeGroup {
   readonly nodes: number
   readonly heartbeatMs: number
 }
 
 /**
- * Reports that this participant shows a value. `Node/1` has a value while participant 1 is
- * present.
+ * Called by a product adapter when its participant sees a new value for a key, or undefined when
+ * the key is dropped. Keys such as `Node/1` signal presence: they have a value while that
+ * participant is in the cluster.
  */
 export type ValueListener = (key: string, value: string | undefined) => void
 
 /**
- * Publishes a value. No writer waits for an acknowledgement: a change is complete when all
- * participants show it.
+ * Publishes a value without waiting for an acknowledgement. The benchmark considers a change
+ * complete when all participants have seen it.
  */
 export type Publish = (key: string, value: string) => void
 
-/** A product whose participants share device states. */
+/**
+ * An adapter that lets the benchmarks replicate device states through Lampfield or a competing
+ * product.
+ */
 export interface Product {
   readonly encryption: string
-  /** Where the state is that a new participant gets. */
+  /**
+   * Where the product stores the state that a new participant receives, such as "every node", "one
+   * server" or "none".
+   */
   readonly storedBy: string
-  /** The files that it needs, each with its Debian package. */
+  /** Maps each file that the product needs to the Debian package that provides it. */
   readonly files?: Readonly<Record<string, string>>
-  /** The packages of `bench/package.json` that it needs. */
+  /** The npm packages from `bench/package.json` that the product needs. */
   readonly packages?: readonly string[]
-  /** Whether it accepts many changes at once. */
+  /** Whether the product can be measured with bursts of many changes at once. */
   readonly supportsBursts: boolean
-  /** Whether it reports a silent host within a minute. Only one variant of a product sets it. */
+  /**
+   * Whether the `versus` suite measures failure detection. Set it if the product detects an
+   * unresponsive host within a minute, unless this variant would only repeat another's result.
+   */
   readonly reportsFailure: boolean
-  /** Starts the server that all participants share. */
+  /**
+   * Starts the central server to which all participants connect. Omitted for peer-to-peer products.
+   */
   serve?(options: ParticipantOptions): Promise<void>
   join(options: ParticipantOptions, onValue: ValueListener): Promise<Publish>
 }
 
-/** The commands that install what a product lacks on this machine. */
+/**
+ * Returns the shell commands that would install a product's missing dependencies. The list is empty
+ * if nothing is missing.
+ */
 export function installCommandsOf({ files = {}, packages = [] }: Product): string[] {
   const debianPackages = Object.entries(files).flatMap(([file, debianPackage]) =>
     existsSync(file) ? [] : debianPackage,
@@ -77,7 +101,10 @@ export function installCommandsOf({ files = {}, packages = [] }: Product): strin
   ]
 }
 
-/** Starts a daemon that is killed with the worker, and waits until it listens on a TCP port. */
+/**
+ * Starts a product's daemon, and waits until it accepts connections on a TCP port. The daemon is
+ * killed along with the worker.
+ */
 export async function runDaemon(
   { address, directory }: ParticipantOptions,
   port: number,
@@ -107,7 +134,10 @@ async function isListening(address: string, port: number): Promise<boolean> {
   }
 }
 
-/** The other participant may not listen yet. The error of the last attempt is thrown. */
+/**
+ * Retries a dial every 500 ms, because the other participant may not be listening yet. Throws the
+ * last error if all attempts fail.
+ */
 export async function retry<Result>(dial: () => Promise<Result>, attempts = 60): Promise<Result> {
   try {
     return await dial()

@@ -3,7 +3,10 @@ import { runDaemon, type Product } from './product.ts'
 const executable = '/usr/bin/redis-server'
 const port = 6379
 
-/** State in a hash, and changes by publish and subscribe. */
+/**
+ * Benchmark adapter for Redis. States are stored in a hash, and changes are announced through
+ * pub/sub.
+ */
 export const redis: Product = {
   encryption: 'TLS',
   storedBy: 'one server',

@@ -4,7 +4,10 @@ import { runDaemon, type Product } from './product.ts'
 const executable = '/usr/bin/serf'
 const port = 7373
 
-/** The messages of Serf's RPC protocol. A header comes before each other message. */
+/**
+ * The fields that we read from Serf's RPC messages. Each message body is preceded by a header,
+ * which has none of these fields.
+ */
 interface Message {
   readonly Event?: string
   readonly Name?: string
@@ -12,7 +15,10 @@ interface Message {
   readonly Members?: readonly { readonly Name: string }[]
 }
 
-/** User events. The agents keep the newest 512 only. */
+/**
+ * Benchmark adapter for Serf, which sends each change as a user event. Serf's agents retain only
+ * the newest 512 events.
+ */
 export const serf: Product = {
   encryption: 'AES-GCM',
   storedBy: 'none',

@@ -5,7 +5,10 @@ import type { Product } from './product.ts'
 
 const port = 1234
 
-/** A shared Y.Map through the server that belongs to y-websocket. */
+/**
+ * Benchmark adapter for y-websocket. Participants share one Y.Map through the server that ships
+ * with y-websocket.
+ */
 export const yWebsocket: Product = {
   encryption: 'TLS',
   storedBy: 'one server',
@@ -15,7 +18,7 @@ export const yWebsocket: Product = {
 
   async serve({ address, tls }) {
     const { WebSocketServer } = await import('ws')
-    // This module has no types.
+    // Load the server module with `require`, because it has no type declarations.
     const { setupWSConnection } = createRequire(import.meta.url)('y-websocket/bin/utils')
 
     const server = createServer({ cert: readFileSync(tls.certificate), key: readFileSync(tls.key) })

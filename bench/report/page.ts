@@ -1,4 +1,4 @@
-/** The results of a run as one HTML file, which needs no other file and runs no script. */
+/** Renders the results of a benchmark run as one self-contained HTML file without scripts. */
 import { renderPlot } from './plots.ts'
 import type { SuiteResult } from './result.ts'
 import { cellsOf, headerCellsOf } from './table.ts'
@@ -49,7 +49,10 @@ function renderRow(tag: 'th' | 'td', cells: readonly string[]): string {
   return `<tr>${cells.map((cell) => element(tag, cell)).join('')}</tr>`
 }
 
-/** The content is escaped, because a row can have the name of a directory. */
+/**
+ * Renders an HTML element with escaped content. Labels can contain user input, such as the
+ * directory given to `--against`.
+ */
 function element(tag: string, content: string): string {
   const escaped = content.replaceAll(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
   return `<${tag}>${escaped}</${tag}>`

@@ -1,4 +1,7 @@
-/** Draws a result with Observable Plot. A dot is a median, and its bar is the spread. */
+/**
+ * Renders a suite's results as SVG with Observable Plot. Dots mark medians, and bars span the 5th
+ * to 95th percentile.
+ */
 import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
 import type { Axis, Timeline } from '../harness/suite.ts'
@@ -7,12 +10,18 @@ import { formatFigure, formatCapped, summarise, type Summary } from './statistic
 
 const width = 900
 const fontSize = 13
-/** A line through two points would suggest a trend that was not measured. */
+/**
+ * Minimum number of points for drawing a curve. A line through only two points would suggest a
+ * trend that was not measured.
+ */
 const minCurvePoints = 3
 const blue = '#3b82f6'
 const orange = '#d97706'
 
-/** A figure has its own background, since the theme of a page can differ from the browser's. */
+/**
+ * Light and dark styles for a figure. It paints its own background, because the theme of the
+ * embedding web page can differ from the browser's.
+ */
 const theme = `.figure { color: #1f2328; background: #fff }
 @media (prefers-color-scheme: dark) { .figure { color: #e6edf3; background: #0d1117 } }`
 
@@ -28,7 +37,10 @@ interface HorizontalAxis {
   readonly mark: Plot.Markish
 }
 
-/** Returns an SVG document with a panel for each measure. */
+/**
+ * Returns an SVG document with one panel for each measured column, or with the suite's timeline if
+ * it has one.
+ */
 export function renderPlot(result: SuiteResult): string {
   const {
     timeline,
@@ -82,7 +94,10 @@ function curvePanel(measure: string, points: readonly Point[], axis: Axis): Pane
   }
 }
 
-/** A line for each row of the table. Values that differ widely get a logarithmic scale. */
+/**
+ * Builds a panel with one horizontal bar for each table row. The axis is logarithmic if the values
+ * differ by more than a factor of 50.
+ */
 function rowsPanel(
   measure: string,
   points: readonly Point[],
@@ -155,7 +170,10 @@ function linearAxis(label: string, domain?: readonly number[]): HorizontalAxis {
   return { scale: { domain, ticks: 5 }, mark: Plot.axisX({ ...titledX, label, ticks: 5 }) }
 }
 
-/** With `tickFormat` in place of `text`, Plot would leave ticks such as 60 without a label. */
+/**
+ * Builds a logarithmic x axis with a tick at each value. Labels are set through `text`, because
+ * with `tickFormat` Plot leaves ticks such as 60 unlabelled.
+ */
 function logAxis(label: string, values: readonly number[]): HorizontalAxis {
   const ticks = [...new Set(values)]
   const text = (tick: number): string => tick.toLocaleString('en')
@@ -171,7 +189,10 @@ function decadesAround(lowest: number, highest: number): number[] {
   return Array.from({ length: last - first + 1 }, (_, index) => 10 ** (first + index))
 }
 
-/** Plot's facets share their scales, so panels with different units are placed here. */
+/**
+ * Arranges panels in a grid within one SVG document. Plot's own facets cannot be used, because they
+ * share their scales and our panels have different units.
+ */
 function renderFigure(panels: readonly Panel[], columns: number): string {
   const { document } = parseHTML('<html></html>')
   const common = {

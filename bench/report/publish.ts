@@ -1,4 +1,4 @@
-/** Writes a result into the pages of the repository, for `--readme`. */
+/** Implements `--readme`, which writes benchmark results into the repository's Markdown files. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { publishedSuites } from '../suites.ts'
@@ -12,12 +12,15 @@ import { renderMarkdownTable } from './table.ts'
 export const tablesFile = 'bench/measurements.md'
 
 export interface RunConditions {
-  /** The processor, the version of Node.js and the revision. */
+  /** A description of the test setup: the CPU, the Node.js version and the git revision. */
   readonly machine: string
   readonly load: number
 }
 
-/** Returns a message for each page whose quotation could not be updated. */
+/**
+ * Writes a suite's table into measurements.md, and updates the documents that quote figures from
+ * it. Returns a warning for each document that could not be updated.
+ */
 export function publish(result: SuiteResult, conditions: RunConditions): string[] {
   if (hasPublishedPlot(result)) writeFileSync(`bench/plots/${result.name}.svg`, renderPlot(result))
 

@@ -1,13 +1,22 @@
-/** The figures that other pages quote. They are read from the published tables, and so agree. */
+/**
+ * Generates the benchmark figures that other documents quote. They are read from the tables in
+ * measurements.md, so the documents cannot disagree with those tables.
+ */
 import { limitMs } from '../suites/recovery.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped, type Summary } from './statistics.ts'
 import { readSummary } from './table.ts'
 
-/** A table was published with other sizes or products than a quotation needs. */
+/**
+ * Thrown when a published table lacks a figure that a document quotes, because it was measured with
+ * different sizes or products.
+ */
 export class MissingFigureError extends Error {}
 
-/** The content of the section `<!-- bench -->` of each page. */
+/**
+ * Maps each document to the function that generates its `<!-- bench -->` section from the published
+ * tables.
+ */
 export const quotations: Readonly<Record<string, (tables: string) => string>> = {
   'README.md': recoveryOf,
   'bench/README.md': formatFindings,
@@ -30,7 +39,10 @@ function recoveryOf(tables: string): string {
   return `How long a lamp on the other server stays wrong, as the median on two real servers with ${version}:\n\n${table}`
 }
 
-/** A median alone would hide that some repetitions never recovered. */
+/**
+ * Formats a median recovery time. Adds "at times over 30 s" if some repetitions never recovered,
+ * which the median alone would hide.
+ */
 export function describeTime({ median, high }: Summary): string {
   const overLimit = formatCapped(Infinity, limitMs)
   if (median === Infinity) return overLimit
@@ -60,7 +72,10 @@ function formatFindings(tables: string): string {
   ].join('\n')
 }
 
-/** In a full mesh, these costs grow with the number of nodes. The mesh is full up to 200 nodes. */
+/**
+ * Builds a table that extrapolates the measured costs of one node to larger clusters. These costs
+ * grow linearly with the number of nodes in a full mesh, which Lampfield uses for up to 200 nodes.
+ */
 function formatExtrapolation(tables: string): string {
   const measured = (suite: string, row: string, measure: string): number =>
     readFigure(tables, suite, row, measure).median
@@ -89,7 +104,7 @@ function tableOf(head: readonly string[], body: readonly (readonly string[])[]):
   return lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')
 }
 
-/** Returns a function that gives the median of a row. */
+/** Returns a function that looks up a row's formatted median in one column of a published table. */
 function columnReader(tables: string, suite: string, measure: string): (row: string) => string {
   return (row) => formatFigure(readFigure(tables, suite, row, measure).median)
 }

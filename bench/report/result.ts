@@ -1,3 +1,6 @@
+/**
+ * Collects the samples and footnotes of a suite, from which its table, plot and JSON are produced.
+ */
 import type { NetworkKind, Sizes, Suite, Timeline } from '../harness/suite.ts'
 
 const networkTitles: Readonly<Record<NetworkKind, string>> = {
@@ -8,12 +11,15 @@ const networkTitles: Readonly<Record<NetworkKind, string>> = {
 
 export interface RowId {
   readonly name: string
-  /** The source that `--against` gave, if the row was measured with it. */
+  /**
+   * The revision or directory given to `--against`, if this row was measured on that baseline
+   * build.
+   */
   readonly baseline?: string | undefined
 }
 
 export interface ResultRow extends RowId {
-  /** The samples by measure. */
+  /** The row's samples, keyed by column title. */
   readonly samples: Map<string, number[]>
 }
 
@@ -21,10 +27,10 @@ export function labelOf({ name, baseline }: RowId): string {
   return baseline === undefined ? name : `${name} (${baseline})`
 }
 
-/** The samples of one suite, from all rounds and builds. */
+/** The results of one suite, accumulated over all repetitions and builds. */
 export class SuiteResult {
   readonly title: string
-  /** The reasons, by what could not be measured. */
+  /** Maps each thing that could not be measured to the reason. */
   readonly leftOut = new Map<string, string>()
   readonly remarks = new Set<string>()
   timeline: Timeline | undefined
@@ -52,7 +58,10 @@ export class SuiteResult {
     return this.#rows.size === 0
   }
 
-  /** The remarks, and a message for each thing that was left out. */
+  /**
+   * The notes to print below the table: the suite's remarks, and an explanation for each skipped
+   * measurement.
+   */
   get footnotes(): string[] {
     const omissions = [...this.leftOut].map(
       ([what, reason]) => `Left out: ${what}, because ${reason}.`,

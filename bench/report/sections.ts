@@ -1,4 +1,7 @@
-/** The generated sections of a Markdown page, each between `<!-- name -->` and `<!-- /name -->`. */
+/**
+ * Reads and replaces generated sections in a Markdown file. Each section is delimited by `<!-- name
+ * -->` and `<!-- /name -->`.
+ */
 
 const sectionPattern = (name: string): RegExp =>
   new RegExp(`<!-- ${name} -->\\n([^]*)<!-- /${name} -->`)
@@ -7,7 +10,10 @@ export function readSection(page: string, name: string): string | undefined {
   return sectionPattern(name).exec(page)?.[1]
 }
 
-/** A section that the page lacks is appended under its own heading. */
+/**
+ * Returns the document with the named section replaced. A section that does not exist yet is
+ * appended under a new heading.
+ */
 export function withSection(page: string, name: string, paragraphs: readonly string[]): string {
   const section = [`<!-- ${name} -->`, ...paragraphs, `<!-- /${name} -->`].join('\n\n')
   if (readSection(page, name) === undefined) return `${page}\n## ${name}\n\n${section}\n`

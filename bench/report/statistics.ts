@@ -1,4 +1,8 @@
-/** `low` and `high` are the 5th and 95th percentiles. Below 20 samples, those are the extremes. */
+/** Summarises and formats benchmark samples. */
+/**
+ * The median and spread of a set of samples. `low` and `high` are the 5th and 95th percentiles,
+ * which equal the minimum and maximum for fewer than 20 samples.
+ */
 export interface Summary {
   readonly low: number
   readonly median: number
@@ -12,12 +16,15 @@ export function summarise(samples: readonly number[]): Summary {
   return { low: quantile(0.05), median: (lowerMiddle + quantile(0.5)) / 2, high: quantile(0.95) }
 }
 
-/** Rounds to two significant digits, because a third would differ from run to run. */
+/** Formats a number with two significant digits, because a third would vary between runs. */
 export function formatFigure(value: number): string {
   return value.toLocaleString('en', { maximumSignificantDigits: 2 })
 }
 
-/** Formats a figure of a suite that may have stopped waiting at `limitMs`. */
+/**
+ * Formats a measured time, or returns a label such as "over 30 s" if it reached `limitMs`, where
+ * the suite stopped waiting.
+ */
 export function formatCapped(value: number, limitMs = Infinity): string {
   return value < limitMs ? formatFigure(value) : `over ${formatFigure(limitMs / 1000)} s`
 }

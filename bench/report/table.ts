@@ -1,3 +1,4 @@
+/** Renders a suite's results as a Markdown table, and parses figures back out of such a table. */
 import { labelOf, type SuiteResult, type ResultRow } from './result.ts'
 import { formatCapped, summarise, type Summary } from './statistics.ts'
 
@@ -13,7 +14,10 @@ export function cellsOf({ measures, suite }: SuiteResult, row: ResultRow): strin
   return [labelOf(row), ...figures, ...notes]
 }
 
-/** The columns are aligned, so that the table is also readable in a terminal. */
+/**
+ * Renders a result as a Markdown table. The columns are padded, so that it is also readable in a
+ * terminal.
+ */
 export function renderMarkdownTable(result: SuiteResult): string {
   const head = headerCellsOf(result)
   const body = result.rows.map((row) => cellsOf(result, row))
@@ -31,7 +35,10 @@ export function padCells(cells: readonly string[], widths: readonly number[]): s
   return cells.map((cell, column) => cell.padEnd(widths[column]!))
 }
 
-/** Reads a cell back from the table in a piece of Markdown. "over 30 s" is read as Infinity. */
+/**
+ * Parses the median and spread from one cell of a Markdown table, or returns undefined if there is
+ * no such cell. "over 30 s" is read as Infinity.
+ */
 export function readSummary(markdown: string, row: string, measure: string): Summary | undefined {
   const lines = markdown.match(/^\|.+/gm) ?? []
   const [head = [], ...body] = lines.map((line) => line.split(/ *\| */).slice(1))
@@ -47,7 +54,8 @@ export function readSummary(markdown: string, row: string, measure: string): Sum
 function formatCell(samples: readonly number[], limitMs = Infinity): string {
   if (samples.length === 0) return '-'
 
-  // The true time of a sample at the limit is unknown, so it must not be averaged with another.
+  // Treat samples that hit the time limit as infinite. Their true duration is unknown, so the
+  // median must not average one with a real sample.
   const summary = summarise(samples.map((sample) => (sample < limitMs ? sample : Infinity)))
   const [low, median, high] = [summary.low, summary.median, summary.high].map((value) =>
     formatCapped(value, limitMs),

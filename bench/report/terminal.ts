@@ -1,11 +1,14 @@
 import { labelOf, type SuiteResult, type RowId } from './result.ts'
 import { cellsOf, headerCellsOf, padCells } from './table.ts'
 
-/** A cell such as "1,600 (1,200 to 1,600)" fits, although later rows are still unknown. */
+/**
+ * Minimum column width, enough for a cell such as "1,600 (1,200 to 1,600)". It is fixed, because
+ * rows are printed before the later ones are known.
+ */
 const cellWidth = 22
 const eraseLine = process.stderr.isTTY ? '\r\u001B[K' : ''
 
-/** Prints the progress of a run, and its tables row by row. */
+/** Prints the progress of a benchmark run, and its result tables row by row. */
 export class Terminal {
   #lastHeader = ''
 
@@ -24,7 +27,10 @@ export class Terminal {
     this.print(`\n${title}.\n`)
   }
 
-  /** On a terminal, the last line shows what is running, until the next output replaces it. */
+  /**
+   * Shows which row is being measured. On a terminal this is a status line, which the next output
+   * overwrites.
+   */
   showProgress(step: number, { name, suite }: SuiteResult, row: RowId): void {
     const { stderr } = process
     const line = `${this.#stepLabel(step)}, ${name}: ${labelOf(row)}`
@@ -33,7 +39,10 @@ export class Terminal {
     else if (suite.plan === undefined) stderr.write(`${line}\n`)
   }
 
-  /** Prints a row if it has samples, after the head of its table if that is new. */
+  /**
+   * Prints a result row, unless it has no samples. The table header is printed first if it is new
+   * or its columns have changed.
+   */
   printRow(step: number, result: SuiteResult, id: RowId, labelWidth: number): void {
     const row = result.find(id)
     if (row === undefined) return

@@ -1,4 +1,7 @@
-/** Two real Asterisk servers that share states through Lampfield, or by SIP PUBLISH. */
+/**
+ * Compares two ways for real Asterisk servers to share device states: through Lampfield, and
+ * directly by SIP PUBLISH.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { plainAsterisk, sipPublicationConfig } from '../../test/support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
@@ -9,7 +12,7 @@ import { cpuMs } from '../harness/processes.ts'
 import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
 import { now, repeatUntil, withTimeout } from '../harness/time.ts'
 
-/** Under load, one of these devices changes every millisecond. */
+/** The load test cycles through this many devices, at one change per millisecond. */
 const load = { devices: 1000, changes: 10_000 }
 
 interface ServerPair {
@@ -50,17 +53,19 @@ async function measureDirectly(row: Row): Promise<void> {
   )
   const pair = { writer: servers[0]!, reader: servers[1]! }
 
-  // An Asterisk that is refused once publishes nothing more, so the writer must start last.
+  // Restart the writer so that it starts after the reader. Once a PUBLISH has been refused,
+  // Asterisk stops publishing altogether.
   await killAsterisk(pair.writer)
   await pair.writer.startAsterisk()
   await measurePair(pair, row)
 }
 
 async function measurePair(pair: ServerPair, row: Row): Promise<void> {
-  // Nothing reads the events of the writer, and they take CPU time.
+  // Turn off the writer's manager events, which cost CPU time and are not read.
   await pair.writer.manager.action('Events', { EventMask: 'off' })
 
-  // A change can be lost until the servers are connected.
+  // Repeat a first change until it arrives, because changes are lost until the servers are
+  // connected.
   await repeatUntil(untilShown(pair.reader, ['Custom:first'], 'INUSE'), () => {
     setState(pair.writer, 'Custom:first', 'NOT_INUSE')
     setState(pair.writer, 'Custom:first', 'INUSE')
@@ -83,12 +88,13 @@ async function measureLatency(pair: ServerPair, row: Row): Promise<void> {
     await sleep(10)
   }
 
-  // The first changes run code that V8 has not compiled yet.
+  // Discard the first 100 samples as warm-up, because V8 had not optimised the code yet.
   row.add('single change (ms)', ...timesMs.slice(100))
 }
 
 async function measureLoad(pair: ServerPair, row: Row): Promise<void> {
-  // In the first run V8 compiles the code, on the same cores.
+  // Report the first load run separately, because V8 is still compiling code then, which competes
+  // for the same cores.
   row.add('behind after the first 10 s of 1,000 changes/s (ms)', await timeBacklog(pair, 0))
 
   for (const run of [1, 2]) {
@@ -104,7 +110,10 @@ async function measureLoad(pair: ServerPair, row: Row): Promise<void> {
   }
 }
 
-/** Applies the load, and times the change that follows it. */
+/**
+ * Runs the load test, and then returns the latency of one more change, which shows how far
+ * replication has fallen behind.
+ */
 async function timeBacklog(pair: ServerPair, run: number): Promise<number> {
   const startedAt = now()
   for (let sent = 0; sent < load.changes; sent += 1) {
@@ -132,7 +141,10 @@ async function timeRestart(pair: ServerPair, count: number): Promise<number> {
   return (await shown) - startedAt
 }
 
-/** A new Asterisk refuses to start while the old process exists. */
+/**
+ * Kills Asterisk and waits for the process to disappear, because a new Asterisk refuses to start
+ * while the old one exists.
+ */
 async function killAsterisk(server: PbxServer): Promise<void> {
   await server.killAsterisk()
   await server.run('while [ -e /proc/$(cat /run/asterisk/asterisk.pid) ]; do sleep 0.01; done')
@@ -149,7 +161,7 @@ async function timeChange(
   return (await shown) - setAt
 }
 
-/** Resolves with the time at which the server has reported the state for all these devices. */
+/** Resolves with the time at which the server has reported `state` for all of the devices. */
 function untilShown(
   { manager }: PbxServer,
   devices: readonly string[],

@@ -1,4 +1,4 @@
-/** Whether the cost of the bulk commands grows in proportion to the number of values. */
+/** Checks that the cost of the bulk `db` commands grows linearly with the number of values. */
 import { Daemon } from '../harness/daemon.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'

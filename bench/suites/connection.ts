@@ -1,4 +1,7 @@
-/** What a new connection costs. Both ends run in this process, and their start is not measured. */
+/**
+ * Measures the CPU cost of a new connection between two nodes. Both nodes run in this process, and
+ * their startup is excluded.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Node } from 'lampfield'
 import type { BuiltLibrary } from '../harness/build.ts'
@@ -7,7 +10,10 @@ import { collectSamples } from '../harness/measures.ts'
 import type { Suite } from '../harness/suite.ts'
 
 const pairCount = 10
-/** Identify, the streams of gossipsub and the last syncs finish within this time. */
+/**
+ * Time allowed after connecting for libp2p's identify exchange, the gossipsub streams and the last
+ * syncs to finish.
+ */
 const settleMs = 500
 const timeoutMs = 30_000
 
@@ -30,7 +36,10 @@ export const connection: Suite = {
   },
 }
 
-/** Returns the CPU time in milliseconds. */
+/**
+ * Starts two nodes and connects them. Returns the CPU time that the connection cost both together,
+ * in milliseconds.
+ */
 async function connectPair(library: BuiltLibrary): Promise<number> {
   const port = await findFreePort()
   const listener = await startNode(library, 1, port)

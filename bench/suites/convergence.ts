@@ -1,4 +1,7 @@
-/** What convergence costs a node, in clusters that are too large to run on one machine. */
+/**
+ * Measures the traffic that a node receives while the cluster converges. It uses simulation, to
+ * cover clusters too large to run on one machine.
+ */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
 import {
   byClusterSize,
@@ -25,7 +28,7 @@ export const convergence: Suite = {
 async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<void> {
   const simulation = await Simulation.start(bench, { ...scenarioOf(bench.sizes), nodes })
 
-  // The first round creates the keys, which takes more bytes than to change them.
+  // Leave the first round unmeasured, because creating keys takes more bytes than changing them.
   simulation.writeRound(0)
   await simulation.converge()
 
@@ -34,7 +37,8 @@ async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<vo
     simulation.writeRound(round + 1)
     const { bytes, messages } = await simulation.trafficDuring(async () => {
       const elapsedMs = await simulation.converge()
-      // Without loss, this time would only repeat the simulated delay of one message.
+      // Report the time only with packet loss. Without loss, it would merely equal the simulated
+      // delay of one message.
       if (simulation.scenario.lossPercent > 0) row.add('time to converge (ms)', elapsedMs)
     })
 

@@ -1,4 +1,7 @@
-/** What a node of a large real cluster spends. The kernel counts, so headers are included. */
+/**
+ * Measures the CPU time and traffic of one node in a large cluster of real nodes. Traffic comes
+ * from kernel counters, so it includes protocol headers.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
@@ -14,7 +17,10 @@ import {
 } from '../harness/suite.ts'
 import { now, poll } from '../harness/time.ts'
 
-/** It is the same at each size, because the nodes of a process share compiled code and wake-ups. */
+/**
+ * Number of nodes per process. It is the same for all cluster sizes to keep them comparable,
+ * because nodes in one process share compiled code and wake-ups.
+ */
 const nodesPerProcess = 8
 const defaultKeys = 10
 const minIdleMs = 10_000
@@ -29,7 +35,10 @@ interface Layout {
   readonly groupSize: number
 }
 
-/** Rounds each size, so that all processes have the same number of nodes. */
+/**
+ * Splits each requested cluster size across processes, rounding the size so that every process runs
+ * the same number of nodes.
+ */
 function layoutsOf({ nodes = [16, 64] }: Sizes): Layout[] {
   return nodes.map((count) => {
     const processes = Math.ceil(count / nodesPerProcess)
@@ -64,7 +73,8 @@ async function measureCluster(bench: Bench, row: Row, layout: Layout): Promise<v
   row.add('a new node connects with all (s)', (now() - startedAt) / groupSize / 1000)
   await untilDiallingStops(cluster)
 
-  // Each change waits for the one before it, so each has its own message.
+  // Wait for each change to arrive before making the next, so that changes are not batched into one
+  // message.
   const bursts = new BurstWriter(cluster)
   const timeChanges = (count: number): Promise<number[]> =>
     collectSamples(() => bursts.time(1), { count })
@@ -104,8 +114,9 @@ function untilDiallingStops(cluster: Cluster): Promise<void> {
 }
 
 /**
- * A burst aligns the heartbeats of all nodes, so only whole intervals give their average. The
- * interval grows from 10 nodes on.
+ * Returns how long to measure idle cost: a whole number of heartbeat intervals. A burst aligns the
+ * heartbeats of all nodes, so a partial interval would skew the average. Above 10 nodes, the
+ * interval grows with the cluster size.
  */
 function idleMsOf(nodes: number, heartbeatMs: number): number {
   const intervalMs = heartbeatMs * Math.max(1, nodes / 10)

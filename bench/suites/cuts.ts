@@ -1,4 +1,4 @@
-/** Whether a longer network partition takes longer to heal. */
+/** Measures in simulation whether a longer network partition takes longer to heal. */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
 import { formatCount, type Sizes, type Suite } from '../harness/suite.ts'
 
@@ -43,7 +43,8 @@ async function writeDuringPartition(
   const half = cluster.servers.slice(0, cluster.servers.length / 2)
   cluster.hub.partition(half.map(({ name }) => name))
 
-  // The last value differs from that of the round before, so an old copy cannot pass for a new one.
+  // Count the values down so that the final one differs from the previous round's final value.
+  // Otherwise a stale copy could look converged.
   for (
     let remainingSeconds = seconds;
     remainingSeconds > 0;

@@ -1,3 +1,4 @@
+/** Measures how quickly a cluster detects a killed process and a pulled network cable. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
 import { timeFailure } from '../harness/measures.ts'

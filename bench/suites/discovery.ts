@@ -1,4 +1,7 @@
-/** How long mDNS takes to find a cluster. The namespaces keep its multicast on this machine. */
+/**
+ * Measures how long a new node takes to find its cluster by mDNS. Network namespaces confine the
+ * multicast traffic to this machine.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { assertFitsMachine } from '../harness/measures.ts'
@@ -26,7 +29,8 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
   await using cluster = new Cluster(bench, hosts, { mdns: true })
   await cluster.start(hosts.slice(0, members))
 
-  // Each sample has a new host, because the members would dial a known address without mDNS.
+  // Use a new host for each sample. The members would redial an address that they already know,
+  // which would bypass mDNS.
   for (const newcomer of hosts.slice(members)) {
     const startedAt = await cluster.join(newcomer)
     const listeningAt = await cluster.untilValue('Started', 'INUSE', [newcomer])
@@ -35,7 +39,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     row.add('it has found all others (ms)', completeAt - startedAt)
 
     newcomer.kill()
-    // A member answers at most one query a second.
+    // Wait before the next sample, because a member answers at most one mDNS query per second.
     if (newcomer !== cluster.last) await sleep(1000)
   }
 }

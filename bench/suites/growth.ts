@@ -1,3 +1,4 @@
+/** Measures how much a node's heap grows when it replicates many changes from another node. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'

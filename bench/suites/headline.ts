@@ -1,4 +1,7 @@
-/** The figures of README.md: how fast a cluster converges after a change and after a failure. */
+/**
+ * Measures the headline figures that the documentation quotes: how fast a cluster converges after a
+ * change and after a failure.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
 import { measureSingleChanges, warmUp } from '../harness/comparison.ts'
@@ -8,7 +11,10 @@ import type { Bench, Row, Suite } from '../harness/suite.ts'
 import { products } from '../products.ts'
 
 const partitions = { count: 5, keys: 100 }
-/** A product that is slow to detect a crash gives fewer samples. */
+/**
+ * Number of crashes to measure, and the time budget for them. A product that detects crashes slowly
+ * yields fewer samples.
+ */
 const crashes = { count: 3, withinMs: 4000 }
 
 export const headline: Suite = {
@@ -31,7 +37,8 @@ async function measureConvergence(bench: Bench, row: Row, product: string): Prom
   await warmUp(cluster)
   await measureSingleChanges(cluster, row)
 
-  // A product that stores no state cannot deliver the changes that one side has missed.
+  // Skip the partition test for products that store no state, because they cannot deliver the
+  // changes that one side has missed.
   if (products[product]!.storedBy !== 'none') {
     row.add('after a partition (ms)', ...(await timePartitions(cluster, partitions)))
     await sleep(2 * settleMs)

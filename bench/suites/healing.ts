@@ -1,4 +1,4 @@
-/** The keys that differ between real nodes over time, through a network partition. */
+/** Records how many keys differ between real nodes before, during and after a network partition. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
 import type { Host } from '../harness/host.ts'
@@ -9,9 +9,15 @@ import type { Observation } from '../harness/worker/observer.ts'
 
 const nodes = 3
 const keysPerNode = 100
-/** It is longer than a change takes, so that connected nodes converge between two changes. */
+/**
+ * Interval between changes on each node. It is longer than the replication delay, so connected
+ * nodes converge between changes.
+ */
 const changeIntervalMs = 100
-/** The plot omits the warm-up, in which a new neighbour can still have the timeout of a far one. */
+/**
+ * Duration of each phase. The warm-up is not plotted, because during it a new neighbour may still
+ * have the longer timeout of a far (WAN) member.
+ */
 const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 
 export const healing: Suite = {
@@ -53,7 +59,10 @@ export const healing: Suite = {
   },
 }
 
-/** Each host changes its keys in turn, until the timer is cleared. */
+/**
+ * Makes each host change one of its keys per interval, cycling through them, until the returned
+ * timer is cleared.
+ */
 function keepChanging(hosts: readonly Host[]): NodeJS.Timeout {
   let changes = 0
   return setInterval(() => {
@@ -66,7 +75,10 @@ function keepChanging(hosts: readonly Host[]): NodeJS.Timeout {
   }, changeIntervalMs)
 }
 
-/** Counts, after each change on any node, the keys for which not all nodes show the same. */
+/**
+ * Replays the changes that all nodes recorded in time order, and returns the number of keys on
+ * which the nodes disagree after each change.
+ */
 export function countDifferingKeys(
   recordings: readonly (readonly Observation[])[],
 ): TimelinePoint[] {

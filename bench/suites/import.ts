@@ -1,4 +1,6 @@
-/** How late BLF lamps are while a large import shares a slow WAN link with them. */
+/**
+ * Measures how much BLF lamp changes are delayed while a large import uses the same slow WAN link.
+ */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -19,18 +21,24 @@ import { now, withTimeout } from '../harness/time.ts'
 
 const valueCount = 50_000
 const kbitPerSecond = 2000
-/** The second link is as slow as the first, but its round trip looks like that of a LAN. */
+/**
+ * Round-trip times of the links to test. The second link has the same low bandwidth as the first,
+ * but the latency of a LAN.
+ */
 const roundTripsMs = [40, 2]
 const lampIntervalMs = 200
 const lampTimeoutMs = 60_000
-/** Duplicates can still be on their way when the branch has all values. */
+/**
+ * Time to wait before reading the traffic counters, because duplicates may still be in flight after
+ * the branch has all values.
+ */
 const drainMs = 2000
 
 /** Two hosts with a slow link between them. */
 interface LinkedHosts {
   readonly office: NamespaceHost
   readonly branch: NamespaceHost
-  /** What each has sent so far, with all headers. */
+  /** Returns the bytes that each host has sent so far, including protocol headers. */
   sentBytes(): { readonly office: number; readonly branch: number }
 }
 
@@ -54,7 +62,10 @@ export const bulkImport: Suite = {
   },
 }
 
-/** A token bucket passes pings without delay, so the nodes take this link for a LAN. */
+/**
+ * Creates a LAN whose bandwidth is limited by a token bucket. Pings pass without delay, so the
+ * nodes don't recognise the link as a slow one.
+ */
 function openShapedLan(cleanup: Cleanup): LinkedHosts {
   if (spawnSync('tc', ['-V']).status !== 0) throw new MeasurementError('it needs tc')
 
@@ -102,7 +113,10 @@ async function measureImport(bench: Bench, row: Row, hosts: LinkedHosts): Promis
   row.add('sent by the branch (MB)', (after.branch - before.branch) / 1e6)
 }
 
-/** Each delay is from the HTTP request to the writer until the event stream of the reader. */
+/**
+ * Changes lamps at a steady rate while `work` runs, and returns their delays. Each is measured from
+ * the HTTP request to the writer until the change appears on the reader's event stream.
+ */
 async function lampDelaysDuring(
   writer: Daemon,
   reader: Daemon,
@@ -111,7 +125,8 @@ async function lampDelaysDuring(
   const waiting = new Map<string, (at: number) => void>()
   const events = await reader.request('GET', 'events?types=change&channel=device_state&gatherMs=0')
   const lines = createInterface(events).on('line', (line) => {
-    // A stream that falls behind gets a snapshot, which has many devices in a line.
+    // Match every device in the line, because a stream that falls behind receives a snapshot with
+    // many devices at once.
     for (const [device] of line.matchAll(/Custom:lamp\d+/g)) waiting.get(device)?.(now())
   })
 
@@ -122,7 +137,8 @@ async function lampDelaysDuring(
     return (await withTimeout(lampTimeoutMs, 'a lamp', shown)) - setAt
   }
 
-  // Each change has its own device, so a later one cannot hide it.
+  // Use a new device for each change, so that a later change cannot overwrite one that is still in
+  // flight.
   const delays: Promise<number>[] = []
   const timer = setInterval(
     () => delays.push(timeLamp(`Custom:lamp${delays.length}`)),

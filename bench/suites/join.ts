@@ -1,3 +1,4 @@
+/** Measures how long a new node takes to fetch a large state from a running cluster. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'

@@ -1,4 +1,7 @@
-/** A branch behind a WAN link that is idle, fails, is saturated or is slow. */
+/**
+ * Measures replication to a branch office over a WAN link that is idle, interrupted, saturated or
+ * slow.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { linkSettleMs, openSites, type LinkOptions, type Sites } from '../harness/sites.ts'
@@ -31,7 +34,7 @@ export const lines: Suite = {
   needs: ['perl'],
 
   async run(bench) {
-    // The rows mostly wait, so they run side by side.
+    // Run the scenarios concurrently, because they spend most of their time waiting.
     await Promise.all(
       Object.entries(scenarios).map(([name, scenario]) => {
         const row = bench.beginRow(name)

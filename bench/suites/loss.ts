@@ -1,4 +1,4 @@
-/** How fast anti-entropy repairs lost gossip. */
+/** Measures in simulation how quickly anti-entropy repairs lost gossip messages. */
 import { lossModelNote, scenarioOf, Simulation } from '../harness/simulation.ts'
 import { formatCount, type Sizes, type Suite } from '../harness/suite.ts'
 

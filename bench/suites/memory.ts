@@ -1,11 +1,17 @@
-/** The memory to plan for: that of the whole daemon, with its store, HTTP server and history. */
+/**
+ * Measures the memory that administrators should plan for: the whole daemon, including its store,
+ * HTTP server and event history.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Daemon } from '../harness/daemon.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
 import type { Row, Suite } from '../harness/suite.ts'
 
-/** V8 returns unused memory to the system in several steps, which take about 30 s. */
+/**
+ * Idle time before memory is measured. V8 returns unused memory to the operating system in several
+ * steps, which take about 30 s.
+ */
 const idleMs = 40_000
 
 export const memory: Suite = {

@@ -1,3 +1,4 @@
+/** Checks that the heap stays bounded when many short-lived keys are set and then deleted. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'

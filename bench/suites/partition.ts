@@ -1,3 +1,7 @@
+/**
+ * Measures how long real nodes take to converge after a network partition during which both sides
+ * wrote keys.
+ */
 import { Cluster } from '../harness/cluster.ts'
 import { timePartitions } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'

@@ -1,4 +1,6 @@
-/** Where the time of a change goes. */
+/**
+ * Profiles the writer and the reader of many changes, and breaks their CPU time down by component.
+ */
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
 import { Cluster } from '../harness/cluster.ts'
@@ -7,7 +9,7 @@ import { NamespaceHost } from '../harness/namespace-host.ts'
 import { sum } from '../harness/numbers.ts'
 import { formatCount, type Suite } from '../harness/suite.ts'
 
-/** The parts, by the paths of their sources. The first match wins. */
+/** Patterns that assign a source path to a component of the profile. The first match wins. */
 const componentPatterns: Readonly<Record<string, RegExp>> = {
   'garbage collector': /^\(garbage collector\)/,
   'Yjs and lib0': /node_modules\/(yjs|lib0)\//,
@@ -44,13 +46,16 @@ export const profile: Suite = {
   },
 }
 
-/** The share of each part in the samples that are not idle. */
+/** Returns the percentage of the profiler's non-idle samples that falls into each component. */
 function percentsByComponent({ nodes }: Profiler.Profile, bundle: string): Map<string, number> {
   const sources = sourcesByLine(bundle)
   const nodesById = new Map(nodes.map((node) => [node.id, node]))
   const hits = new Map<string, number>()
 
-  /** A function of Node.js has no source here, and is attributed to its caller. */
+  /**
+   * Returns the source of a profile node, or undefined for a Node.js built-in, whose time is
+   * attributed to its caller.
+   */
   function sourceOf({ callFrame }: Profiler.ProfileNode): string | undefined {
     const { functionName, url, lineNumber } = callFrame
     if (url.endsWith(bundle)) return sources[lineNumber]
@@ -73,7 +78,10 @@ function percentsByComponent({ nodes }: Profiler.Profile, bundle: string): Map<s
   return new Map([...hits].map(([component, count]) => [component, (100 * count) / total]))
 }
 
-/** esbuild puts the path of each source into a comment before its code. */
+/**
+ * Returns the original source path for each line of a bundle. It relies on the comment with the
+ * path that esbuild puts before each file's code.
+ */
 function sourcesByLine(bundle: string): string[] {
   const sources: string[] = []
   for (const line of readFileSync(bundle, 'utf8').split('\n')) {

@@ -1,4 +1,4 @@
-/** How the convergence of real nodes grows with the size of the cluster. */
+/** Measures how the convergence time of real nodes grows with the size of the cluster. */
 import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
@@ -17,9 +17,14 @@ import {
 
 const cores = availableParallelism()
 const defaultKeys = 100
-/** A quick run starts at most this many nodes for each core, since handshakes take long. */
+/**
+ * Limit on nodes per CPU core in a quick run, because the handshakes of more nodes take too long.
+ */
 const quickNodesPerCore = 4
-/** Nodes dial a lost member at this interval, so healing depends on when a partition ends. */
+/**
+ * Interval at which nodes redial a lost member. The time to heal depends on where in this interval
+ * a partition ends, so the samples vary the partition's duration.
+ */
 const redialIntervalMs = 1000
 
 function nodeCountsOf(sizes: Sizes): readonly number[] {
@@ -47,7 +52,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
 
   row.add('single change (ms)', ...(await timeSingleChanges(cluster, { count: isQuick ? 20 : 50 })))
 
-  // The first round creates the keys, and V8 compiles the code.
+  // Leave the first round unmeasured, because it creates the keys and warms up V8.
   let round = 0
   await timeRound(cluster, round, keys)
   while (round < 5) {
@@ -73,7 +78,10 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
   }
 }
 
-/** The last node is isolated for about this time, and both sides write a round meanwhile. */
+/**
+ * Isolates the last node for about `durationMs`, makes both sides change their keys, and returns
+ * the time to converge after the partition heals.
+ */
 async function timeHealing(
   cluster: Cluster,
   round: number,

@@ -1,6 +1,6 @@
 /**
- * How long the lamps of one Asterisk stay wrong after a fault of the other one, with Lampfield and
- * with Asterisk's own mechanisms. measurements.md describes the method.
+ * Measures how long one Asterisk shows wrong lamps after a fault on another, with Lampfield and
+ * with Asterisk's built-in mechanisms. measurements.md describes the method.
  */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -25,14 +25,22 @@ import {
 } from '../harness/suite.ts'
 import { now, repeatUntil } from '../harness/time.ts'
 
-/** Each repetition has its own pair of servers, so that no fault inherits an earlier one's damage. */
+/**
+ * Number of repetitions per mechanism. Each uses a new pair of servers, so that damage from one
+ * repetition cannot affect the next.
+ */
 const repetitions = 5
 export const limitMs = 30_000
-/** Longer than all timeouts of the mechanisms. The longest is SIP's, which retransmits for 32 s. */
+/**
+ * Duration of the partition, chosen to exceed the timeouts of all mechanisms. The longest is in
+ * SIP, which retransmits for 32 s.
+ */
 const partitionMs = 40_000
 const devicesPerServer = 20
 
-/** Starts both Asterisks, and makes them share their states. */
+/**
+ * A way of sharing states. The function starts both Asterisk servers and configures them to use it.
+ */
 type Mechanism = (servers: readonly PbxServer[], bench: Bench) => Promise<void>
 
 const mechanisms: Readonly<Record<string, Mechanism>> = {
@@ -54,7 +62,7 @@ const mechanisms: Readonly<Record<string, Mechanism>> = {
   res_corosync: startCorosync,
 }
 
-/** A server, with the devices and the mailbox whose states originate there. */
+/** One server of a pair, with the devices and the mailbox whose states originate on it. */
 interface Side {
   readonly server: PbxServer
   readonly host: string
@@ -66,7 +74,10 @@ interface Side {
 interface ServerPair {
   readonly row: Row
   readonly lan: Lan
-  /** The server that crashes and loses its network. */
+  /**
+   * The server into which faults are injected: its Asterisk is killed, and its network is
+   * unplugged.
+   */
   readonly faulty: Side
   readonly healthy: Side
 }
@@ -93,7 +104,10 @@ export const recovery: Suite = {
   },
 }
 
-/** The mechanisms alternate in the result, so that all meet the same load of the machine. */
+/**
+ * Starts a pair of servers for each mechanism and repetition. The mechanisms are interleaved in the
+ * returned list, so that changes in the machine's load affect them all alike.
+ */
 async function startPairs(bench: Bench, cleanup: Cleanup): Promise<ServerPair[]> {
   const rows = chooseMechanisms(bench).map((name) => ({ name, row: bench.beginRow(name) }))
 
@@ -122,8 +136,8 @@ function chooseMechanisms(bench: Bench): string[] {
 }
 
 /**
- * Most of a measurement is waiting, so the pairs run side by side. Each has a head start on the
- * next one, which keeps the bursts of work apart.
+ * Runs a measurement on all pairs concurrently, since it consists mostly of waiting. The starts are
+ * staggered by up to `headStartMs`, so that the pairs' bursts of CPU work don't overlap.
  */
 async function runStaggered(
   pairs: readonly ServerPair[],
@@ -139,7 +153,10 @@ async function runStaggered(
   await Promise.all(measurements)
 }
 
-/** Leaves the devices and the mailbox of each side lit on both servers. */
+/**
+ * Lights the device and mailbox lamps of each server, and waits until the other server shows them
+ * too.
+ */
 async function prepareLamps({ faulty, healthy }: ServerPair): Promise<void> {
   for (const side of [faulty, healthy]) await side.panel.connect(side.server)
 
@@ -147,15 +164,17 @@ async function prepareLamps({ faulty, healthy }: ServerPair): Promise<void> {
     [faulty, healthy],
     [healthy, faulty],
   ] as const) {
-    // A change can be lost until the servers are connected.
+    // Repeat a probe change until it arrives, because changes are lost until the servers are
+    // connected.
     const probe = `Custom:probe-${side.server.name}`
     await repeatUntil(expectShown(other, lampsOf([probe], true)), () => {
       setState(side.server, probe, 'NOT_INUSE')
       setState(side.server, probe, 'INUSE')
     })
 
-    // Asterisk sends no event when res_corosync removes the only state of a device. So the other
-    // server has an idle state of its own, as it does when a phone is configured on both.
+    // Give the other server its own idle state for each device, as it has when a phone is
+    // configured on both servers. Asterisk sends no event when res_corosync removes the only state
+    // of a device.
     setLamps(other, lampsOf(side.devices, false))
     setLamps(side, lampsOf(side.devices, true))
     await side.server.run(notifyMailboxCommand(1, 0))
@@ -173,14 +192,14 @@ async function measureChanges({ row, faulty, healthy }: ServerPair): Promise<voi
     await sleep(10)
   }
 
-  // The first changes run code that V8 has not compiled yet.
+  // Discard the first 100 samples as warm-up, because V8 had not optimised the code yet.
   row.add('a change (ms)', ...timesMs.slice(100))
 }
 
 async function measureCrash({ row, faulty, healthy }: ServerPair): Promise<void> {
   await expectShown(healthy, allLampsOf(faulty))
 
-  // A shell that is already running sends the signal, so that its start is not measured.
+  // Start the shell that kills Asterisk in advance, so that its startup time is not measured.
   const script = 'pid=$(cat /run/asterisk/asterisk.pid); echo; read line; kill -9 "$pid"'
   const shell = faulty.server.spawn(['sh', '-c', script])
   await once(shell.stdout!, 'data')
@@ -196,9 +215,13 @@ async function measureRestart({ row, faulty, healthy }: ServerPair): Promise<voi
   await connected
 }
 
-/** To the healthy server, the start of a partition is the same as a power loss of the other one. */
+/**
+ * Measures both a power loss and the healing of a partition. To the healthy server, the start of a
+ * partition looks exactly like the other server losing power.
+ */
 async function measurePartition({ row, lan, faulty, healthy }: ServerPair): Promise<void> {
-  // Asterisk has restored its custom devices after the crash, but not the mailbox.
+  // Set the mailbox again. After the earlier crash, Asterisk restored its custom devices but not
+  // its mailbox state.
   await faulty.server.run(notifyMailboxCommand(1, 0))
   await expectShown(healthy, allLampsOf(faulty))
   await expectShown(faulty, allLampsOf(healthy))
@@ -216,7 +239,10 @@ async function measurePartition({ row, lan, faulty, healthy }: ServerPair): Prom
   row.add('a partition heals (ms)', Math.max(...timesMs))
 }
 
-/** Ends every second call and hears the message. Returns the lamps of the side after that. */
+/**
+ * Turns off every second device lamp and the mailbox lamp of a server, as if calls had ended and
+ * the voicemail had been played. Returns the expected state of that server's lamps.
+ */
 async function changeLamps(side: Side): Promise<Lamps> {
   const devices = new Map(side.devices.map((device, index) => [device, index % 2 === 1]))
   setLamps(side, new Map([...devices].filter(([, isOn]) => !isOn)))
@@ -228,13 +254,16 @@ function setLamps({ server }: Side, lamps: Lamps): void {
   for (const [device, isOn] of lamps) setState(server, device, isOn ? 'INUSE' : 'NOT_INUSE')
 }
 
-/** Resolves with the time from now, or with `limitMs` if the lamps are still wrong then. */
+/** Returns how long it takes until a server shows the given lamps, capped at `limitMs`. */
 async function timeUntilShown({ panel }: Side, lamps: Lamps): Promise<number> {
   const startedAt = now()
   return Math.min(limitMs, (await panel.untilShown(lamps, limitMs)) - startedAt)
 }
 
-/** For lamps that must be right while there is no fault. Resolves with the moment. */
+/**
+ * Waits for lamps that must become correct because no fault is active, and returns the time at
+ * which they did. Throws a `MeasurementError` on timeout.
+ */
 async function expectShown({ server, panel }: Side, lamps: Lamps): Promise<number> {
   const shownAt = await panel.untilShown(lamps, limitMs)
   if (shownAt === Infinity) {

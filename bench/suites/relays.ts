@@ -1,8 +1,11 @@
-/** Convergence between nodes that have no direct connection. */
+/**
+ * Measures in simulation how fast nodes converge when they can reach each other only through
+ * relays.
+ */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
 import { canHoldKeys, formatCount, type Sizes, type Suite } from '../harness/suite.ts'
 
-/** Nodes reach each other through at most 5 relays. */
+/** The chain lengths to measure. Lampfield supports at most 5 relays between two nodes. */
 const relayCounts = [0, 1, 3, 5]
 const nodesPerSite = 2
 
@@ -10,7 +13,10 @@ const nodeCountOf = (relays: number): number => (relays + 2) * nodesPerSite
 const siteOf = (node: number): number => Math.floor(node / nodesPerSite)
 const canConnect = (a: number, b: number): boolean => Math.abs(siteOf(a) - siteOf(b)) <= 1
 
-/** The shortest chain is always planned, so that too many keys for it are refused. */
+/**
+ * Returns the chain lengths whose keys fit within the entry limit. The shortest chain is always
+ * included, so that a `--keys` value too large even for it causes a usage error.
+ */
 const relayCountsOf = (sizes: Sizes): number[] =>
   relayCounts.filter((count) => count === 0 || canHoldKeys(nodeCountOf(count), sizes))
 

@@ -1,4 +1,7 @@
-/** Real nodes that start together, and what they need afterwards, beside bare libp2p. */
+/**
+ * Measures the startup and running costs of many real nodes that start at once, compared with plain
+ * libp2p gossipsub.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
@@ -9,12 +12,21 @@ import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../ha
 import { now } from '../harness/time.ts'
 
 const products = ['Lampfield', 'bare gossipsub']
-/** A larger `--nodes` is meant for another suite of the run. */
+/**
+ * Largest cluster that this suite runs. A larger `--nodes` value is assumed to be meant for another
+ * suite, and the default sizes are used instead.
+ */
 const maxProcesses = 30
 const defaultKeys = 10
-/** By then V8 has done most of the work that follows a start. */
+/**
+ * Time to wait before measuring idle cost, so that V8 has finished most of its background work
+ * after startup.
+ */
 const warmUpMs = 8000
-/** V8 collects garbage a few times in the first minutes, so one idle sample is not enough. */
+/**
+ * Idle cost is sampled several times, because V8 runs a few garbage collections in the first
+ * minutes that would distort a single sample.
+ */
 const idle = { samples: 5, eachMs: 2000 }
 const changes = { warmUps: 200, measured: 100 }
 
@@ -41,7 +53,7 @@ export const scale: Suite = {
   },
 
   async run(bench) {
-    // `--product` can be meant for another suite of the run.
+    // Fall back to Lampfield if `--product` names only products that belong to other suites.
     const productNames = bench.products.size > 0 ? [...bench.products.keys()] : ['Lampfield']
 
     for (const count of nodeCountsOf(bench.sizes)) {
@@ -89,7 +101,8 @@ async function measureCluster(
   )
   await measureChanges(cluster, row, quietest)
 
-  // The published bursts are those of the suite `real`.
+  // Skip the bursts when publishing, because measurements.md takes those figures from the `real`
+  // suite.
   const { keys = defaultKeys, isPublished } = bench.sizes
   if (isPublished) return
   for (const round of range(5)) {
@@ -98,7 +111,10 @@ async function measureCluster(
   }
 }
 
-/** Each change waits for the one before it, so each has its own message. */
+/**
+ * Measures the CPU time and traffic per change. Each change waits for the previous one to arrive,
+ * so that changes are not batched into one message.
+ */
 async function measureChanges(cluster: Cluster, row: Row, idleUsage: ResourceUsage): Promise<void> {
   const bursts = new BurstWriter(cluster)
   await collectSamples(() => bursts.time(1), { count: changes.warmUps })

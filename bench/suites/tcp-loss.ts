@@ -1,4 +1,7 @@
-/** How long real nodes take to converge while the kernel drops packets and TCP retransmits them. */
+/**
+ * Measures how long real nodes take to converge while the kernel drops packets and TCP retransmits
+ * them.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { assertFitsMachine, timeRound } from '../harness/measures.ts'
@@ -41,14 +44,15 @@ async function measureLoss(bench: Bench, row: Row, percent: number): Promise<voi
   const { nodes, keys } = withDefaults(bench.sizes)
   assertFitsMachine(nodes)
 
-  // TCP remembers losses, so each row has new hosts.
+  // Use new hosts for each loss rate, because the kernel's TCP stack remembers earlier losses.
   const hosts = NamespaceHost.createMany(nodes)
   await using cluster = new Cluster(bench, hosts)
   await cluster.start()
   for (const round of range(warmUps)) await timeRound(cluster, round, keys)
   for (const host of hosts) host.dropPackets(percent)
 
-  // The times are added together, since a row without its slowest round would look too good.
+  // Report the times only after all rounds have succeeded. If a round times out, the samples before
+  // it would make the result look too good.
   const timesMs: number[] = []
   for (const round of range(rounds)) {
     await sleep(300)

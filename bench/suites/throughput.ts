@@ -1,3 +1,4 @@
+/** Measures how many changes per second one node can replicate to the rest of the cluster. */
 import { Cluster } from '../harness/cluster.ts'
 import { BurstWriter } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'

@@ -1,4 +1,7 @@
-/** Lampfield beside other products. The published table omits the columns of `headline`. */
+/**
+ * Compares Lampfield with other products on the same workload. The published table omits the
+ * columns that the `headline` suite already has.
+ */
 import { Cluster } from '../harness/cluster.ts'
 import {
   measureIdle,
@@ -46,7 +49,7 @@ async function measureChanges(bench: Bench, row: Row, product: string): Promise<
   await measureIdle(cluster, row)
   if (!products[product]!.supportsBursts) return
 
-  // Some products lose changes of a large burst, so those come last.
+  // Run the large bursts last, because some products lose changes during them.
   const bursts = new BurstWriter(cluster)
   await measureSmallBursts(bursts, row)
   await measureLargeBursts(bursts, row)

@@ -1,6 +1,7 @@
 /**
- * The workload, which is the same for every product. A command that writes returns the time at
- * which it began, and one that waits returns the time at which its condition was met.
+ * The commands that a worker process runs for a suite. They form the workload, which is the same
+ * for every product. A timed write returns the time at which it started, and a wait returns the
+ * time at which its condition was met.
  */
 import type { Profiler } from 'node:inspector'
 import { Session } from 'node:inspector/promises'
@@ -14,7 +15,7 @@ import { Firewall } from './firewall.ts'
 import { Observer, prefixes } from './observer.ts'
 import { readUsage } from './usage.ts'
 
-/** A writer returns to the event loop after this many changes. */
+/** Number of changes after which a writer yields to the event loop. */
 const batchSize = 500
 const states = ['INUSE', 'NOT_INUSE', 'RINGING'] as const
 const stateOf = (round: number): string => states[round % states.length]!
@@ -24,7 +25,7 @@ const firewall = new Firewall()
 const profiler = new Session()
 let publish: Publish
 
-/** Consecutive numbered keys. */
+/** A range of `keys` consecutively numbered keys, starting at number `first`. */
 interface KeyRange {
   readonly first: number
   readonly keys: number
@@ -47,7 +48,10 @@ export const commands = {
     return startedAt
   },
 
-  /** Sets another key first, as a phone call does. */
+  /**
+   * Sets a key `gapMs` after another key, as happens during a phone call. Returns the time of the
+   * second write.
+   */
   async setSecond(key: string, value: string, gapMs: number): Promise<number> {
     publish('First', value)
     await sleep(gapMs)
@@ -61,7 +65,10 @@ export const commands = {
     }
   },
 
-  /** Changes the keys in turn, by default each one once. `untilBurst` waits for them. */
+  /**
+   * Makes `changes` writes that cycle through a range of keys, by default one write per key.
+   * Readers wait for the keys with `untilBurst`.
+   */
   writeBurst({ first, keys }: KeyRange, changes = keys): Promise<number> {
     return inBatches(changes, (change) => {
       const key = change % keys
@@ -70,12 +77,18 @@ export const commands = {
     })
   },
 
-  /** Gives the keys the value of a round. `untilRound` waits for them. */
+  /**
+   * Sets a range of keys to a value derived from the round number. Readers wait for the keys with
+   * `untilRound`.
+   */
   writeRound(round: number, { first, keys }: KeyRange): Promise<number> {
     return inBatches(keys, (key) => publish(`${prefixes.round}${first + key}`, stateOf(round)))
   },
 
-  /** Sets the keys, and deletes each once it has been sent. Only Lampfield supports it. */
+  /**
+   * Creates short-lived keys: sets each batch, waits for it to be sent, and deletes it. Only
+   * Lampfield supports this command.
+   */
   async writeTransient({ first, keys }: KeyRange): Promise<void> {
     const keysPerBatch = 200
     for (let next = first; next < first + keys; next += keysPerBatch) {

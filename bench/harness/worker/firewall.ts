@@ -1,7 +1,10 @@
 import { subscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
 
-/** A network partition without privileges: while closed, it resets each socket of this process. */
+/**
+ * Simulates a network partition without needing privileges. While the firewall is closed, it
+ * destroys every existing and new socket of this process.
+ */
 export class Firewall {
   readonly #sockets = new Set<Socket>()
   #isOpen = true
@@ -25,13 +28,15 @@ export class Firewall {
     this.#sockets.add(socket)
     socket.once('close', () => this.#sockets.delete(socket))
 
-    // Node.js announces an outgoing socket before it connects, which would undo the reset.
+    // Reset on the next tick, because Node.js announces an outgoing socket before calling
+    // `connect`, which would revive a destroyed socket.
     if (!this.#isOpen) process.nextTick(reset, socket)
   }
 }
 
 function reset(socket: Socket): void {
-  // A new socket has no listener yet for the error that follows.
+  // A new socket has no error listener yet, so the error from `destroy` would otherwise crash the
+  // process.
   socket.once('error', () => {})
   socket.destroy(new Error('network partition'))
 }

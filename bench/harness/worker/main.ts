@@ -1,4 +1,7 @@
-/** The process of one participant. It runs the commands that its `Host` sends. */
+/**
+ * Entry point of a worker process, which runs one instance of the product being benchmarked. It
+ * executes the commands that its `Host` sends over IPC.
+ */
 import { commands, type Commands } from './commands.ts'
 
 export interface Request {

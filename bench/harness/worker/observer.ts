@@ -1,10 +1,13 @@
-/** Records what a participant shows, and when. */
+/**
+ * Records which values reach a worker's product instance and when, so that commands can wait for
+ * them.
+ */
 import { now } from '../time.ts'
 
-/** The families of numbered keys. */
+/** Key prefixes that identify the workload to which a numbered key belongs. */
 export const prefixes = { burst: 'Burst/', round: 'Round/', transient: 'Call/' } as const
 
-/** A participant began to show a value, or dropped the key. */
+/** A change seen by one participant. `value` is undefined if the key was dropped. */
 export interface Observation {
   readonly at: number
   readonly key: string
@@ -20,7 +23,10 @@ export class Observer {
   readonly counts = { droppedStates: 0, suspicions: 0 }
 
   readonly #latest = new Map<string, Observation>()
-  /** One byte for each key of a burst, so that the heap holds only what the product needs. */
+  /**
+   * One flag for each burst key. A fixed typed array is used so that this bookkeeping does not
+   * distort measurements of the product's heap.
+   */
   readonly #isBurstKeySeen = new Uint8Array(1_000_000)
   #burstKeys = 0
   readonly #roundKeysByValue = new Map<string | undefined, number>()
@@ -42,23 +48,28 @@ export class Observer {
     }
   }
 
-  /** Resolves with the time at which the key got this value, which can be in the past. */
+  /**
+   * Waits until a key has the given value. Resolves with the time at which the value arrived, which
+   * may be before the call.
+   */
   async untilValue(key: string, value: string | undefined): Promise<number> {
     const metAt = await this.#until(() => this.#latest.get(key)?.value === value)
     return this.#latest.get(key)?.at ?? metAt
   }
 
-  /** Waits until at least this many keys of bursts have been seen. */
+  /** Waits until at least `keys` distinct keys written by `writeBurst` have arrived. */
   untilBurst(keys: number): Promise<number> {
     return this.#until(() => this.#burstKeys >= keys)
   }
 
-  /** Waits until exactly this many keys of rounds have the value. */
+  /** Waits until exactly `keys` of the keys written by `writeRound` have this value. */
   untilRound(value: string, keys: number): Promise<number> {
     return this.#until(() => this.#roundKeysByValue.get(value) === keys)
   }
 
-  /** Only the keys of rounds are recorded. */
+  /**
+   * Starts recording every change to the keys written by `writeRound`. Other keys are not recorded.
+   */
   startRecording(): void {
     this.#recording = []
   }

@@ -1,4 +1,7 @@
-/** The kernel's counters of this process and of its network namespace. */
+/**
+ * Reads the kernel's CPU counters for this process, and the traffic and TCP counters for its
+ * network namespace.
+ */
 import { readFileSync } from 'node:fs'
 import { sum } from '../numbers.ts'
 import { now } from '../time.ts'
@@ -6,13 +9,13 @@ import { now } from '../time.ts'
 export interface KernelUsage {
   readonly at: number
   readonly cpuMs: number
-  /** The bytes that all network interfaces have sent, with all headers. */
+  /** Total bytes sent on all network interfaces, including protocol headers. */
   readonly sentBytes: number
   readonly acceptedConnections: number
   readonly openConnections: number
 }
 
-/** The column of `/proc/net/dev`, counted after the name of the interface. */
+/** Index of the "transmit bytes" column in `/proc/net/dev`, not counting the interface name. */
 const sentBytesColumn = 8
 
 export function readUsage(): KernelUsage {

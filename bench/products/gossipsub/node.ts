@@ -1,4 +1,7 @@
-/** This file is bundled with its libraries, as Lampfield is, so that both load equally fast. */
+/**
+ * A plain libp2p node with gossipsub, as a baseline for Lampfield. Like Lampfield, it is bundled
+ * with its dependencies, so that the startup times are comparable.
+ */
 import '../../../src/cluster/network/workarounds/compat-node-20.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { gossipsub } from '@chainsafe/libp2p-gossipsub'
@@ -12,10 +15,16 @@ import { retry, type ValueListener, type ParticipantOptions, type Publish } from
 
 const topic = 'bench'
 const port = 4001
-/** With the default timeouts, handshakes fail while many processes share a core. */
+/**
+ * A generous timeout for dials and handshakes. With libp2p's defaults, handshakes fail when many
+ * processes share a core.
+ */
 const timeoutMs = 120_000
 
-/** Resolves when all other participants are connected and have subscribed. */
+/**
+ * Starts a gossipsub node. Resolves once all other participants are connected and have subscribed
+ * to the topic.
+ */
 export async function join(
   { address, addresses, number }: ParticipantOptions,
   onValue: ValueListener,

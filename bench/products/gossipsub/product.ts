@@ -3,7 +3,10 @@ import type { Product } from '../product.ts'
 
 export const gossipsubBundle: string = resolve('node_modules/.cache/lampfield-bench/gossipsub.mjs')
 
-/** A full mesh of libp2p with gossipsub, without cluster key, state or failure detection. */
+/**
+ * Benchmark adapter for a full mesh of plain libp2p nodes with gossipsub. Unlike Lampfield, it has
+ * no cluster key, stored state or failure detection.
+ */
 export const bareGossipsub: Product = {
   encryption: 'noise',
   storedBy: 'none',
