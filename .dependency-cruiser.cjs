@@ -1,4 +1,6 @@
-// The folders of src/ and, for each one, the folders below it that it may import.
+// Import rules that enforce the layering of src/. `npm run lint:arrows` checks them.
+
+/** Maps each folder of src/ to the lower-level folders that it may import. */
 const folders = {
   model: [],
   cluster: ['model'],
@@ -14,8 +16,8 @@ const folders = {
 }
 
 /**
- * The folders of src/cluster from the bottom up. Each may import those before it, and the
- * shared files.
+ * The folders of src/cluster, lowest layer first. Each may import the folders listed before it,
+ * and the files in `sharedClusterFiles`.
  */
 const layers = ['network', 'feed', 'storage', 'membership', 'replication', 'inspection', 'runtime']
 const sharedClusterFiles = [
@@ -28,19 +30,22 @@ const sharedClusterFiles = [
   'waiting',
 ]
 
-/** Packages that only one folder may use. */
+/** Maps a folder of src/ to a pattern for the npm packages that no other folder may import. */
 const owners = {
   cluster: '(yjs|lib0|libp2p|@libp2p|@chainsafe|@multiformats|it-[a-z-]+|classic-level)',
   api: '(fastify|@fastify|@sinclair|typebox|prom-client)',
 }
 
-/** The packages of the comparison with other products, which need not be installed. */
+/** The packages that the benchmark uses to compare other products. They may not be installed. */
 const compared = Object.keys(require('./bench/package.json').devDependencies)
 
 const path = (names) => `^src/(${names.join('|')})/`
 const error = (name, from, to) => ({ name, severity: 'error', from, to })
 
-/** Each subfolder may import those before it, and the shared files. */
+/**
+ * Returns the rules for a layered folder: each subfolder may import only the subfolders listed
+ * before it, and the `shared` files.
+ */
 const layerRules = (folder, subfolders, shared) => [
   error(
     'layer-is-known',
@@ -100,8 +105,8 @@ module.exports = {
       ),
     ),
     error('not-to-test', { path: '^src/' }, { path: '^(test|bench)/' }),
-    // The daemon is bundled with its libraries, so that users of the library do not
-    // install them.
+    // The library may not import development dependencies. The daemon may, because it is bundled
+    // with them, which spares users of the library from installing them.
     error(
       'no-dev-dependency',
       { path: '^src/', pathNot: '^src/(cli|setup|daemon|web-ui|api|asterisk|packaging)/' },

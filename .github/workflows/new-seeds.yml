@@ -1,4 +1,5 @@
-# The tests have fixed seeds. Each night this tries histories that have never run. A failure prints its seed.
+# The regular tests use fixed random seeds. This nightly job runs the simulations with seeds that have never been tried.
+# A failure prints its seed, so that it can be reproduced.
 name: New seeds
 
 on:
@@ -31,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # Some histories include earlier releases.
+          fetch-depth: 0 # Some simulations build earlier releases from the git history.
       - uses: actions/setup-node@v7
         with:
           node-version: 24

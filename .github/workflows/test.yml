@@ -19,16 +19,16 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # Some tests build earlier releases from the history.
+          fetch-depth: 0 # Some tests build earlier releases from the git history.
       - uses: actions/setup-node@v7
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      # With CI set, tests that need root or Prometheus would fail. Without it they are skipped, and say so.
+      # Unset CI, so that tests that need root or Prometheus are reported as skipped instead of failing.
       - run: unset CI && npm ci && npm test
       - run: unset CI && npm run test:slow
         if: ${{ !cancelled() }}
-      # With these packages, the next steps also check the comparison with other products.
+      # Install the benchmark's packages, so that the next steps also check its adapters for other products.
       - run: npm ci --prefix bench
         if: ${{ !cancelled() }}
       - run: npm run check
@@ -42,14 +42,14 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # Some tests build earlier releases from the history.
+          fetch-depth: 0 # Some tests build earlier releases from the git history.
       - uses: actions/setup-node@v7
         with:
           node-version: 24
           cache: npm
       - run: sudo apt-get update && sudo apt-get install --yes acl debian-archive-keyring mmdebstrap nftables
       - run: npm ci
-      # The servers are namespaces, which need root. CI stays set, so a missing tool fails the job.
+      # The test servers run in Linux namespaces, which need root. CI stays set, so that a missing tool fails the job.
       - name: Test with the Asterisk of Debian 11
         run: sudo --preserve-env=CI env "PATH=$PATH" npm run test:asterisk -- e2e/asterisk/
 
