@@ -1,7 +1,13 @@
-/** Releases up to 0.5 publish the facts of their application unchecked. */
+/**
+ * Compatibility with releases up to 0.5, which publish their application's metadata without
+ * validating it.
+ */
 import { toMemberMetadata } from './description.ts'
 
-/** Returns a description whose facts are all strings, so that its node is not overlooked. */
+/**
+ * Converts the metadata values (`facts`) in a received description to strings. Without this, one
+ * non-string value would make the whole description invalid, and its node would be ignored.
+ */
 export function withStringMetadata(description: unknown): unknown {
   if (typeof description !== 'object' || description === null) return description
   if (!('facts' in description)) return description

@@ -1,5 +1,6 @@
 /**
- * Takes members off the list: when they are replaced, long gone, or forgotten by an administrator.
+ * Removes members from the memberlist when a newer incarnation replaces them, when they have been
+ * gone for a long time, or when an administrator forgets them.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { invalidArgument } from '../../model/error.ts'
@@ -10,15 +11,16 @@ import { isDescribed, type DescribedMember, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 
 /**
- * A member that has ended stays listed for a day, so that an administrator sees what is missing.
- * One that cannot return, or was never heard, only takes memory.
+ * How long a member that is no longer live stays listed. A stopped server stays for a day, so that
+ * an administrator can see what is missing. A temporary node cannot return, and a member that never
+ * sent a heartbeat only wastes memory, so both are removed sooner.
  */
 const retentionMs = { stopped: 86_400_000, transient: 60_000 }
 
-/** The description of this node lists this many forgotten runs. */
+/** Maximum number of forgotten peer IDs that this node publishes in its description. */
 const maxForgottenPeers = 100
 
-/** A run of a server. */
+/** Identifies one incarnation (process lifetime) of a server. */
 interface IncarnationRef {
   readonly entity: EntityId
   readonly name: string
@@ -26,7 +28,10 @@ interface IncarnationRef {
 }
 
 export class Departures {
-  /** The runs that an administrator has forgotten on this node, and that are not back. */
+  /**
+   * Peer IDs that an administrator has forgotten on this node. An ID is removed if its member comes
+   * back.
+   */
   readonly #locallyForgotten = new Set<string>()
 
   constructor(
@@ -35,19 +40,23 @@ export class Departures {
     private readonly clock: Clock,
   ) {}
 
-  /** For the description of this node, where the other nodes read them. */
+  /**
+   * The most recently forgotten peer IDs. This node publishes them in its description, so that
+   * other nodes forget them too.
+   */
   get locallyForgottenPeers(): string[] {
     return [...this.#locallyForgotten].slice(-maxForgottenPeers)
   }
 
-  /** The runs that an administrator has forgotten on any live node. */
+  /** Returns the peer IDs that an administrator has forgotten on any live node. */
   forgottenPeers(): Set<string> {
     return new Set(this.memberlist.live().flatMap(({ description }) => description?.forgets ?? []))
   }
 
   /**
-   * Forgets the servers with this name or entity ID that do not run. Returns their entities, but
-   * for those of which another node runs, or undefined if no such server is known.
+   * Forgets the stopped servers that have this name or entity ID. Returns their entity IDs, except
+   * for any that a live node still uses, or undefined if no server matches. Throws if every
+   * matching server is still running.
    */
   forget(server: string, knownServers: readonly IncarnationRef[]): EntityId[] | undefined {
     const described = this.memberlist.all().filter(isDescribed)
@@ -76,7 +85,7 @@ export class Departures {
     for (const member of this.memberlist.findReplacedBy(winners)) this.#remove(member)
   }
 
-  /** Removes the members that have been gone for long, or that were forgotten on any node. */
+  /** Removes the members whose retention period has expired, or that were forgotten on any node. */
   sweep(): void {
     const now = this.clock.now()
     const forgottenPeers = this.forgottenPeers()
@@ -109,7 +118,7 @@ const toIncarnationRef = ({
   peer,
 })
 
-/** For a member that is not live. */
+/** Returns the time at which a member that is not live can be removed from the memberlist. */
 function retainedUntil({ status, description, health, contact }: Member): number {
   if (status === 'unheard') {
     return Math.max(contact.lastFoundAt, contact.disconnectedAt) + retentionMs.transient

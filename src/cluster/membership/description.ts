@@ -1,47 +1,62 @@
-/** What a node tells about itself, as an entry of its own feed. */
+/**
+ * The description that each node publishes about itself, as an entry in its own feed, and its
+ * validation.
+ */
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { nameErrorMessage } from '../../model/name.ts'
 
 export type MemberMetadata = Readonly<Record<string, string>>
 
-/** Earlier releases lack the optional fields. */
+/**
+ * A node's identity, addresses and configuration, as other nodes see them. Nodes of earlier
+ * releases may omit the optional fields.
+ */
 export interface Description {
   readonly entity: EntityId
   readonly name: string
   /**
-   * Milliseconds since 1970, and more than at the last start. Of two runs of one entity, the one
-   * with the higher number started last.
+   * Incarnation number: the start time in milliseconds since 1970, and always greater than at the
+   * previous start. Of two incarnations of a server, the one with the higher number started later.
    */
   readonly incarnation: number
   readonly channels: readonly DescribedChannel[]
   readonly addresses: readonly string[]
-  /** The node stores nothing, so after a restart it will be another entity. */
+  /**
+   * True if the node persists nothing, so that it will have a different entity ID after a restart.
+   */
   readonly isTemporary?: boolean
-  /** The reducer uses its entries only while no other node of its entity is active. */
+  /**
+   * True if the node is a standby, whose entries are used only while no other node with its entity
+   * ID is active.
+   */
   readonly isStandby?: boolean
   readonly partner?: Partner
-  /** What the application around the node tells about itself. */
+  /** Metadata supplied by the application that embeds the node. */
   readonly facts?: MemberMetadata
-  /** The last runs of decommissioned servers. Every node drops them from its list. */
+  /** Peer IDs of decommissioned servers. Every node removes these from its memberlist. */
   readonly forgets?: readonly string[]
   /** The heartbeat interval of the node, which should be equal on all nodes. */
   readonly heartbeatMs?: number
-  /** The name of its site, in a cluster with far members. */
+  /**
+   * Name of the node's site (a group of nodes on one LAN). Set only in a cluster with WAN links.
+   */
   readonly site?: string
-  /** The timeout of its slowest WAN link, in a cluster with far members. */
+  /**
+   * Failure-detection timeout of the node's slowest WAN link. Set only in a cluster with WAN links.
+   */
   readonly lineMs?: number
 }
 
 export interface DescribedChannel extends ChannelRole {
-  /** Must be equal on all nodes. */
+  /** Identifies the channel's aggregation rule, which must be the same on all nodes. */
   readonly rule: string
 }
 
 /** The other server of a standby pair. */
 export interface Partner {
   readonly name: string
-  /** The last run of it that the node has seen. */
+  /** Peer ID of the partner's most recent known incarnation. */
   readonly peer: string
   readonly hasLeft?: boolean
 }
@@ -66,7 +81,9 @@ const isChannel: Validator = (value) =>
   [value.publish, value.subscribe].every(isBoolean) &&
   isString(value.rule)
 
-/** A field without a check does not compile. */
+/**
+ * A validator for each field of a description. The type makes a missing validator a compile error.
+ */
 const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   entity: (value) => isString(value) && /^[0-9a-f:]{17}$/.test(value),
   name: (value) => nameErrorMessage(value) === undefined,
@@ -83,7 +100,7 @@ const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   lineMs: optional(Number.isFinite),
 }
 
-/** Checks a description, which can be anything. Returns undefined if it is malformed. */
+/** Validates an untrusted value as a description. Returns undefined if it is malformed. */
 export function readDescription(value: unknown): Description | undefined {
   if (!isObject(value)) return undefined
 
@@ -95,7 +112,8 @@ export function readDescription(value: unknown): Description | undefined {
 }
 
 /**
- * Makes facts of what JavaScript can pass. Numbers and booleans become strings, and the rest goes.
+ * Converts arbitrary input to member metadata. Strings are kept, numbers and booleans become
+ * strings, and all other values are dropped.
  */
 export function toMemberMetadata(input: unknown): MemberMetadata {
   const fields = isObject(input) ? Object.entries(input as object) : []

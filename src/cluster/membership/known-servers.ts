@@ -1,7 +1,7 @@
 /**
- * The servers that this node has known, with their addresses, and its partner in a standby pair.
- * Unlike the memberlist it is on disk, and nothing in it expires: a partition of any length heals,
- * and `forget` finds a server after a restart.
+ * The persisted list of servers that this node has known, with their addresses, and this node's
+ * standby partner. Unlike the memberlist, this list never expires, so that a partition of any
+ * length can heal and `forget` can find a server after a restart.
  */
 import type { KnownServer, NodeStore } from '../storage/node-store.ts'
 import type { Description, Partner } from './description.ts'
@@ -10,7 +10,10 @@ import { isLive } from './liveness/health.ts'
 import { isDescribed, serverIdOf, type DescribedMember, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 
-/** A longer roster first drops the servers that have left, then those heard longest ago. */
+/**
+ * Maximum length of the list. Servers that have left are dropped first, then the ones that have
+ * been absent the longest.
+ */
 const maxKnownServers = 256
 
 type KnownServersStore = Pick<
@@ -42,7 +45,10 @@ export class KnownServers {
     return this.#servers.flatMap(({ addresses }) => addresses)
   }
 
-  /** The servers that have not left and should be back, and that the memberlist lacks. */
+  /**
+   * Returns the known servers that are expected to be running, but are not in the memberlist.
+   * Temporary nodes and servers that have left are not expected.
+   */
   missing(): KnownServer[] {
     const listed = this.memberlist.servers().map(({ description }) => description)
     const isExpected = (server: KnownServer): boolean =>
@@ -53,12 +59,17 @@ export class KnownServers {
     )
   }
 
-  /** The servers that have said goodbye, and can return. */
+  /**
+   * Returns the servers that left with a goodbye and may return, which excludes temporary nodes.
+   */
   departed(): KnownServer[] {
     return this.#servers.filter((server) => hasLeft(server) && server.isTemporary === false)
   }
 
-  /** Takes over what the memberlist knows now. Returns whether the servers have changed. */
+  /**
+   * Updates the servers and the partner from the memberlist, and persists any change. Returns
+   * whether the list of servers changed.
+   */
   update(forgottenPeers: ReadonlySet<string>): boolean {
     const hasChanged = this.#updateServers(forgottenPeers)
     this.#updatePartner(forgottenPeers)
@@ -90,7 +101,10 @@ export class KnownServers {
     return true
   }
 
-  /** The servers that have joined and died since the last update. */
+  /**
+   * Returns the servers that both joined and died since the last update, and so were never recorded
+   * as live.
+   */
   #findUnrecordedServers(): KnownServer[] {
     const isRecorded = ({ description }: DescribedMember): boolean =>
       this.#servers.some(
@@ -134,7 +148,11 @@ export class KnownServers {
     this.store.persistPartner(partner)
   }
 
-  /** A clone whose Asterisk starts late looks like a standby, until it gets its own entity ID. */
+  /**
+   * Returns whether the recorded partner now runs under a different entity ID, so that it is not a
+   * partner after all. A cloned server whose Asterisk starts late looks like a standby until it
+   * gets its own entity ID.
+   */
   #hasDistinctEntityId({ name, peer }: Partner): boolean {
     const { entity } = this.memberlist.self.feed
     const isNameShared = this.#servers.some(
@@ -149,7 +167,7 @@ export class KnownServers {
   }
 }
 
-/** The known servers that are not among the live ones. */
+/** Returns the known servers that do not match any live server. */
 function findAbsentServers(
   known: readonly KnownServer[],
   live: readonly KnownServer[],
@@ -161,8 +179,9 @@ function findAbsentServers(
 
   return known.filter((server) => {
     if (liveIds.has(knownServerIdOf(server)) || livePeers.has(server.peer)) return false
-    // Different sites can use the same private address. So only an address without a name yields
-    // to the server that has it.
+    // Different sites can use the same private address, so a matching address normally proves
+    // nothing. Only a nameless record, which is just an address, is replaced by the live server
+    // that has that address.
     return server.name !== '' || !server.addresses.some((address) => liveAddresses.has(address))
   })
 }
@@ -170,8 +189,9 @@ function findAbsentServers(
 const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
 
 /**
- * A server that was renamed has its old entity ID, and one that was set up anew its old name. But a
- * name says nothing if several servers have run with it at the same time.
+ * Returns whether a description belongs to a known server. A renamed server still has its entity
+ * ID, and a reinstalled server still has its name. The name is not compared if several servers have
+ * used it at the same time.
  */
 function isSameServer(listed: Description, known: KnownServer): boolean {
   if (listed.entity === known.entity) return true

@@ -1,14 +1,17 @@
-/** Where a member can be dialled, and how the attempts and its connections have gone. */
+/**
+ * The dialler's record of one member: its addresses, and the history of dials and connections to
+ * it.
+ */
 
-/** A series of attempts to connect with a member or an address. */
+/** Retry state for dialling one member or one address. */
 export interface DialAttempts {
-  /** Undefined before the first attempt. */
+  /** When the next attempt is due. Undefined before the first attempt. */
   nextAt: number | undefined
-  /** How many in a row have failed. */
+  /** Number of consecutive failed attempts. */
   failures: number
 }
 
-/** A time in which discovery has found a member regularly. */
+/** An unbroken period during which mDNS discovery kept finding a member. */
 export interface DiscoveryPeriod {
   readonly firstAt: number
   readonly lastAt: number
@@ -16,26 +19,33 @@ export interface DiscoveryPeriod {
 
 export class Contact {
   /**
-   * Where discovery or a dial found it: the newest first, and last those that this host has too.
+   * Addresses at which discovery or a dial found the member, newest first. Addresses that also
+   * belong to this host come last.
    */
   addresses: readonly string[] = []
-  /** When discovery or a dial found it last. */
+  /** When discovery or a dial last found the member. */
   lastFoundAt = 0
   discoveryPeriod: DiscoveryPeriod | undefined
-  /** When its last connection closed, or when it was listed. */
+  /**
+   * When the member's last connection closed. Initially, the time at which it was added to the
+   * memberlist.
+   */
   disconnectedAt: number
-  /** The address from which that connection came, without a port. */
+  /** Remote address of the connection that closed last, as a multiaddress without the port. */
   host: string | undefined
-  /** How many connections it has had since a sync with it was completed. */
+  /** Number of connections opened with the member since the last completed sync with it. */
   connectionsWithoutSync = 0
-  /** The attempts since `lostAt`. */
+  /** Retry state, which is reset whenever `lostAt` advances. */
   attempts: DialAttempts = { nextAt: undefined, failures: 0 }
 
   constructor(listedAt: number) {
     this.disconnectedAt = listedAt
   }
 
-  /** When its last connection closed, or when discovery began to find it again. */
+  /**
+   * The time from which the dial backoff is measured: when the member's last connection closed, or
+   * when discovery started to find the member again, whichever is later.
+   */
   get lostAt(): number {
     return Math.max(this.disconnectedAt, this.discoveryPeriod?.firstAt ?? 0)
   }

@@ -1,4 +1,7 @@
-/** Finds out why this node has no connection with others, or one that carries no states. */
+/**
+ * Diagnoses connectivity problems for the alarms: why this node is isolated, and which members
+ * connect but never complete a sync.
+ */
 import type { Clock } from '../../environment.ts'
 import { sortRemoteFirst, hostOf, isLoopback } from '../../network/address.ts'
 import type { Network, ConnectFailure } from '../../network/network.ts'
@@ -6,10 +9,16 @@ import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
 import type { Dialler } from './dialler.ts'
 
-/** A node is alone for this long before it gives causes. Two servers need a second to meet. */
+/**
+ * How long this node must be alone before it reports isolation. Two servers normally need about a
+ * second to find each other.
+ */
 const isolationDelayMs = 6000
 
-/** A cause is over if it has not recurred for this time. No pause between dials is longer. */
+/**
+ * A connect failure is no longer reported if it has not recurred for this long. The dial backoff is
+ * never longer, so a persistent failure does not expire.
+ */
 const failureExpiryMs = 60_000
 
 const maxRecordedFailures = 20
@@ -17,12 +26,12 @@ const maxRecordedFailures = 20
 /** A member is stalled after this many connections in a row close before their first sync. */
 const stalledConnectionThreshold = 2
 
-/** Why this node is alone. */
+/** A reason why this node has no live peers. */
 export type IsolationCause =
   | ConnectFailure
-  /** Discovery finds a server at this address, and no dial reaches it. */
+  /** Discovery finds a server at this address, but every dial to it fails. */
   | { readonly kind: 'firewall'; readonly address: string }
-  /** No server answers at this address or name of the option `peers`. */
+  /** No server responds at this address or host name from the `peers` option. */
   | { readonly kind: 'unanswered'; readonly address: string }
   /** This node has only a loopback address. */
   | { readonly kind: 'offline' }
@@ -30,7 +39,7 @@ export type IsolationCause =
 export type Isolation =
   | { readonly kind: 'none' }
   | { readonly kind: 'alone'; readonly causes: readonly IsolationCause[] }
-  /** There is no sign of any other server, so this one may be the only one. */
+  /** This node has seen no sign of any other server, so it may simply be the only one. */
   | { readonly kind: 'unheard'; readonly isOffline: boolean }
 
 export interface ConnectivityDiagnosisOptions {
@@ -38,10 +47,11 @@ export interface ConnectivityDiagnosisOptions {
   readonly dialler: Pick<Dialler, 'seeds' | 'unreachableMembers'>
   readonly network: Pick<Network, 'addresses'>
   readonly clock: Clock
-  /** Whether this node looks for others on the local network. */
+  /** Whether this node searches for other nodes on the local network. */
   readonly isSearching: boolean
   /**
-   * The far servers of the last run get this time more, since a full link loses the first dials.
+   * Extra time after startup before isolation is reported, for the far (WAN) servers known from
+   * before the restart. A saturated link can drop the first dials.
    */
   readonly farTimeoutMs: number
 }
@@ -52,9 +62,12 @@ interface RecordedFailure {
 }
 
 export class ConnectivityDiagnosis {
-  /** By kind and host. */
+  /** Recent connect failures, keyed by kind and host. */
   readonly #recordedFailures = new Map<string, RecordedFailure>()
-  /** When another member was live last. */
+  /**
+   * When any other member was last live. Starts `farTimeoutMs` in the future, to delay the first
+   * report.
+   */
   #lastPeerLiveAt: number
 
   constructor(private readonly options: ConnectivityDiagnosisOptions) {
@@ -66,13 +79,16 @@ export class ConnectivityDiagnosis {
     const previous = this.#recordedFailures.get(id)?.failure
     if (previous === undefined && this.#recordedFailures.size >= maxRecordedFailures) return
 
-    // Only some packets of a server tell the name of its cluster.
+    // Only some of a server's mDNS packets carry its cluster name. Do not let a report without the
+    // name overwrite a report that has it.
     const isLessExact = failure.kind === 'cluster-name' && failure.cluster === undefined
     const mostExact = isLessExact ? (previous ?? failure) : failure
     this.#recordedFailures.set(id, { failure: mostExact, recordedAt: this.options.clock.now() })
   }
 
-  /** Call it once for each heartbeat. */
+  /**
+   * Records whether any peer is live, and discards expired failures. Call this once per heartbeat.
+   */
   tick(): void {
     const { memberlist, clock } = this.options
     const now = clock.now()
@@ -84,7 +100,9 @@ export class ConnectivityDiagnosis {
     }
   }
 
-  /** The members whose connections open, and close again before a sync is complete. */
+  /**
+   * Returns the members whose connections repeatedly open and then close before a sync completes.
+   */
   stalledMembers(): Member[] {
     const now = this.options.clock.now()
     return this.options.memberlist.others().filter(({ contact, isConnected }) => {
@@ -108,7 +126,8 @@ export class ConnectivityDiagnosis {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
     }
 
-    // Other servers have stopped, or this node is still trying to connect with them.
+    // Being alone is not worth a report if this node has known other members, which may just have
+    // stopped, or if it is still connecting to a configured peer.
     const isExplained = memberlist.others().length > 0 || dialler.seeds.isConnecting
     return isSearching && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
@@ -124,7 +143,8 @@ export class ConnectivityDiagnosis {
       .filter((addresses) => !addresses.some(isExplained))
       .flatMap((addresses) => firewallCauseOf(addresses, ownAddresses))
 
-    // A server that said goodbye needs no explanation.
+    // If a member has left with a goodbye, an unanswered seed address is expected and is not
+    // reported.
     const hasGoodbye = memberlist.others().some(({ status }) => status === 'left')
     const unanswered = (hasGoodbye ? [] : dialler.seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
@@ -134,8 +154,10 @@ export class ConnectivityDiagnosis {
   }
 
   /**
-   * Servers of other clusters explain nothing when those of this one have stopped. But one of these
-   * can have been set up again, with another key.
+   * Returns the recent connect failures that could explain why this node is alone. Once members are
+   * known, failures with other hosts are skipped, because an unrelated cluster does not explain why
+   * our own servers are gone. Failures with a member's host are included, because that server may
+   * have been reinstalled with a different key.
    */
   #relevantFailures(now: number): ConnectFailure[] {
     const others = this.options.memberlist.others()
@@ -158,7 +180,8 @@ export class ConnectivityDiagnosis {
 }
 
 /**
- * Discovery reports the addresses of a server in changing order, and the cause must stay the same.
+ * Returns a `firewall` cause for one of a server's addresses. The addresses are sorted first,
+ * because discovery reports them in varying order and the reported cause must be stable.
  */
 function firewallCauseOf(
   addresses: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * The dialler dials every member without a connection, and every seed without a live member, with
- * growing pauses and for ever.
+ * Maintains this node's connections. Dials every member that has no connection, and every seed
+ * (bootstrap address) that has no live member. Retries with backoff, and never gives up.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
@@ -15,25 +15,35 @@ import { PendingDials, retryDelayMs, responseTimeoutMsOf, type Dial } from './pe
 import { Seeds, type Seed } from './seeds.ts'
 
 /**
- * The time from an event to the dials that follow from it. Meanwhile the other side can connect,
- * and more addresses can arrive.
+ * Delay between an event and the dials that it triggers. It gives the other node a chance to
+ * connect first, and lets more addresses arrive.
  */
 const dialDelayMs = 100
 
-/** The side with the larger peer ID waits this long, so that both do not dial at once. */
+/**
+ * Extra delay for the node with the larger peer ID, so that two nodes do not dial each other
+ * simultaneously.
+ */
 const secondDiallerDelayMs = 400
 
-/** Discovery finds a node that is isolated at least every 10 s, unless a packet gets lost. */
+/**
+ * How long a member still counts as discovered after mDNS last found it. An isolated node is found
+ * at least every 10 s, so this tolerates one lost packet.
+ */
 const discoveryExpiryMs = 25_000
 
-/** While a server starts or a network returns, attempts can fail for this long. */
+/**
+ * How long dials must fail before a member is reported as unreachable. Brief failures are normal
+ * while a server starts or a network recovers.
+ */
 const unreachableAfterMs = 3000
 
 const maxAddressesPerMember = 8
 
 /**
- * Up to the largest stated size, all nodes connect with each other, since forwarding would cost
- * each of them more. Beyond it, each has about 20 connections.
+ * Up to the largest supported cluster size, all nodes form a full mesh, because forwarding messages
+ * would cost each node more than the connections do. In a larger cluster, each node has about 20
+ * connections.
  */
 const meshLimits = { maxFullMeshNodes: 200, partialMeshConnections: 20 }
 
@@ -65,7 +75,9 @@ export class Dialler {
     this.#timer.stop()
   }
 
-  /** The members that discovery has been finding for some time, and that accept no connection. */
+  /**
+   * Returns the members that discovery has been finding for a while, but that cannot be dialled.
+   */
   unreachableMembers(): Member[] {
     const now = this.clock.now()
     return this.memberlist.others().filter((member) => {
@@ -78,7 +90,7 @@ export class Dialler {
 
   // Inputs
 
-  /** Call it when a member can have new addresses. */
+  /** Schedules a check for due dials. Call this whenever a member may have new addresses. */
   scheduleTick(): void {
     this.#timer.wakeBy(this.clock.now() + dialDelayMs)
   }
@@ -105,7 +117,7 @@ export class Dialler {
     contact.connectionsWithoutSync += 1
   }
 
-  /** A connection has closed before it carried a message. */
+  /** Records a connection with the member that closed before it carried any message. */
   onUnused({ contact }: Member): void {
     contact.connectionsWithoutSync += 1
     contact.recordDisconnect(this.clock.now())
@@ -115,7 +127,10 @@ export class Dialler {
     contact.connectionsWithoutSync = 0
   }
 
-  /** `host` is the address from which the member was connected. */
+  /**
+   * Records a closed connection and schedules a redial. Also probes the member's port at `host`,
+   * the connection's remote address, to detect a crash quickly.
+   */
   onDisconnect(member: Member, host: string): void {
     member.contact.host = host
     member.contact.recordDisconnect(this.clock.now())
@@ -142,7 +157,7 @@ export class Dialler {
     contact.lastFoundAt = this.clock.now()
   }
 
-  // Attempts
+  // Dialling
 
   #tick(): void {
     const now = this.clock.now()
@@ -163,7 +178,8 @@ export class Dialler {
       if (this.#dials.hasRoomFor(seed.kind)) void this.#dialSeed(seed, now)
     }
 
-    // An attempt that is due and has not begun waits for the end of another dial.
+    // Attempts that are due but could not start need no timer. They are waiting for another dial,
+    // and its completion schedules the next tick.
     const attemptTimes = [
       ...unconnected.map((member) => this.#nextAttemptAt(member)),
       ...this.seeds.all.map(({ nextAt }) => nextAt),
@@ -208,14 +224,17 @@ export class Dialler {
   }
 
   #addressesOf(member: Member, now: number): string[] {
-    // Another network can have the same addresses. So those where the member was found come first.
+    // Try the addresses where the member was actually found before the ones that it advertises,
+    // because another network can use the same private addresses.
     const uniqueAddresses = new Set([
       ...member.contact.addresses,
       ...(member.description?.addresses ?? []),
     ])
     if (isRecentlyDiscovered(member, now)) return [...uniqueAddresses]
 
-    // A seed also finds the next run, which has another peer ID. This dial would hold it back.
+    // Leave addresses that are configured seeds to the seed dial. A seed dial accepts any peer ID,
+    // so it also finds the server after a restart, and dialling the old peer ID here would block
+    // it.
     for (const { kind, peer, address } of this.seeds.all) {
       if (kind === 'configured' && peer === member.peer) uniqueAddresses.delete(address)
     }
@@ -234,8 +253,9 @@ export class Dialler {
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
     if (this.#dials.isInProgress(dial)) return
 
-    // A member is dialled by its peer ID. Its address is still tried now and then, where its next
-    // run can answer.
+    // A remembered address that belongs to a known member is normally dialled by peer ID in
+    // `#dialMember`. Still try it as a seed at the longest interval, because the server may have
+    // restarted with a new peer ID.
     const belongsToMember = kind === 'remembered' && owners.length > 0
     const backoffMs = belongsToMember ? retryDelayMs.max : retryDelayMs.min * 1.2 ** seed.failures
     seed.nextAt = now + Math.min(retryDelayMs.max, backoffMs)
@@ -264,15 +284,17 @@ export class Dialler {
   }
 
   #recordSeedResponse(seed: Seed, peer: string, dialledAt: number): void {
-    // A dial covers the first third of the round trips until the first sync.
+    // Estimate when the first sync with a new peer should be done. The dial accounts for about a
+    // third of the round trips that this takes.
     if (peer !== seed.peer) seed.connectingUntil = dialledAt + 3 * (this.clock.now() - dialledAt)
     seed.peer = peer
     seed.failures = 0
   }
 
   /**
-   * Beyond the full mesh each node connects with a random part of the others. Both sides compute
-   * the same answer.
+   * Returns whether this node should connect to a member. Above the full-mesh limit, each node
+   * connects to a pseudo-random subset. The choice is symmetric in the two peer IDs, so both nodes
+   * agree on it.
    */
   #isInMesh({ peerHash }: Member): boolean {
     const count = this.memberlist.live().length
@@ -284,7 +306,9 @@ export class Dialler {
   }
 }
 
-/** Whether discovery still finds the member, and has done so in its present status. */
+/**
+ * Returns whether mDNS discovery has found the member recently, and since its last status change.
+ */
 function isRecentlyDiscovered(
   { contact: { discoveryPeriod }, health }: Member,
   now: number,

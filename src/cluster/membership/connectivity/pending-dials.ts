@@ -1,4 +1,4 @@
-/** The dials that are under way, and how long an attempt waits for its address to respond. */
+/** Tracks the dials in progress, and chooses the response timeout of each attempt. */
 import type { Clock } from '../../environment.ts'
 import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
@@ -6,30 +6,42 @@ import type { Telemetry } from '../../telemetry.ts'
 import type { Link } from '../liveness/link.ts'
 import type { DialAttempts } from './contact.ts'
 
-/** The shortest and the longest pause between two attempts to connect. */
+/** Bounds of the backoff between two attempts to connect. */
 export const retryDelayMs = { min: 1000, max: 30_000 } as const
 
-/** One in this many attempts is long enough for the slowest link. */
+/**
+ * Every Nth dial attempt uses a timeout long enough for the slowest supported link. N depends on
+ * whether the target is known to be near (LAN) or far (WAN).
+ */
 export const longAttemptPeriod = { unknown: 2, far: 4, near: 8 } as const
 
-/** More simultaneous handshakes of one kind would only slow each other down. */
+/**
+ * Limit on concurrent dials of each kind. More handshakes at once would only slow each other down.
+ */
 const maxConcurrentDials = 4
 
-/** A handshake gets two spare round trips, since its estimate comes from a single one. */
+/**
+ * Round trips allowed for a handshake. Includes two spare ones, because the round-trip time is
+ * estimated from a single sample.
+ */
 const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 
 export interface Dial {
-  /** Each kind has its own limit, because behind NAT only the user's addresses lead anywhere. */
+  /**
+   * Where the addresses came from. Each kind has its own concurrency limit, so that unreachable
+   * addresses cannot crowd out the configured ones, which may be the only ones that work behind
+   * NAT.
+   */
   readonly kind: 'member' | 'configured' | 'remembered'
   readonly addresses: readonly string[]
-  /** Undefined if any peer may answer. */
+  /** The expected peer ID, or undefined to accept any peer. */
   readonly peer: string | undefined
   readonly responseTimeoutMs: number
 }
 
 interface DialProgress {
   readonly startedAt: number
-  /** How long its address took to respond. Undefined until then. */
+  /** How long the dialled address took to respond. Undefined until it responds. */
   roundTripMs: number | undefined
 }
 
@@ -48,22 +60,30 @@ export class PendingDials {
     )
   }
 
-  /** Two simultaneous dials of one peer would make two connections. */
+  /**
+   * Returns whether the same peer or address is already being dialled. A second dial would create a
+   * duplicate connection.
+   */
   isInProgress({ addresses, peer }: Dial): boolean {
     return [...this.#inProgress.keys()].some((other) => {
-      // Different peers can have a common address, such as that of Docker's bridge.
+      // Compare peer IDs when both are known, because different peers can share an address, such as
+      // the address of Docker's bridge.
       if (peer !== undefined && other.peer !== undefined) return peer === other.peer
       return other.addresses.some((address) => addresses.includes(address))
     })
   }
 
-  /** Whether the other side has dialled first. */
+  /**
+   * Returns whether a host at one of the dial's addresses is already opening a connection to this
+   * node.
+   */
   hasInboundDial({ addresses }: Dial): boolean {
     return addresses.some((address) => this.network.isArriving?.(address))
   }
 
   /**
-   * A dial of a seed that lasts longer than its address may take to respond is in its handshake.
+   * Returns whether a dial to this seed address has outlived its response timeout, which means that
+   * the address responded and the handshake is still running.
    */
   isInHandshake(seedAddress: string): boolean {
     return this.#dialsOfSeed(seedAddress).some(
@@ -73,8 +93,9 @@ export class PendingDials {
   }
 
   /**
-   * Whether a seed has responded, and its handshake can still be expected to complete. A handshake
-   * gets `minMs` from the start of its dial, and more on a slow link.
+   * Returns whether a seed has responded to a dial and the handshake can still be expected to
+   * complete. A handshake is given at least `minMs` from the start of the dial, and more on a slow
+   * link.
    */
   expectsHandshake(seedAddress: string, minMs: number): boolean {
     return this.#dialsOfSeed(seedAddress).some(
@@ -90,7 +111,9 @@ export class PendingDials {
     )
   }
 
-  /** Resolves with the peer that is connected then. */
+  /**
+   * Performs a dial. Resolves with the ID of the connected peer, or undefined if the dial failed.
+   */
   async run(dial: Dial, now: number): Promise<string | undefined> {
     const progress: DialProgress = { startedAt: now, roundTripMs: undefined }
     this.#inProgress.set(dial, progress)
@@ -108,7 +131,11 @@ export class PendingDials {
   }
 }
 
-/** Most attempts are short, because a long one delays the next. */
+/**
+ * Returns the response timeout for the next dial attempt. Most attempts get a short timeout,
+ * because a long attempt delays the next one. Every few attempts, the timeout allows for the
+ * slowest supported link.
+ */
 export function responseTimeoutMsOf(link: Link | undefined, { failures }: DialAttempts): number {
   let period: number = longAttemptPeriod.unknown
   if (link !== undefined) period = link.isNear ? longAttemptPeriod.near : longAttemptPeriod.far

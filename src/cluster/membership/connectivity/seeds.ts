@@ -1,5 +1,7 @@
 /**
- * Addresses at which any peer may answer: the option `peers`, with DNS, and those of the roster.
+ * Seeds are bootstrap addresses, which are dialled without expecting a particular peer ID. They
+ * come from the `peers` option, whose host names are resolved here, and from the persisted list of
+ * known servers.
  */
 import type { Clock } from '../../environment.ts'
 import { isDnsAddress } from '../../network/address.ts'
@@ -9,35 +11,50 @@ import type { DialAttempts } from './contact.ts'
 import { longAttemptPeriod, type PendingDials } from './pending-dials.ts'
 
 /**
- * A name is looked up again after this time. That is soon while this node is alone or an address
- * fails, because servers can have come or moved.
+ * Interval between DNS lookups of a configured name. The fast interval applies while this node is
+ * alone or one of the name's addresses fails, because servers may have been added or moved.
  */
 const lookupIntervalMs = { fast: 3000, normal: 30_000 }
 
-/** A name server that works answers within this time, also across a WAN link. */
+/**
+ * How long startup waits for a DNS lookup. A working name server responds within this time, even
+ * across a WAN link.
+ */
 const dnsTimeoutMs = 1500
 
-/** Unless its link is slow, a node completes a handshake in this time. A frozen one only accepts TCP. */
+/**
+ * Time in which a healthy node completes a handshake, unless its link is slow. A frozen process
+ * still accepts TCP connections, but never completes the handshake.
+ */
 export const handshakeTimeoutMs = 5500
 
 export interface Seed extends DialAttempts {
   readonly address: string
   readonly addedAt: number
-  /** `configured` if the user gave the address, or a name that has it. */
+  /**
+   * `configured` if the user supplied the address or a name that resolves to it; `remembered` if it
+   * comes from the known servers.
+   */
   kind: 'configured' | 'remembered'
   nextAt: number
-  /** The peer that answered there last. */
+  /** ID of the peer that last responded at this address. */
   peer: string | undefined
-  /** Until then the first messages of that peer can be on their way. */
+  /**
+   * Until this time, the seed's peer counts as still connecting, because its first messages may be
+   * in flight.
+   */
   connectingUntil: number
 }
 
-/** A host name that the user gave. */
+/** Lookup state of a host name from the `peers` option. */
 interface DnsName {
   readonly configuredAt: number
-  /** Undefined until the first look-up has ended. */
+  /** The resolved addresses. Undefined until the first lookup has finished. */
   addresses: readonly string[] | undefined
-  /** When the last look-up ended. Infinite during one. */
+  /**
+   * When the last lookup finished. Infinity while a lookup is running, so that no second one
+   * starts.
+   */
   lookedUpAt: number
 }
 
@@ -58,7 +75,10 @@ export class Seeds {
     return this.#all
   }
 
-  /** The configured names without an address, and the addresses at which no server answers. */
+  /**
+   * The configured host names that do not resolve, and the configured addresses at which no server
+   * responds.
+   */
   get unanswered(): string[] {
     return [...new Set(this.#configured)].flatMap((configuredAddress) => {
       if (this.#addressesOf(configuredAddress)?.length === 0) return configuredAddress
@@ -69,7 +89,10 @@ export class Seeds {
     })
   }
 
-  /** Whether a configured server can still turn out to be there, behind a slow link or slow DNS. */
+  /**
+   * Whether a configured server may still turn out to be reachable, allowing for a slow link or
+   * slow DNS.
+   */
   get isConnecting(): boolean {
     const isSeedConnecting = (seed: Seed): boolean =>
       seed.peer === undefined ? !this.#isUnanswered(seed) : this.clock.now() < seed.connectingUntil
@@ -77,9 +100,9 @@ export class Seeds {
   }
 
   /**
-   * Whether the first dial of a configured server is under way, or any dial has reached a server
-   * that is not among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead
-   * address, a frozen node or a silent name server.
+   * Returns whether startup should still wait for a configured server: either its first dial is in
+   * progress, or a dial has reached it and it is not in `neighbours` yet. Unlike `isConnecting`,
+   * this soon becomes false for a dead address, a frozen node or an unresponsive name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
     const isSeedConnecting = ({
@@ -93,8 +116,8 @@ export class Seeds {
         return !neighbours.includes(peer) && this.clock.now() < connectingUntil
       if (failures > 0) return this.dials.expectsHandshake(address, handshakeTimeoutMs)
 
-      // A first dial can wait for a free slot. Its time counts from when the seed was added, or a
-      // frozen server at the end of a long list would delay the start by that wait.
+      // A first dial may be queued behind others. Measure its timeout from when the seed was added,
+      // or a frozen server at the end of a long list would delay startup by the queueing time too.
       return (
         this.clock.now() < addedAt + handshakeTimeoutMs || this.dials.expectsHandshake(address, 0)
       )
@@ -123,7 +146,10 @@ export class Seeds {
     this.#rebuildSeeds()
   }
 
-  /** Begins the look-ups that are due. Each promise resolves when the seeds have its result. */
+  /**
+   * Starts the DNS lookups that are due. Each promise resolves once the seeds reflect that lookup's
+   * result.
+   */
   startDueLookups(now: number, isAlone: boolean): Promise<void>[] {
     const due = [...this.#dnsNames].filter(
       ([configuredAddress, name]) => now >= this.#lookupDueAt(configuredAddress, name, isAlone),
@@ -150,7 +176,7 @@ export class Seeds {
     try {
       name.addresses = await this.network.lookUp?.(configuredAddress)
     } catch (error) {
-      // The old addresses stay when the name server fails.
+      // Keep the previously resolved addresses when a lookup fails.
       this.telemetry.onFailure(`the DNS lookup of ${configuredAddress}`, error)
       name.addresses ??= []
     }
@@ -158,7 +184,7 @@ export class Seeds {
     this.#rebuildSeeds()
   }
 
-  /** An address that stays a seed keeps its attempts. */
+  /** Recomputes the list of seeds. An address that was already a seed retains its retry state. */
   #rebuildSeeds(): void {
     const configured = new Set(
       this.#configured.flatMap((configuredAddress) => this.#addressesOf(configuredAddress) ?? []),
@@ -172,13 +198,16 @@ export class Seeds {
     })
   }
 
-  /** Undefined for a name whose first look-up has not ended. */
+  /**
+   * Returns the addresses that a configured address resolves to, or undefined for a host name whose
+   * first lookup has not finished.
+   */
   #addressesOf(configuredAddress: string): readonly string[] | undefined {
     const name = this.#dnsNames.get(configuredAddress)
     return name === undefined ? [configuredAddress] : name.addresses
   }
 
-  /** The names whose first look-up has not ended. */
+  /** Returns the host names whose first lookup has not finished. */
   #unresolvedNames(): DnsName[] {
     return [...this.#dnsNames.values()].filter(({ addresses }) => addresses === undefined)
   }
@@ -194,7 +223,10 @@ export class Seeds {
     return this.#all.filter(({ address }) => addresses.includes(address))
   }
 
-  /** Whether the address has had time for the slowest link. */
+  /**
+   * Returns whether a seed has failed often enough to include an attempt with the long timeout for
+   * slow links, and is not in a handshake now.
+   */
   #isUnanswered({ address, failures }: Seed): boolean {
     return failures >= longAttemptPeriod.unknown && !this.dials.isInHandshake(address)
   }

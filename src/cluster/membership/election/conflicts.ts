@@ -1,16 +1,24 @@
-/** Finds servers that run at the same time with one entity ID, and are no standby pair. */
+/**
+ * Detects servers that run at the same time with the same entity ID, without being a standby pair.
+ */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isStandby, type Member } from '../member.ts'
 import { outranks } from './election.ts'
 
-/** Two runs are side by side when the older one is still heard this long after the newer appeared. */
+/**
+ * Two incarnations are considered concurrent if the older one still shows signs of life this long
+ * after the newer one appeared. A shorter overlap can be an ordinary restart.
+ */
 export const minOverlapMs = 1000
 
-/** When one node of a pair takes over, the other notices within this time that it must stand by. */
+/**
+ * After one node of a standby pair takes over, its partner gets this long to become the standby
+ * before a conflict is reported.
+ */
 const takeoverGraceMs = 6000
 
 export interface EntityConflict {
-  /** The reducer uses the entries of this one. */
+  /** The member whose entries are used for the disputed entity ID. */
   readonly winner: Member
   readonly losers: readonly Member[]
 }
@@ -33,8 +41,9 @@ export function findEntityConflicts(
     if (winner === undefined || runnerUp === undefined) return []
 
     const takeoverEndsAt = Math.max(winner.lastStandbyAt, runnerUp.lastStandbyAt) + takeoverGraceMs
-    // The last messages of a run can wait in a buffer, and arrive together after its successor has
-    // appeared. So the overlap counts from when this node knew both to be alive.
+    // The last messages of a stopped incarnation can sit in a buffer and arrive after its successor
+    // has appeared. To avoid a false conflict, measure the overlap from when this node first knew
+    // both to be alive.
     const bothAliveAt = Math.max(winner.health.statusChangedAt, runnerUp.health.statusChangedAt)
     const conflictAt = Math.max(bothAliveAt + minOverlapMs, takeoverEndsAt)
     const runnerUpLastSeenAt = runnerUp === self ? now : runnerUp.health.lastSeenAt

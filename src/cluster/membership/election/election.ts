@@ -1,7 +1,8 @@
 /**
- * Chooses the run that speaks for each entity: of all live ones the one that started last, and a
- * standby only if all are. Both facts are part of the signed feed, so all nodes choose the same
- * one.
+ * Elects the active incarnation of each server: the node whose entries are used for that entity ID.
+ * The live incarnation that started last wins, and a standby wins only if all candidates are
+ * standbys. The start time and the standby flag are part of the signed feed, so all nodes elect the
+ * same winner.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isLive } from '../liveness/health.ts'
@@ -17,15 +18,16 @@ export function electActiveIncarnations(
     status !== 'unheard' && (wasElected || feed.isComplete)
   const newest = bestPerEntity(candidates.filter(isEstablished))
 
-  // A run that was not heard after a later one had appeared is over, also if the later one stops.
+  // An incarnation that has been silent since before its successor appeared has stopped. It must
+  // not become active again, even if the successor stops too.
   const isSuperseded = (member: Member): boolean => {
     const successor = newest.get(member.feed.entity) ?? member
     if (successor === member || member === self) return false
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
-  // An active feed stays active during a partition. Any other one must be complete first, so that
-  // no old value comes back.
+  // A feed that is already active stays usable while it misses updates, as in a partition. Any
+  // other feed must be complete first, so that outdated values do not reappear.
   const isUsable = ({ feed }: Member): boolean => feed.isActive || feed.isComplete
 
   return bestPerEntity(
@@ -33,7 +35,9 @@ export function electActiveIncarnations(
   )
 }
 
-/** Whether `a` wins against `b`, another run of its entity. */
+/**
+ * Returns whether `a` beats `b` in the election between two incarnations with the same entity ID.
+ */
 export function outranks(a: Member, b: Member): boolean {
   if (isStandby(a) !== isStandby(b)) return isStandby(b)
 

@@ -1,13 +1,20 @@
-/** The leader of a channel: of all servers that publish it, the one that started first. */
+/**
+ * Chooses the leader of a channel: the server that started first among those that publish the
+ * channel.
+ */
 import type { EntityId } from '../../../model/entity-id.ts'
 import type { DescribedMember } from '../member.ts'
 
 /**
- * One node of a pair has this much more than half a vote, so that a partition cannot end in a tie.
+ * Shifts a tiny share of a standby pair's vote from one of its nodes to the other, so that a
+ * partition between the two cannot produce a tie.
  */
 const tieBreakVote = 1 / 1024
 
-/** Undefined unless the live publishers are a majority of `serverCount`. */
+/**
+ * Returns the leader of a channel. If `serverCount` is above 1, returns undefined unless the alive
+ * publishers form a majority of that count.
+ */
 export function leaderOf(
   servers: readonly DescribedMember[],
   channel: string,
@@ -20,14 +27,15 @@ export function leaderOf(
   const voters = publishers.filter(({ status }) => status === 'alive')
   if (serverCount > 1 && 2 * countVotes(voters) <= serverCount) return undefined
 
-  // Each server that votes is a candidate. After a partition it is alive before its feed is active.
+  // Every voting server must also be a candidate. After a partition heals, a server is alive before
+  // its feed becomes active again, so include those returning servers too.
   const active = publishers.filter(({ feed }) => feed.isActive)
   const activeEntities = new Set(servers.flatMap(({ feed }) => (feed.isActive ? feed.entity : [])))
   const returning = voters.filter(({ feed }) => !activeEntities.has(feed.entity))
   return [...active, ...returning].sort(compareByStartTime)[0]
 }
 
-/** Each entity has one vote. */
+/** Counts the votes of the given members, with at most one vote per entity ID. */
 function countVotes(alive: readonly DescribedMember[]): number {
   const votes = new Map<EntityId, number>()
   for (const member of alive) {
@@ -37,7 +45,10 @@ function countVotes(alive: readonly DescribedMember[]): number {
   return [...votes.values()].reduce((sum, vote) => sum + vote, 0)
 }
 
-/** The nodes of a pair share their vote, whichever of them is the standby. */
+/**
+ * Returns a member's share of its server's vote. The two nodes of a standby pair get about half
+ * each, regardless of which one is the standby.
+ */
 function voteShareOf({ description: { name, partner } }: DescribedMember): number {
   if (partner === undefined) return 1
   if (name === partner.name) return 0.5

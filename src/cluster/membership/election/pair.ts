@@ -1,14 +1,17 @@
 /**
- * Two servers with one entity ID are a pair once they have run side by side while one of them was a
- * standby. Each keeps its partner on disk and tells it in its description, so all nodes know the
- * pair, also during a partition and after a restart.
+ * Recognises standby pairs. Two servers with the same entity ID become a pair once they have run
+ * concurrently while one of them was a standby. Each persists its partner and publishes it in its
+ * description, so that all nodes know about the pair, even during a partition or after a restart.
  */
 import type { Partner } from '../description.ts'
 import { isLive } from '../liveness/health.ts'
 import { isDescribed, isStandby, type Member } from '../member.ts'
 import { minOverlapMs } from './conflicts.ts'
 
-/** The partner of this node, given the one that it has had. */
+/**
+ * Returns this node's partner in a standby pair: a matching node that is running now, or else the
+ * previously known partner.
+ */
 export function partnerOf(
   self: Member,
   others: readonly Member[],
@@ -18,7 +21,8 @@ export function partnerOf(
     .filter(isDescribed)
     .filter(({ feed }) => feed.entity === self.feed.entity)
 
-  // An earlier run of this node is not heard after this one has started.
+  // Rule out this node's own previous incarnation, which shows no signs of life after this one has
+  // started.
   const runsConcurrently = ({ status, health }: Member): boolean =>
     status === 'alive' && health.lastSeenAt > self.health.firstSeenAt + minOverlapMs
   const isIntendedPair = (candidate: Member): boolean =>
@@ -35,11 +39,13 @@ export function partnerOf(
   return hasLeft ? { ...knownPartner, hasLeft } : knownPartner
 }
 
-/** Whether a live node has this run as its partner. */
+/** Returns whether any live member names this incarnation as its standby partner. */
 export const isPartner = ({ peer }: Member, members: readonly Member[]): boolean =>
   members.some((other) => isLive(other) && other.description?.partner?.peer === peer)
 
-/** The partner of a live member, if it is gone without a goodbye. */
+/**
+ * Returns the standby partner of a live member if that partner has disappeared without a goodbye.
+ */
 export function missingPartnerOf(member: Member, members: readonly Member[]): Partner | undefined {
   const partner = member.description?.partner
   if (partner === undefined || partner.hasLeft === true) return undefined

@@ -1,23 +1,27 @@
 /**
- * The clock of the failure detector, with one timer. It stands still while this process is stalled,
- * because the process cannot hear others then.
+ * The failure detector's clock and timer. This clock pauses while the process is stalled, because a
+ * stalled process cannot receive heartbeats and must not blame its peers for the silence. "Machine
+ * time" is the ordinary monotonic clock, which does not pause.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 
-/** A timer can be so late. From then on the clock stands still until the timer fires. */
+/**
+ * How late the timer may fire before the delay counts as a stall. Beyond that, the clock pauses
+ * until the timer fires.
+ */
 const timerSlackMs = 100
 
 /**
- * Others close their connections during a stall. New ones get three times as long as the stall to
- * open, and at most this time.
+ * Upper limit on the recovery period after a stall. Peers close their connections to a stalled
+ * process, so they get three times the length of the stall to reconnect, up to this limit.
  */
 const maxRecoveryMs = 2500
 
-/** The least time between two calls of the task. */
+/** Minimum interval between two calls of the timer's task. */
 const minTaskIntervalMs = 20
 
 interface Stall {
-  /** On the machine's clock. */
+  /** When the stall began, in machine time. The other two fields use the detector's clock. */
   readonly startedAt: number
   readonly endedAt: number
   readonly recoveredAt: number
@@ -26,12 +30,12 @@ interface Stall {
 export class DetectorClock {
   readonly #timer: DeadlineTimer
   #dueAt = Number.POSITIVE_INFINITY
-  /** The length of all stalls so far. */
+  /** Total duration of all stalls so far, which is how far this clock lags behind machine time. */
   #totalStalledMs = 0
   #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, recoveredAt: 0 }
-  /** The time of the machine at the last `advance`. */
+  /** Machine time at the last call of `advance`. */
   #machineMs = 0
-  /** Whether the last call of the timer was late, and has put off the task. */
+  /** Whether the timer last fired late, and postponed the task for that reason. */
   #isTaskDeferred = false
 
   constructor(
@@ -41,7 +45,7 @@ export class DetectorClock {
     this.#timer = new DeadlineTimer(machineClock, (lateMs) => this.#onTimer(lateMs))
   }
 
-  /** When this node has, or had, recovered from its last stall. */
+  /** When the recovery period after this process's last stall ends. Can be in the future. */
   get recoveredAt(): number {
     return this.#lastStall.recoveredAt
   }
@@ -60,7 +64,10 @@ export class DetectorClock {
     return Math.min(this.machineClock.now() - this.#totalStalledMs, this.#dueAt + timerSlackMs)
   }
 
-  /** Records a stall that has just ended, and returns the time. Call it for each input. */
+  /**
+   * Accounts for any stall that has just ended, and returns the current detector time. Call this
+   * whenever the detector handles an input.
+   */
   advance(): number {
     const previousMachineMs = this.#machineMs
     this.#machineMs = this.machineClock.now()
@@ -75,18 +82,22 @@ export class DetectorClock {
     return now
   }
 
-  /** The earliest time of the machine at which the data that is read now can have arrived. */
+  /**
+   * Returns the earliest machine time at which the data being read now could have arrived. Right
+   * after a stall, that is the start of the stall, because the data may have been waiting in a
+   * socket buffer.
+   */
   earliestArrivalAt(now: number): number {
     const { startedAt, endedAt } = this.#lastStall
     return now < endedAt + timerSlackMs ? startedAt : this.#machineMs
   }
 
-  /** The time on this clock of an earlier time of the machine. */
+  /** Converts a past machine time to detector time. */
   fromMachineTime(machineTime: number, now: number): number {
     return now - (this.#machineMs - machineTime)
   }
 
-  /** Calls the task at this time at the latest. */
+  /** Schedules the task to run no later than the given detector time. */
   wakeBy(at: number): void {
     if (at >= this.#dueAt) return
     this.#dueAt = Math.min(this.#dueAt, Math.max(at, this.advance() + minTaskIntervalMs))
@@ -97,7 +108,8 @@ export class DetectorClock {
     this.advance()
     this.#dueAt = Number.POSITIVE_INFINITY
 
-    // After a stall, Node.js runs timers before it reads sockets. So the task waits once.
+    // After a stall, Node.js runs timers before it reads sockets. Postpone the task once, so that
+    // buffered heartbeats are processed first.
     this.#isTaskDeferred = !this.#isTaskDeferred && lateMs > timerSlackMs
     if (this.#isTaskDeferred) this.wakeBy(0)
     else this.task()

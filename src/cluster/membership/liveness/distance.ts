@@ -1,10 +1,10 @@
 /**
- * Whether a member is near or far. Pings decide it for a neighbour (`link.ts`). Any other member is
- * near if it belongs to the same site, and otherwise gets the timeout of the cluster's slowest
- * link.
+ * Classifies members as near (LAN) or far (WAN). For a directly connected member, ping times decide
+ * (see `link.ts`). Any other member is near if it belongs to this node's site, and otherwise gets
+ * the timeout of the cluster's slowest link.
  *
- * A site consists of nodes that are near each other, and has the name of the oldest one. Nodes tell
- * their site and their slowest link only in a cluster that has far members.
+ * A site is a group of nodes that are near each other, and is named after its oldest node. Nodes
+ * publish their site and their slowest link only if the cluster has far members.
  */
 import type { Description } from '../description.ts'
 import { isDescribed, type DescribedMember, type Member } from '../member.ts'
@@ -16,7 +16,7 @@ export const nearDistance: Distance = { kind: 'near' }
 interface DistanceInputs {
   /** Whether the member belongs to the site of this node. */
   readonly isInOwnSite: boolean
-  /** The result of `slowestLinkMs`. */
+  /** Timeout of the cluster's slowest WAN link, from `slowestLinkTimeoutMs`. */
   readonly slowestTimeoutMs: number
 }
 
@@ -37,13 +37,16 @@ export function isSameSite(a: Member, b: Member | undefined): boolean {
   return site !== undefined && site === b?.description?.site
 }
 
-/** The timeout of the slowest WAN link of the cluster, or 0 if it has none. */
+/** Returns the timeout of the slowest WAN link in the cluster, or 0 if there is no WAN link. */
 export function slowestLinkTimeoutMs(self: Member, live: readonly Member[]): number {
   const reportedTimeouts = live.filter((member) => member !== self).map(reportedLinkTimeoutMs)
   return Math.min(wanTimeoutRangeMs.max, Math.max(ownLinkTimeoutMs(live), ...reportedTimeouts))
 }
 
-/** What the description of this node says of its site. It changes only in whole seconds. */
+/**
+ * Returns the site fields of this node's description. The link timeout is rounded up to whole
+ * seconds, so that the description rarely changes.
+ */
 export function describeSite(
   self: Member,
   live: readonly Member[],
@@ -59,7 +62,8 @@ const siteOf = ({ peer, description }: DescribedMember): string =>
   description.site ?? `${description.incarnation}-${peer.slice(-6)}`
 
 /**
- * The timeout of this node's slowest link. A closed link is included until its member is relayed.
+ * Returns the timeout of this node's slowest WAN link, or 0. A link whose connection has closed is
+ * still included, until the member's heartbeats arrive through a relay.
  */
 function ownLinkTimeoutMs(live: readonly Member[]): number {
   const timeouts = live.map(({ health: { link, isDirect } }) =>
@@ -68,7 +72,10 @@ function ownLinkTimeoutMs(live: readonly Member[]): number {
   return Math.max(0, ...timeouts)
 }
 
-/** The timeout of a member's slowest link. A silent run that was replaced has no links. */
+/**
+ * Returns the WAN link timeout that a member has published. Returns 0 for a silent incarnation that
+ * has been replaced, because its links no longer exist.
+ */
 function reportedLinkTimeoutMs({ feed, status, description }: Member): number {
   const hasLinks = feed.isActive || status === 'alive'
   return hasLinks ? (description?.lineMs ?? 0) : 0

@@ -1,8 +1,10 @@
 /**
- * The failure detector records what is heard of each member in its `Health`, and asks `verdict.ts`
- * and `probing.ts` what follows from it. It has the only timer of this folder.
+ * A SWIM-style failure detector. It records heartbeats, pings and suspicions in each member's
+ * `Health`, and applies the pure rules in `verdict.ts` and `probing.ts` to them. It owns the only
+ * timer in this folder.
  *
- * Evidence of life has a date, so nodes can pass it on in any order and along any path.
+ * Evidence that a member is alive carries a timestamp, so nodes can pass it on in any order and
+ * along any path.
  */
 import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
@@ -32,22 +34,25 @@ import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.t
 import { DetectorClock } from './detector-clock.ts'
 import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
 
-/** How a heartbeat arrived. */
+/** How a heartbeat reached this node. */
 export interface Evidence {
-  /** The neighbour that delivered it. */
+  /** Peer ID of the neighbour that delivered the heartbeat. */
   readonly from: string
-  /** In a sync: the date of the neighbour's evidence, on the machine's clock. Default: now. */
+  /**
+   * For a heartbeat received in a sync: when the neighbour last had evidence that the member was
+   * alive, in machine time. Defaults to now.
+   */
   readonly date?: number | undefined
 }
 
 export class FailureDetector implements VerdictContext {
   readonly heartbeatMs: number
   readonly #detectorClock: DetectorClock
-  /** When the ring is pinged next. */
+  /** When this node next pings its neighbours on the ping ring. */
   #nextPingRoundAt = 0
-  /** When relays were asked last. */
+  /** When this node last polled neighbours for overdue heartbeats. */
   #lastPolledAt = Number.NEGATIVE_INFINITY
-  /** A cache of `slowestLinkMs`, which each tick and each new member renews. */
+  /** Cached result of `slowestLinkTimeoutMs`, refreshed on every tick and for every new member. */
   #slowestLinkTimeoutMs = 0
 
   constructor(
@@ -68,7 +73,7 @@ export class FailureDetector implements VerdictContext {
     this.#detectorClock.stop()
   }
 
-  // Reads
+  // Queries
 
   others(): Health[] {
     return this.memberlist.others().map(({ health }) => health)
@@ -82,7 +87,9 @@ export class FailureDetector implements VerdictContext {
     return distanceOf(health, { isInOwnSite, slowestTimeoutMs: this.#slowestLinkTimeoutMs })
   }
 
-  /** The live members across WAN links, also those behind a relay. */
+  /**
+   * Returns the live members that are across a WAN link, including those reached through a relay.
+   */
   farMembers(): Member[] {
     return this.memberlist.live().filter(({ health }) => this.distanceOf(health).kind === 'far')
   }
@@ -91,7 +98,10 @@ export class FailureDetector implements VerdictContext {
     return timeoutsOf(health, this.distanceOf(health), this.heartbeatMs)
   }
 
-  /** The members that this node misses on its own connections. */
+  /**
+   * Returns the members that this node suspects first-hand, because its own connection to them is
+   * silent or closed.
+   */
   suspicions(): Head['suspects'] {
     const suspects = this.memberlist.others().filter((member) => this.isAccusedLocally(member))
     return suspects.map(({ peer, health }) => ({ peer, heartbeat: health.heartbeat }))
@@ -101,13 +111,16 @@ export class FailureDetector implements VerdictContext {
     return status === 'suspect' && health.probe?.accusers.has(this.memberlist.self.peer) === true
   }
 
-  /** Whether the next heartbeat of a member without a connection should have arrived. */
+  /** Returns whether the heartbeat of a member that is not directly connected is overdue. */
   isHeartbeatLate({ health }: Member): boolean {
     if (health.isConnected) return false
     return this.#detectorClock.now() >= health.lastEvidenceAt + this.timeoutsOf(health).probeAfterMs
   }
 
-  /** Whether the verdict on a member that this neighbour relays waits only for a sync with it. */
+  /**
+   * Returns whether the verdict on any member relayed by this neighbour is deferred until a sync
+   * with the neighbour completes.
+   */
   isRelaySyncAwaited(neighbour: string): boolean {
     return this.others().some(({ verdict, path }) => {
       const isDeferred = verdict.reason === 'relay-has-not-answered'
@@ -115,7 +128,10 @@ export class FailureDetector implements VerdictContext {
     })
   }
 
-  /** For how long no bytes have arrived on a link, without the stalls of this process. */
+  /**
+   * Returns how long a link has received no bytes, excluding any time for which this process was
+   * stalled.
+   */
   silenceMsOf(link: Link): number {
     return this.#detectorClock.now() - link.lastDataAt
   }
@@ -146,11 +162,14 @@ export class FailureDetector implements VerdictContext {
       this.#setVerdict(member, { status: 'left', reason: 'said-goodbye' })
       return
     }
-    // Evidence that is too old does not bring a member back.
+    // Re-evaluate a live member, but revive any other member only if the evidence is recent enough.
     if (isLive(health) || now < deadlinesOf(health, this).deadAt) this.#updateVerdict(member, now)
   }
 
-  /** A neighbour delivered a published message, with the suspicions of its author. */
+  /**
+   * Handles a gossip message delivered by the neighbour `from`, and applies the suspicions that its
+   * author has published.
+   */
   onGossip({ peer: author, heartbeat, suspects }: Head, from: string): void {
     const accuser = this.memberlist.find(author)?.health
     if (accuser === undefined) return
@@ -162,9 +181,10 @@ export class FailureDetector implements VerdictContext {
       if (member === undefined || !isLive(member)) continue
       const { health } = member
 
-      // The refutation can arrive before the suspicion.
+      // A newer heartbeat refutes the suspicion, and can arrive before the suspicion does.
       const isRefuted = health.publishedHeartbeat > suspicion.heartbeat
-      // A far accuser of a near member can be the one with the bad link.
+      // Distrust a far (WAN) node that accuses a near member, because the accuser's own link may be
+      // at fault.
       const isDoubtful =
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
       if (isRefuted || isDoubtful) continue
@@ -175,7 +195,10 @@ export class FailureDetector implements VerdictContext {
     }
   }
 
-  /** A neighbour pinged this node. On a near link it will go on, or is pinged in return. */
+  /**
+   * Handles a ping from a neighbour. A near neighbour is expected to keep pinging, so this node
+   * pings it back if the next ping is late.
+   */
   onPing(member: Member): void {
     const { path } = member.health
     if (path.kind !== 'connected') return
@@ -186,7 +209,7 @@ export class FailureDetector implements VerdictContext {
     this.#detectorClock.wakeBy(path.link.pingDueAt)
   }
 
-  /** A neighbour acked a ping. */
+  /** Handles a neighbour's acknowledgement of a ping. */
   onAck(member: Member, roundTripMs: number): void {
     const { health } = member
     if (health.path.kind !== 'connected') return
@@ -197,15 +220,15 @@ export class FailureDetector implements VerdictContext {
     this.#recordBytes(member, now)
     this.#detectorClock.wakeBy(link.pingDueAt)
 
-    // Heartbeats wait in the same queue as acks. If only acks arrive, gossipsub has lost its
-    // stream.
+    // Heartbeats share a send queue with acks. If acks arrive but heartbeats do not, gossipsub has
+    // lost its stream and the connection must be replaced.
     const isStreamLost = now - roundTripMs > gossipDueAt(health, link, this.timeoutsOf(health))
     if (isLive(health) && isStreamLost) {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
     }
   }
 
-  /** A neighbour sent a message of its own. */
+  /** Records a message from a directly connected member as evidence that the member is alive. */
   onMessage(member: Member): void {
     const { path } = member.health
     if (path.kind !== 'connected') return
@@ -215,14 +238,18 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Bytes arrived, also in a handshake. On a far link, heartbeats can wait behind a long message.
+   * Records that bytes arrived from a member, even during a handshake. This is evidence of life
+   * only on a far (WAN) link, where heartbeats can be queued behind a long message.
    */
   onData(member: Member): void {
     const { link } = member.health
     if (link !== undefined && !link.isNear) this.#recordBytes(member, this.#detectorClock.advance())
   }
 
-  /** A neighbour has answered a sync that began this long ago. */
+  /**
+   * Records that a neighbour has responded to a sync that started `startedAgoMs` ago, and
+   * re-evaluates the suspects that it relays.
+   */
   onSynced({ health }: Member, startedAgoMs: number): void {
     health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs
 
@@ -231,7 +258,10 @@ export class FailureDetector implements VerdictContext {
     if (this.others().some(isWaitingForRelay)) this.#detectorClock.wakeBy(0)
   }
 
-  /** A network that cannot ping, or does not time its handshakes, has only near members. */
+  /**
+   * Records a new connection. If the `Network` cannot ping or does not report handshake times,
+   * every member is treated as near.
+   */
   onConnect(member: Member, handshakeMs = 0): void {
     const { health } = member
     const link = health.link ?? new Link()
@@ -249,7 +279,8 @@ export class FailureDetector implements VerdictContext {
     health.path = { kind: 'disconnected' }
     if (!isLive(health)) return
 
-    // A probe from before this node's own stall begins anew. That happens once for each connection.
+    // If this process has just stalled, the disconnect is probably its own fault, so restart the
+    // probe. This can happen only once per connection.
     const { recoveredAt } = this.#detectorClock
     if (now < recoveredAt) health.probe = undefined
 
@@ -257,7 +288,10 @@ export class FailureDetector implements VerdictContext {
     this.#accuse(member, { accuser, now, suspectAt: Math.max(now, recoveredAt) })
   }
 
-  /** The host of a member refuses connections. */
+  /**
+   * Records that a member's host refuses connections to its port, which suggests that the process
+   * has crashed.
+   */
   onRefused(member: Member): void {
     const { probe } = member.health
     if (probe === undefined || !isLive(member)) return
@@ -266,13 +300,20 @@ export class FailureDetector implements VerdictContext {
     this.#updateVerdict(member, this.#detectorClock.advance())
   }
 
-  /** Another node has heard the goodbye of a member, or an administrator has forgotten it. */
+  /**
+   * Marks a member as having left, because another node received its goodbye or an administrator
+   * has forgotten it. Has no effect on a connected member.
+   */
   onLeft(member: Member, reason: Departure['reason']): void {
     if (member.status === 'unheard' || member.isConnected) return
     this.#setVerdict(member, { status: 'left', reason })
   }
 
-  /** If its next run has replaced it, the members that it relayed get time to connect with that. */
+  /**
+   * Handles the removal of a member from the memberlist. If the member was restarting and its new
+   * incarnation has replaced it, the members that it relayed get one more timeout to connect to the
+   * new incarnation.
+   */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }
     if (health.restartDeadline === undefined) return
@@ -284,7 +325,7 @@ export class FailureDetector implements VerdictContext {
     )
   }
 
-  // Facts
+  // Recording evidence
 
   #pathThrough(neighbour: string, health: Health): EvidencePath {
     if (neighbour === health.peer) return { kind: 'disconnected' }
@@ -302,7 +343,10 @@ export class FailureDetector implements VerdictContext {
     if (health.status === 'suspect') this.#updateVerdict(member, now)
   }
 
-  /** Records evidence of life, from a date on the machine's clock or from now. */
+  /**
+   * Records evidence that a member was alive at `date` (machine time), or now if `date` is omitted.
+   * Closes the member's probe if the evidence is recent enough.
+   */
   #recordEvidence(health: Health, now: number, date?: number): void {
     const evidenceAt = date === undefined ? now : this.#detectorClock.fromMachineTime(date, now)
     health.lastEvidenceAt = Math.max(health.lastEvidenceAt, evidenceAt)
@@ -371,7 +415,7 @@ export class FailureDetector implements VerdictContext {
     }
   }
 
-  // The timer
+  // Periodic checks
 
   #tick(): void {
     const now = this.#detectorClock.advance()
@@ -397,7 +441,10 @@ export class FailureDetector implements VerdictContext {
     for (const peer of peersToPoll) this.events.emit({ type: 'evidence-wanted', peer })
   }
 
-  /** Pings a neighbour when that is due, and gives up a silent connection. */
+  /**
+   * Pings a connected member if a ping is due, and reports the connection as dead if it has been
+   * silent for too long.
+   */
   #watchConnection(member: Member, now: number, { isPingRound, isOnRing }: PingRound): void {
     const { health, peer } = member
     if (health.path.kind !== 'connected') return
@@ -445,7 +492,7 @@ interface Accusation {
 }
 
 interface PingRound {
-  /** Whether the ring is pinged in this tick. */
+  /** Whether this tick sends the periodic pings to the neighbours on the ping ring. */
   readonly isPingRound: boolean
   readonly isOnRing: boolean
 }

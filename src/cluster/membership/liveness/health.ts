@@ -1,38 +1,48 @@
-/** The facts from which the failure detector derives its verdict on one member. */
+/** The per-member state from which the failure detector derives its verdict. */
 import type { Link } from './link.ts'
 
-/** How evidence of a member reaches this node. */
+/** The route by which evidence that a member is alive reaches this node. */
 export type EvidencePath =
   | { readonly kind: 'connected'; readonly link: Link }
-  /** The member's own connection brought the last evidence, and has closed. */
+  /** The latest evidence came over a direct connection to the member, which has since closed. */
   | { readonly kind: 'disconnected' }
-  /** This neighbour brought the newest evidence, or the first accusation. */
+  /**
+   * The neighbour `relay` delivered the latest evidence, or the first accusation against the
+   * member.
+   */
   | { readonly kind: 'relayed'; readonly relay: Health }
   | { readonly kind: 'unknown' }
 
 /**
- * An open question whether the member lives: a ping, a closed connection, or the suspicion of
- * another node. Evidence from `openedAt` or later answers it.
+ * An unresolved check of whether a member is alive. A ping, a closed connection or another node's
+ * suspicion opens a probe. Any evidence of life dated `openedAt` or later closes it.
  */
 export interface Probe {
-  /** On the machine's clock. */
+  /** When the probe was opened, in machine time (which does not pause during stalls). */
   readonly openedAt: number
   suspectAt: number
-  /** The peers that miss the member on their own connections. */
+  /** IDs of the peers whose own connection to the member is silent or closed. */
   readonly accusers: Set<string>
-  /** Whether its host refuses connections. */
+  /** Whether the member's host refuses connections to its port. */
   isRefused: boolean
   /**
-   * When this node had recovered from its first stall during the probe. The member can have
-   * returned meanwhile, and needs a new connection.
+   * End of the recovery period after this process's first stall during the probe. The member is not
+   * declared dead of silence before then, because it may have returned during the stall and needs
+   * time to reconnect.
    */
   recoveredAt: number | undefined
 }
 
-/** Why the silence of a relayed member is not yet its own. */
+/**
+ * Reasons to delay declaring a relayed member dead, because its relay or a WAN link may be causing
+ * the silence.
+ */
 export type DeferralReason = 'relay-restarts' | 'relay-has-not-answered' | 'outage-beyond-relay'
 
-/** `until` is when the verdict changes, unless a new fact comes first. */
+/**
+ * The failure detector's conclusion about a member. `until` is when the verdict will change unless
+ * new evidence arrives first.
+ */
 export type Verdict =
   | { readonly status: 'alive'; readonly reason: 'heard'; readonly until: number }
   | {
@@ -42,13 +52,13 @@ export type Verdict =
     }
   | { readonly status: 'dead'; readonly reason: 'did-not-return' | 'crashed' | 'silent' }
 
-/** The only status that is told, and not derived. */
+/** A member's announced departure. All other statuses are inferred by the failure detector. */
 export interface Departure {
   readonly status: 'left'
   readonly reason: 'said-goodbye' | 'forgotten'
 }
 
-/** No heartbeat of the member has arrived yet. */
+/** The initial state of a member, before its first heartbeat has arrived. */
 interface UnheardVerdict {
   readonly status: 'unheard'
   readonly reason: 'unheard'
@@ -57,33 +67,45 @@ interface UnheardVerdict {
 export type HealthVerdict = Verdict | Departure | UnheardVerdict
 export type HealthStatus = HealthVerdict['status']
 
-/** Times are those of `Uptime`, unless their comment names the machine's clock. */
+/**
+ * Everything that the failure detector knows about one member. Times are on the `DetectorClock`,
+ * which pauses while this process is stalled, unless a field is marked as machine time.
+ */
 export class Health {
   verdict: HealthVerdict = { status: 'unheard', reason: 'unheard' }
-  /** When its status changed, on the machine's clock. */
+  /** When the member's status last changed, in machine time. */
   statusChangedAt: number
 
-  /** The number of its newest heartbeat. */
+  /** Sequence number of the member's newest known heartbeat. */
   heartbeat = 0
-  /** The number of the newest heartbeat that it has sent to all nodes. */
+  /**
+   * Sequence number of the member's newest heartbeat that arrived by gossip, and so was sent to all
+   * nodes.
+   */
   publishedHeartbeat = 0
-  /** The interval of its heartbeats. */
+  /** The heartbeat interval that the member has announced. */
   heartbeatIntervalMs = 0
 
-  /** The date of its first evidence of life, on the machine's clock. */
+  /** Time of the first evidence that the member is alive, in machine time. */
   firstSeenAt: number
-  /** The date of its newest evidence, on the machine's clock. */
+  /** Time of the newest evidence that the member is alive, in machine time. */
   lastSeenAt: number = Number.NEGATIVE_INFINITY
-  /** The date of its newest evidence. */
+  /** Time of the newest evidence that the member is alive, on the detector's clock. */
   lastEvidenceAt: number = Number.NEGATIVE_INFINITY
 
   path: EvidencePath = { kind: 'unknown' }
-  /** What its present or last connection has shown. Undefined if it was never connected. */
+  /**
+   * Measurements from the current or last connection to the member. Undefined if it was never
+   * connected.
+   */
   link: Link | undefined
   probe: Probe | undefined
-  /** The member has stopped for a planned restart, and will be back by this time. */
+  /**
+   * The time by which the member has promised to be back. Set only after it has announced a planned
+   * restart.
+   */
   restartDeadline: number | undefined
-  /** When the last sync that it has answered began. */
+  /** Start time of the last sync that the member responded to. */
   lastSyncStartedAt: number = Number.NEGATIVE_INFINITY
 
   constructor(
@@ -102,7 +124,10 @@ export class Health {
     return this.path.kind === 'connected'
   }
 
-  /** Whether its own connection brought the last evidence. */
+  /**
+   * Whether the latest evidence came over a direct connection to the member, rather than through a
+   * relay.
+   */
   get isDirect(): boolean {
     return this.path.kind === 'connected' || this.path.kind === 'disconnected'
   }
@@ -116,7 +141,10 @@ interface WithStatus {
   readonly status: HealthStatus
 }
 
-/** The reducer uses only the entries of live members. */
+/**
+ * Returns whether a member is alive or suspect. Only the entries of live members contribute to the
+ * cluster state.
+ */
 export const isLive = ({ status }: WithStatus): boolean =>
   status === 'alive' || status === 'suspect'
 

@@ -1,6 +1,6 @@
 /**
- * What pings have shown of the link to a member: whether it is near or far, and its round trip. All
- * times are those of `Uptime`.
+ * Measures the direct link to one member with pings: its round-trip time, and whether it is near
+ * (LAN) or far (WAN). All times are on the `DetectorClock`.
  */
 import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
@@ -8,32 +8,35 @@ import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
 const never = Number.POSITIVE_INFINITY
 
 /**
- * A far link is pinged at this interval. A new one is pinged more often, since load can make
- * the handshake of a near link slow.
+ * Ping interval on a far (WAN) link. A new link is pinged more often at first, because load can
+ * slow a handshake enough to make a near link look far.
  */
 const farPingIntervalMs = 2000
 
 /**
- * One quick ack makes a link near. It is far again when all acks are this slow for this long, since
- * load and loss delay only some.
+ * A near link is reclassified as far only when every ack has taken at least `roundTripMs` for
+ * `durationMs`, because load and packet loss delay only some acks. One fast ack makes the link near
+ * again.
  */
 const slowAckThreshold = { roundTripMs: 500, durationMs: 3000 }
 
-/** The round trip is the longest of this many samples. */
+/** Number of recent samples whose maximum is used as the round-trip time. */
 const maxSamples = 3
 
 export class Link {
   isNear = false
-  /** When any bytes arrived last. */
+  /** When bytes of any kind last arrived on this link. */
   lastDataAt = 0
-  /** When the last published message of the member arrived. The heads in syncs do not count. */
+  /**
+   * When the member's last gossip message arrived. Heartbeats received in syncs do not update this.
+   */
   lastGossipAt = 0
-  /** When the oldest ping without an ack was sent. */
+  /** When the oldest unacknowledged ping was sent, or Infinity if there is none. */
   oldestUnackedPingAt: number = never
   pingDueAt: number = never
   #openedAt = 0
   #slowSince = never
-  /** Round trips, the newest first. */
+  /** Recent round-trip times, newest first. */
   #roundTripSamples: number[] = []
 
   get roundTripMs(): number {
@@ -67,8 +70,8 @@ export class Link {
     const staysNear = this.isNear && now < this.#slowSince + slowAckThreshold.durationMs
     this.isNear = roundTripMs < limits.nearRoundTripMs || staysNear
 
-    // A quick ack shows that the queue is empty, and that the slow ones before it waited for the
-    // end of an outage or a transfer.
+    // A fast ack shows that the send queue is empty. Discard earlier samples, which may have been
+    // inflated by an outage or a large transfer.
     if (wanTimeoutMs(roundTripMs) === wanTimeoutRangeMs.min) this.#roundTripSamples = []
     this.#addSample(roundTripMs)
 
@@ -83,8 +86,8 @@ export class Link {
       return
     }
 
-    // Bytes that arrive while an ack is missing were queued before it. So the round trip is at
-    // least as long.
+    // Bytes that arrive while an ack is outstanding were queued ahead of that ack. The round-trip
+    // time is therefore at least the age of the unacknowledged ping.
     this.#roundTripSamples[0] = Math.max(
       this.#roundTripSamples[0] ?? 0,
       now - this.oldestUnackedPingAt,

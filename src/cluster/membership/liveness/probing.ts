@@ -1,9 +1,15 @@
-/** Whom this node pings, and whom it asks for evidence. All functions are pure. */
+/**
+ * Pure functions that decide which members to ping, and which neighbours to poll for overdue
+ * heartbeats.
+ */
 import type { Health } from './health.ts'
 import type { Link } from './link.ts'
 import { pingRing, type Timeouts } from './timeouts.ts'
 
-/** The near neighbours that follow this node on a ring of all peer IDs. */
+/**
+ * Returns the members that this node pings regularly: its successors on a ring of the alive,
+ * connected, near members, ordered by peer ID.
+ */
 export function nextOnRing(self: string, others: readonly Health[]): Health[] {
   const nearMembers = others
     .filter(
@@ -17,13 +23,17 @@ export function nextOnRing(self: string, others: readonly Health[]): Health[] {
 }
 
 /**
- * When a silent connection is replaced. After an outage, TCP pauses longer than a new one takes.
+ * Returns when a silent connection should be closed and redialled. After an outage, TCP's
+ * retransmission backoff can take longer than opening a new connection.
  */
 export function closeDeadlineOf(link: Link, { reconnectAfterMs }: Timeouts): number {
   return (link.isNear ? link.oldestUnackedPingAt : link.lastDataAt) + reconnectAfterMs
 }
 
-/** A connection that has brought no gossip by this time never will, even if syncs and pings work. */
+/**
+ * Returns the deadline for the next gossip message on a connection. After it, the gossip stream is
+ * considered lost, even if syncs and pings still work.
+ */
 export function gossipDueAt(
   { heartbeatIntervalMs }: Health,
   link: Link,
@@ -32,7 +42,10 @@ export function gossipDueAt(
   return link.lastGossipAt + Math.max(suspectAfterMs, 3 * heartbeatIntervalMs)
 }
 
-/** Whether a neighbour gets the pings of the ring although it is not next on it. */
+/**
+ * Returns whether a near neighbour should be pinged in this round although it is not a successor on
+ * the ping ring, because it is suspect or has gone quiet.
+ */
 export function needsExtraPing(
   member: Health,
   link: Link,
@@ -46,21 +59,27 @@ export function needsExtraPing(
   return link.isNear && (member.status === 'suspect' || now >= dueAt)
 }
 
-/** How this node seeks newer evidence of a member without a connection. */
+/** A plan for fetching newer heartbeats of a member that is not directly connected. */
 export interface EvidencePoll {
-  /** The neighbours to sync with now. Undefined stands for the next neighbour in turn. */
+  /**
+   * The neighbours to sync with now. An undefined element means the next neighbour in the rotation.
+   */
   readonly peers: readonly (string | undefined)[]
   readonly nextAt: number
 }
 
 interface PollTimes {
   readonly now: number
-  /** When this node last polled for any member. */
+  /** When this node last polled neighbours on behalf of any member. */
   readonly lastPolledAt: number
   readonly deadAt: number
 }
 
-/** The relay is asked, and when that does not help, each neighbour in turn. */
+/**
+ * Decides which neighbours to sync with when the heartbeat of an unconnected member is overdue. The
+ * member's relay is polled first. If that does not help, the other neighbours are polled in
+ * rotation.
+ */
 export function planEvidencePoll(
   member: Health,
   timeouts: Timeouts,
@@ -72,7 +91,8 @@ export function planEvidencePoll(
   const dueAt = Math.max(lastPolledAt + timeouts.pollIntervalMs, lateAt)
   const nextAt = now < dueAt ? dueAt : now + timeouts.pollIntervalMs
 
-  // The verdict waits for an answer from after the deadline, so that poll does not wait its turn.
+  // The member cannot be declared dead until its relay responds to a recent sync, so the first poll
+  // after the deadline skips the rate limit.
   const isFirstAfterDeadline = now >= deadAt && lastPolledAt < deadAt
   if (now < dueAt && !isFirstAfterDeadline) return { peers: [], nextAt }
 

@@ -1,24 +1,29 @@
 /**
- * The timeouts of one member, as pure functions of its path and its distance. `verdict.ts` and
- * `probing.ts` apply them, and the times in the manual follow from them.
+ * Computes a member's failure-detection timeouts from its distance (near or far) and from whether
+ * it is directly connected. `verdict.ts` and `probing.ts` apply them, and the detection times in
+ * the manual are derived from them.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 
 /**
- * Each node pings the next two near members on a ring, and they ping it when its ping is late. The
- * times are multiples of `heartbeatMs`.
+ * Each node pings the next two near members on a ring ordered by peer ID. Those members ping back
+ * when the node's ping is late. The two factors are multiples of `heartbeatMs`.
  */
 export const pingRing = { neighbourCount: 2, intervalFactor: 0.4, lateFactor: 0.5 } as const
 
-/** The longest outage of a WAN link that changes no state. */
+/** The longest WAN outage that the cluster rides out without any state changing. */
 const toleratedOutageMs = 10_000
-/** When TCP has resumed a connection at the latest, after a shorter outage with delay. */
+/**
+ * The latest time, from the start of a short outage on a high-latency link, by which TCP resumes
+ * the existing connection. See `farTimeouts`.
+ */
 const tcpResumeDeadlineMs = 12_750
 
 export const wanTimeoutRangeMs = { min: 15_000, max: 60_000 } as const
 
 /**
- * The timeout of a WAN link: an outage, 3 s to notice its end, and a new connection with a sync.
+ * Returns the failure-detection timeout of a WAN link. It covers the tolerated outage, 3 s to
+ * notice that the outage is over, and the round trips for a new connection and a sync.
  */
 export function wanTimeoutMs(roundTripMs: number): number {
   const neededMs = toleratedOutageMs + 3000 + (handshakeRoundTrips + 4) * roundTripMs
@@ -27,37 +32,43 @@ export function wanTimeoutMs(roundTripMs: number): number {
 
 export type Distance =
   | { readonly kind: 'near' }
-  /** The member is across a WAN link with this timeout. */
+  /** The member is across a WAN link, which has the given failure-detection timeout. */
   | { readonly kind: 'far'; readonly timeoutMs: number }
 
 export interface Timeouts {
-  /** After this silence a connected member is pinged, and the relay of another one is asked. */
+  /**
+   * Silence after which this node pings a connected member, or polls the relay of an unconnected
+   * member.
+   */
   readonly probeAfterMs: number
-  /** The relay is asked again after this time. */
+  /** Interval between polls of the member's relay. */
   readonly pollIntervalMs: number
-  /** A member is suspect after this silence. */
+  /** Silence after which the member becomes suspect. */
   readonly suspectAfterMs: number
-  /** A member is suspect this long after a ping without an ack. */
+  /** How long a ping may go unacknowledged before the member becomes suspect. */
   readonly ackTimeoutMs: number
-  /** A suspect member is dead after this time. */
+  /** How long a suspect member has to refute the suspicion before it is declared dead. */
   readonly refuteTimeoutMs: number
-  /** A member is not dead before this silence. */
+  /** Minimum silence before the member can be declared dead. */
   readonly minDeadAfterMs: number
-  /** A silent connection is replaced after this time. */
+  /** How long a connection may be silent before it is closed and redialled. */
   readonly reconnectAfterMs: number
-  /** The silence after which a member is dead, as `members` shows it. */
+  /** Nominal silence after which the member is dead. The `members` command shows this value. */
   readonly deadAfterMs: number
-  /** A member that restarts gets this beside the time that it asked for, to measure its link. */
+  /**
+   * Extra time for a restarting member, on top of the time that it announced, so that its link can
+   * be measured again.
+   */
   readonly restartGraceMs: number
   /**
-   * A member behind an outage gets this time more: its evidence can be a heartbeat older than the
-   * outage, and the next dial a second away.
+   * Extra time for a member behind a WAN outage. Its last evidence can predate the outage by one
+   * heartbeat, and the next dial can be up to a second away.
    */
   readonly outageGraceMs: number
 }
 
 interface TimeoutInputs {
-  /** The interval of the member's heartbeats. */
+  /** The heartbeat interval that the member has announced. */
   readonly heartbeatIntervalMs: number
   readonly isConnected: boolean
 }
@@ -72,12 +83,15 @@ export function timeoutsOf(
 }
 
 /**
- * In heartbeats: the ring pings a member within 0.5, and it is dead 0.8 + 1.65 later, which is less
- * than 3. It survives a pause of 2. If its ring neighbours are silent too, it is dead after 1.8 of
- * its intervals + 0.4 + 2.45, or after 2.5 intervals + 1.65 if it is relayed.
+ * Returns the timeouts for a near (LAN) member. In units of `heartbeatMs`: a ring neighbour pings
+ * the member within 0.5, waits 0.8 for the ack, and allows 1.65 for a refutation. A failure is
+ * therefore detected in less than 3, while a pause of 2 is tolerated.
  *
- * Without forwarding, each relay delays the evidence by `repeatMs`. Five of them fit between
- * `askMs` and `quietMs`, which gives a diameter of 6.
+ * If the member's ring neighbours are silent too, it is dead after 1.8 of its own heartbeat
+ * intervals + 0.4 + 2.45. A relayed member is dead after 2.5 of its intervals + 1.65.
+ *
+ * Without gossip forwarding, each relay delays the evidence by `pollIntervalMs`. Five such delays
+ * fit between `probeAfterMs` and `suspectAfterMs`, which supports a network diameter of 6.
  */
 function nearTimeouts(
   { heartbeatIntervalMs, isConnected }: TimeoutInputs,
@@ -100,9 +114,12 @@ function nearTimeouts(
 }
 
 /**
- * A member is suspect after half of the link's timeout, and dead after the whole. TCP doubles its
- * pauses, so the old connection can resume as late as 12.5 s into an outage of 5 s with 2 s of
- * delay. It is replaced after that, which leaves time for a handshake after an outage of 10 s.
+ * Returns the timeouts for a far (WAN) member, which is suspect after half of the link's timeout
+ * and dead after all of it.
+ *
+ * TCP doubles its retransmission delay, so after a 5 s outage on a link with 2 s of latency, the
+ * old connection can resume as late as 12.5 s after the outage began. The connection is replaced
+ * only after that, which still leaves time for a new handshake after a 10 s outage.
  */
 function farTimeouts(member: TimeoutInputs, heartbeatMs: number, linkTimeoutMs: number): Timeouts {
   const near = nearTimeouts(member, heartbeatMs)
