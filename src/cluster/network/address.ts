@@ -1,24 +1,30 @@
-/** Reads the addresses that people write into multiaddresses, and chooses where a node listens. */
+/**
+ * Converts between user-written addresses and libp2p multiaddresses, and chooses the addresses that
+ * a node listens on.
+ */
 import { hash } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
 import { invalidArgument } from '../../model/error.ts'
 
-/** The port of a node whose user chose none. */
+/** The TCP port used when the user does not specify one. */
 const defaultPort = 4001
 const maxAddressLength = 400
-/** A data directory gets one of these ports. Linux uses none of them for outgoing connections. */
+/**
+ * Range of the port that is derived from a data directory's path. It lies below Linux's ephemeral
+ * port range, so outgoing connections never occupy it.
+ */
 const dataDirectoryPortRange = { first: 24_000, count: 8000 }
 
-/** Reads an address to listen on. The port can be missing. */
+/** Parses an address to listen on into a multiaddress. A bare IP address gets the default port. */
 export function parseListenAddress(input: string): string {
   return isIP(input) > 0 ? parsePeerAddress(input) : parseAddress(input)
 }
 
 /**
- * Reads the address of another node. Its port can be missing: `pbx2.example.com`, `10.0.0.7` or
- * `fd00::7`.
+ * Parses the address of another node into a multiaddress. The port is optional, as in
+ * `pbx2.example.com`, `10.0.0.7` or `fd00::7`.
  */
 export function parsePeerAddress(input: string): string {
   if (isIP(input) === 6) return parseAddress(`[${input}]:${defaultPort}`)
@@ -28,8 +34,9 @@ export function parsePeerAddress(input: string): string {
 }
 
 /**
- * Reads `10.0.0.7:4001`, `pbx2.example.com:4001`, `[fd00::7]:4001` or a multiaddress, and returns
- * the multiaddress. A peer ID at its end is dropped, because nodes have a new one after each start.
+ * Parses `10.0.0.7:4001`, `pbx2.example.com:4001`, `[fd00::7]:4001` or a multiaddress, and returns
+ * a multiaddress. A trailing peer ID is removed, because a node gets a new peer ID each time it
+ * starts.
  */
 export function parseAddress(input: string): string {
   const address = hostAndPortToMultiaddr(input) ?? input
@@ -60,14 +67,14 @@ function isTcpMultiaddr(address: string): boolean {
   }
 }
 
-/** A multiaddress as people write it. */
+/** Formats a multiaddress as `host:port` where possible. */
 export function formatPeerAddress(address: string): string {
   const [, kind, host, , port] = address.split('/')
   if (kind === 'ip6') return `[${host}]:${port}`
   return kind === 'ip4' || kind === 'dns4' ? `${host}:${port}` : address
 }
 
-/** The IP address or the name in a multiaddress. */
+/** Returns the IP address or host name in a multiaddress. */
 export const hostOf = (address: string): string => address.split('/')[2] ?? ''
 
 export const portOf = (address: string): number => Number(address.split('/')[4])
@@ -77,8 +84,8 @@ export const isDnsAddress = (address: string): boolean => /^\/dns[46]?\//.test(a
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 
 /**
- * The addresses without peer IDs. The loopback addresses of another host are those of this one, so
- * they are kept only if there are no others.
+ * Strips the peer IDs from a node's addresses, and drops loopback addresses unless there are no
+ * others. Dialling another host's loopback address would only reach the dialling host itself.
  */
 export function reachableAddresses(addresses: readonly { toString(): string }[]): string[] {
   const withoutPeerIds = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
@@ -87,8 +94,8 @@ export function reachableAddresses(addresses: readonly { toString(): string }[])
 }
 
 /**
- * Puts last the addresses of another node that lead to this host. Every host has loopback, and many
- * have the same bridge of Docker.
+ * Sorts another node's addresses so that any that also belong to this host come last. Every host
+ * has a loopback address, and many have the same Docker bridge address.
  */
 export function sortRemoteFirst(
   addresses: readonly string[],
@@ -106,9 +113,9 @@ interface ListenOptions {
 }
 
 /**
- * Where a node listens. Later choices are for the case that another program has a port of the
- * earlier ones. Port 0 becomes a port that belongs to the data directory, so that other nodes find
- * this one again after a restart.
+ * Returns the sets of addresses to try listening on, in order of preference. Later sets are
+ * fallbacks in case another program is using a port. Port 0 is first replaced by a port derived
+ * from the data directory, so that other nodes can find this node again after a restart.
  */
 export function listenCandidates({
   listen,
@@ -134,7 +141,8 @@ export function listenCandidates({
     wildcardAddresses(directoryPort),
     wildcardAddresses(0),
   ]
-  // Release 0.2 had only the port of the directory, and firewalls may let only that one through.
+  // Release 0.2 listened only on the data directory's port, so existing firewall rules may allow
+  // only that port.
   return hasSecondPort === true
     ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
     : candidates

@@ -1,14 +1,18 @@
 /**
- * Admission decides by its address whether a host may connect with a node that has no cluster key.
+ * Address-based admission control for nodes that have no cluster key. Only private addresses and
+ * known hosts may connect.
  */
 import { BlockList, isIP } from 'node:net'
 import type { Clock, Log } from '../environment.ts'
 import { hostOf } from './address.ts'
 import { resolveName } from './resolver.ts'
 
-/** The result of a lookup is reused for this time, so that refused hosts cannot flood the DNS. */
+/**
+ * How long DNS results are cached, so that connection attempts from refused hosts cannot flood the
+ * name server.
+ */
 const lookupCacheMs = 5000
-/** A refused host is logged once in this time. */
+/** Each refused host is logged at most once in this interval. */
 const refusalLogIntervalMs = 3_600_000
 const maxLoggedHosts = 100
 
@@ -32,30 +36,31 @@ for (const range of privateRanges) {
   privateNetworks.addSubnet(base, Number(prefixLength), familyOf(base))
 }
 
-/** Whether a multiaddress has an IP address that the Internet does not reach. */
+/** Returns whether a multiaddress has an IP address that is not routable on the Internet. */
 export const isPrivateAddress = (address: string): boolean =>
   privateNetworks.check(hostOf(address), familyOf(hostOf(address)))
 
 export class Admission {
   readonly #loggedHosts = new Set<string>()
   #logPeriodStartedAt = Number.NEGATIVE_INFINITY
-  /** The last lookup of the names among the known addresses. */
+  /** IP addresses from the latest DNS lookup of the host names among the known addresses. */
   #resolvedHosts = Promise.resolve<string[]>([])
-  /** Infinite while the lookup runs. */
+  /**
+   * When `#resolvedHosts` expires. Infinity while a lookup is running, so that no second one
+   * starts.
+   */
   #resolvedHostsExpireAt = Number.NEGATIVE_INFINITY
 
   constructor(
-    /**
-     * The multiaddresses of configured peers, of members, and of discovered servers.
-     */
+    /** Returns the multiaddresses of configured peers, members and discovered servers. */
     readonly knownAddresses: () => readonly string[],
     readonly clock: Clock,
     readonly log: Log,
-    /** Cancels the lookups. */
+    /** Cancels DNS lookups in progress. */
     readonly signal: AbortSignal,
   ) {}
 
-  /** Whether the host at this multiaddress may begin a handshake. */
+  /** Resolves with whether the host at this multiaddress is allowed to start a handshake. */
   async admits(address: string): Promise<boolean> {
     if (isPrivateAddress(address)) return true
 
@@ -104,7 +109,10 @@ export class Admission {
   }
 }
 
-/** An IPv6 address can be written in several ways. */
+/**
+ * Returns whether `hosts` contains an IP address. Uses `BlockList` instead of comparing strings,
+ * because an IPv6 address can be written in several ways.
+ */
 function includesHost(hosts: readonly string[], host: string): boolean {
   const list = new BlockList()
   for (const knownHost of hosts) {

@@ -1,4 +1,7 @@
-/** The open connections of a libp2p node: it pings them, closes them, and cleans up after them. */
+/**
+ * Manages the open connections of a libp2p node: finds, pings and closes them, and deletes the
+ * records of peers that are gone.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection, PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
@@ -7,7 +10,7 @@ import type { Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import { Pinger } from './pings.ts'
 
-/** The record of a peer without a connection is deleted after this time. */
+/** Delay before a peer that has no connection is deleted from libp2p's peer store. */
 const peerRecordRetentionMs = 10_000
 
 interface ConnectionState {
@@ -17,10 +20,10 @@ interface ConnectionState {
 
 export class Connections {
   readonly #states = new WeakMap<Connection, ConnectionState>()
-  /** The IDs of the connected peers, which each ping would otherwise decode. */
+  /** Parsed IDs of the connected peers, cached so that each ping does not have to decode one. */
   readonly #peerIds = new Map<string, PeerId>()
 
-  /** Create it before the node starts. */
+  /** Must be called before the libp2p node starts, so that no connection event is missed. */
   constructor(
     private readonly node: Libp2pNode,
     pingProtocol: string,
@@ -48,13 +51,13 @@ export class Connections {
     )
   }
 
-  /** The first connection with a peer. */
+  /** Returns the first connection to a peer, if there is one. */
   findByPeer(peer: string): Connection | undefined {
     const peerId = this.#peerIds.get(peer) ?? peerIdFromString(peer)
     return this.node.getConnections(peerId)[0]
   }
 
-  /** The connection with whichever peer has this address. */
+  /** Returns the connection to this address, whichever peer is behind it. */
   findByAddress(address: string): Connection | undefined {
     const connections = this.node.getConnections()
     return connections.find(({ remoteAddr }) => remoteAddr.toString().startsWith(`${address}/`))
@@ -69,7 +72,10 @@ export class Connections {
     if (connection !== undefined) void this.#states.get(connection)?.pinger.send()
   }
 
-  /** libp2p's `hangUp` would wait for the peer. */
+  /**
+   * Aborts all connections to a peer. Does not use libp2p's `hangUp`, which would wait for the peer
+   * to respond.
+   */
   closeAll(peer: string): void {
     for (const connection of this.node.getConnections(peerIdFromString(peer))) {
       this.close(connection)
@@ -77,8 +83,11 @@ export class Connections {
   }
 
   /**
-   * Trap: two dials that cross make two connections, and the engine sees one link. It closes a link
-   * that is silent, but heartbeats on the second connection hide that the first one has stalled.
+   * Closes all connections to a peer if one of several has stalled.
+   *
+   * Workaround: simultaneous dials create two connections, but the engine sees a single link. The
+   * engine closes a silent link, but heartbeats on the second connection would hide that the first
+   * has stalled.
    */
   closeStalled(stalled: Connection): void {
     const connections = this.node.getConnections(stalled.remotePeer)
@@ -91,8 +100,9 @@ export class Connections {
   }
 
   /**
-   * Waits until each peer has read all that was sent: it acks a ping that follows. A peer that
-   * writes to a closed socket loses what it has not read.
+   * Waits until each peer has read everything sent so far, by sending a ping and waiting for its
+   * ack. Closing earlier could lose data, because a peer that writes to a closed socket gets a
+   * reset and loses whatever it has not yet read.
    */
   async flush(returnMs: number): Promise<void> {
     const acks = this.node.getConnections().map(async (connection) => {
@@ -105,9 +115,12 @@ export class Connections {
   }
 
   /**
-   * Trap: gossipsub opens one stream per peer, on the first connection, and does not move it when
-   * that connection closes. So all connections of a peer close together with the first one. But two
-   * handshakes can finish in either order, and TCP closes the unused connection after two minutes.
+   * Closes a peer's remaining connections after its first one has closed, unless they carry gossip.
+   *
+   * Workaround: gossipsub opens one stream per peer, on the first connection, and does not move it
+   * when that connection closes. The check for gossip streams is needed because two handshakes can
+   * finish in either order, so the first connection may be the unused one, which TCP closes after
+   * two minutes.
    */
   #closeUnusableSiblings(closed: Connection): void {
     const siblings = this.node
@@ -123,8 +136,9 @@ export class Connections {
   }
 
   /**
-   * Trap: libp2p remembers every peer, and each start of a node is a new one. Its services still
-   * need the record at the moment when a connection closes.
+   * Workaround: libp2p's peer store remembers every peer, and each restart of a node creates a new
+   * peer ID. The deletion is delayed because libp2p's services still need the record at the moment
+   * when a connection closes.
    */
   #schedulePeerRecordDeletion(peerId: PeerId): void {
     const deleteIfUnused = (): void => {

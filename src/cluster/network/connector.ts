@@ -1,4 +1,4 @@
-/** Opens connections to addresses, and finds out why an address gives none that is of use. */
+/** Dials addresses, and diagnoses why an address does not yield a usable connection. */
 import { setImmediate } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -21,35 +21,37 @@ export interface ConnectorOptions {
   readonly topic: GossipTopic
   readonly handlers: Pick<NetworkHandlers, 'onObstacle' | 'onUnused'>
   readonly telemetry: Telemetry
-  /** Cancels the probes, which libp2p does not know of. */
+  /** Cancels port probes on shutdown. They use plain sockets, which libp2p does not close. */
   readonly signal: AbortSignal
 }
 
 export class Connector {
   readonly #otherClusterConnections = new WeakSet<Connection>()
 
-  /** Create it before the node starts. */
+  /** Must be called before the libp2p node starts, so that no identify event is missed. */
   constructor(private readonly options: ConnectorOptions) {
     options.node.addEventListener('peer:identify', ({ detail }) => {
       this.#checkCluster(detail.connection, detail.protocols)
     })
   }
 
-  /** See `Network.dial`. */
+  /** Implements `Network.dial`. */
   async dial(
     addresses: readonly string[],
     peer: string | undefined,
     responseTimeoutMs: number,
     onResponse: () => void,
   ): Promise<string | undefined> {
-    // Trap: given all addresses, libp2p waits its whole time for each one that does not respond.
+    // Workaround: dial one address at a time. Given a list, libp2p spends its full timeout on each
+    // address that does not respond.
     for (const address of addresses) {
       try {
         const connection = await this.#connect(address, peer, responseTimeoutMs, onResponse)
         this.#closeIfUnused(connection)
         return connection.remotePeer.toString()
       } catch (error) {
-        // All servers can have the same list of peers. libp2p does not connect a node with itself.
+        // A node can end up dialling itself, because all servers may share one list of peers.
+        // libp2p rejects that with this error.
         const isSelf = (error as Error).name === 'InvalidPeerIdError'
         if (isSelf) return this.options.node.peerId.toString()
         this.options.telemetry.onFailure(`the dial of ${address}`, error)
@@ -66,8 +68,8 @@ export class Connector {
   ): Promise<Connection> {
     const { node, connections } = this.options
 
-    // Trap: without a peer ID, libp2p makes a whole handshake before it notices that it has this
-    // connection already.
+    // Workaround: when dialling without a peer ID, libp2p performs a full handshake before it
+    // notices that the connection already exists.
     const existing = peer === undefined ? connections.findByAddress(address) : undefined
     if (existing !== undefined) return existing
 
@@ -80,7 +82,8 @@ export class Connector {
 
     const timeout = new AbortController()
     const abortIfSilent = async (): Promise<void> => {
-      // A process that was stalled reads its sockets after its timers.
+      // After a stall, Node.js runs timers before it reads sockets. Yield once, so that a response
+      // that has already arrived is noticed.
       await setImmediate()
       if (respondedAt === undefined) timeout.abort()
     }
@@ -105,7 +108,8 @@ export class Connector {
   }
 
   /**
-   * If the messages of an old connection do not arrive, it is dead, or gossipsub does not use it.
+   * Closes a connection that has gone quiet without its peer ever becoming a gossip neighbour.
+   * Either the connection is dead, or gossipsub is not using it.
    */
   #closeIfUnused(connection: Connection): void {
     const { connections, pendingConnections, topic, handlers } = this.options
@@ -118,8 +122,10 @@ export class Connector {
   }
 
   /**
-   * The other side closed the handshake after `afterMs`. A node with another key does so when it
-   * has read the first bytes, and not before.
+   * Finds out why the remote side closed the connection during the handshake, by connecting again
+   * and sending nothing. A node with a different cluster key leaves that connection open, because
+   * it hangs up only after reading the first bytes. If the port closes it anyway, no node is behind
+   * the port.
    */
   async #diagnoseHandshakeClose(
     address: string,
@@ -135,7 +141,10 @@ export class Connector {
     if (probeResult === 'closed') handlers.onObstacle?.({ kind: 'no-node', host })
   }
 
-  /** A node of another cluster can connect, and then sends nothing. */
+  /**
+   * Reports a connect failure if the peer belongs to a cluster with a different name. Such a node
+   * can connect successfully, but never sends any messages.
+   */
   #checkCluster(connection: Connection, supportedProtocols: readonly string[]): void {
     const { protocols, handlers } = this.options
     const cluster = clusterNameOf(supportedProtocols)
@@ -147,6 +156,9 @@ export class Connector {
   }
 }
 
-/** The layers of libp2p report this with errors of several classes, some of them wrapped. */
+/**
+ * Returns whether an error means that the remote side closed the connection. Matches on the text,
+ * because libp2p's layers use several error classes for this, and wrap some of them.
+ */
 const isClosedByPeer = (error: unknown): boolean =>
   /ECONNRESET|EPIPE|Unexpected ?EOF|closed/i.test(String(error))

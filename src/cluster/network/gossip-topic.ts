@@ -1,4 +1,7 @@
-/** The cluster's one topic in gossipsub. A peer is a neighbour once it has subscribed to it. */
+/**
+ * Configures and wraps the cluster's single gossipsub topic. A connected peer becomes a neighbour
+ * once it subscribes to the topic.
+ */
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
@@ -12,9 +15,9 @@ const maxPublishBytes = 1_000_000
 
 export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
-  /** The host of each neighbour. */
+  /** Each neighbour's remote address (a multiaddress without the port), by peer ID. */
   readonly #hostsByNeighbour = new Map<string, string>()
-  /** The score of each neighbour that must be in the mesh. */
+  /** Gossipsub scores for the neighbours that `graft` has asked to add to the mesh. */
   readonly #graftScores = new Map<string, number>()
 
   constructor(
@@ -22,54 +25,61 @@ export class GossipTopic {
     private readonly telemetry: Telemetry,
   ) {}
 
-  /** The service for libp2p. */
+  /** Returns the factory for libp2p's `pubsub` service. */
   createService(): ReturnType<typeof gossipsub> {
     const createGossipsub = gossipsub({
-      // The messages contain their own signature.
+      // Lampfield signs its messages itself, so gossipsub does not need to.
       globalSignaturePolicy: 'StrictNoSign',
       msgIdFn: ({ data }) => hash('sha1', data, 'buffer'),
       msgIdToStrFn: (id) => Buffer.from(id).toString('latin1'),
       seenTTL: 30_000,
 
-      // The author sends to all its neighbours.
+      // Send this node's own messages to all neighbours, not just to those in the mesh.
       floodPublish: true,
       batchPublish: true,
       allowPublishToZeroTopicPeers: true,
       fallbackToFloodsub: false,
-      // Otherwise gossipsub remembers 1,000 topics for each peer that names them.
+      // Without this list, gossipsub remembers up to 1,000 topics for each peer that subscribes to
+      // them.
       allowedTopics: [this.name],
-      // Trap: this buffer is unlimited by default.
+      // Workaround: the send buffer is unbounded by default.
       maxOutboundBufferSize: 4 * maxPublishBytes,
       maxInboundDataLength: 2 * maxPublishBytes,
 
-      // A call of `graft` takes effect with the next heartbeat.
+      // A short gossipsub heartbeat, because a call to `graft` takes effect only on the next one.
       heartbeatInterval: 250,
-      // Forwarding needs few links, and `graft` adds those that it cannot do without.
+      // Mesh degree. Forwarding needs few links, and `graft` adds any link that turns out to be
+      // essential.
       D: 6,
       Dlo: 6,
       Dhi: 1000,
       Dout: 1,
       Dscore: 1,
       pruneBackoff: 5000,
-      // Otherwise each new link rewrites the record of its peer, which Lampfield never reads.
+      // With tagging, each new mesh link rewrites the peer's record in the peer store, which
+      // Lampfield never reads.
       tagMeshPeers: false,
 
-      // A sync fetches lost messages, so gossipsub need not advertise them.
+      // Disable IHAVE gossip, because anti-entropy syncs already recover lost messages.
       Dlazy: 0,
       gossipFactor: 0,
-      // Otherwise each message causes another one to each neighbour, which only saves duplicates.
+      // Disable IDONTWANT, which would send an extra control message to each neighbour for each
+      // message, only to avoid duplicates.
       idontwantMinDataSize: 1e9,
 
       scoreParams: {
-        // Trap: by default 12 nodes on one address lower each other's score until all are silent.
+        // Workaround: by default, 12 nodes that share an IP address lower each other's scores until
+        // gossipsub stops sending to them.
         IPColocationFactorWeight: 0,
         behaviourPenaltyWeight: 0,
-        // No part of the score decays, so this timer need not wake an idle process each second.
+        // None of the score components in use decays, so the decay timer need not wake an idle
+        // process every second.
         decayInterval: 5000,
         appSpecificScore: (peer) => this.#graftScores.get(peer) ?? 0,
       },
-      // Each heartbeat grafts the peers that score above the median of the mesh. Trap:
-      // `directPeers` is fixed at the start.
+      // Workaround: `directPeers` cannot be changed after startup, so `graft` raises a peer's score
+      // instead. These settings make every gossipsub heartbeat graft the peers that score above the
+      // mesh's median.
       opportunisticGraftTicks: 1,
       scoreThresholds: { opportunisticGraftThreshold: Number.MAX_VALUE },
     })
@@ -80,7 +90,10 @@ export class GossipTopic {
     }
   }
 
-  /** Reports the neighbours and messages of a node. Call it before the node starts. */
+  /**
+   * Forwards the node's neighbour changes and incoming messages to `handlers`. Call this before the
+   * node starts.
+   */
   listen(
     node: Libp2pNode,
     handlers: Pick<NetworkHandlers, 'onConnect' | 'onDisconnect' | 'onMessage'>,
@@ -90,8 +103,8 @@ export class GossipTopic {
     pubsub.addEventListener('subscription-change', ({ detail }) => {
       const peer = detail.peerId.toString()
       const [connection] = node.getConnections(detail.peerId)
-      // Trap: the event also comes for a node of another cluster, with an empty list. This node
-      // would wait for its states for ever.
+      // Workaround: this event also fires for a node of another cluster, with an empty list of
+      // subscriptions. If it became a neighbour, this node would wait forever for its state.
       const isSameCluster = detail.subscriptions.length > 0
       if (connection === undefined || this.#hostsByNeighbour.has(peer) || !isSameCluster) return
 
@@ -107,7 +120,8 @@ export class GossipTopic {
       if (host !== undefined) handlers.onDisconnect(peer, host)
     })
 
-    // Only the validator learns which neighbour delivered a message, and decides on forwarding.
+    // Receive messages in a topic validator, because only a validator learns which neighbour
+    // delivered a message and can decide whether to forward it.
     pubsub.topicValidators.set(this.name, (neighbour: PeerId, { data }: Message) => {
       this.counts.messagesIn += 1
       this.counts.bytesIn += data.length
@@ -125,19 +139,24 @@ export class GossipTopic {
   }
 
   publish(node: Libp2pNode, data: Uint8Array): void {
-    // Trap: a message above the receiver's limit closes gossipsub's stream for good.
+    // Workaround: a message above the receiver's size limit would close the gossipsub stream
+    // permanently.
     if (data.length > maxPublishBytes) {
       throw new RangeError(`a message of ${data.length} bytes is too large`)
     }
 
     this.counts.messagesOut += 1
     this.counts.bytesOut += data.length * this.#hostsByNeighbour.size
-    // Publishing fails while the node stops.
+    // Publishing is expected to fail while the node is stopping.
     node.services.pubsub.publish(this.name, data).catch((error: unknown) => {
       this.telemetry.onFailure('publishing', error)
     })
   }
 
+  /**
+   * Adds a neighbour to the gossipsub mesh on the next heartbeat, by giving it the highest score so
+   * far.
+   */
   graft(peer: string): void {
     if (!this.#hostsByNeighbour.has(peer)) return
     this.#graftScores.set(peer, 1 + Math.max(0, ...this.#graftScores.values()))

@@ -1,7 +1,4 @@
-/**
- * The key with which a node signs, and the hardware address from which its entity ID can be
- * derived.
- */
+/** A node's signing key, and the MAC address from which its entity ID can be derived. */
 import {
   createPrivateKey,
   createPublicKey,
@@ -15,31 +12,39 @@ import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
 import { readInterfaceTable } from './interfaces.ts'
 
 /**
- * The key of a running node. Its peer ID contains the public key, so that every node can check a
- * signature. Each start of a node creates a new one: no key is stored, so none can be stolen, lost,
- * or used by two servers.
+ * The key pair of a running node. A node generates a new one each time it starts and never stores
+ * it, so a key cannot be stolen from disk, lost, or shared by two servers.
  */
 export interface Identity {
+  /**
+   * The node's libp2p peer ID. It embeds the public key, so any node can verify this node's
+   * signatures.
+   */
   readonly peerId: string
-  /** Ed25519 private and public key, 32 bytes each. */
+  /** The Ed25519 private key followed by the public key, 32 bytes each. */
   readonly key: Uint8Array
+  /** Returns this node's signature of `data`. */
   sign(data: Uint8Array): Uint8Array
+  /** Returns whether `signature` is a valid signature of `data` by the node with this peer ID. */
   verify(peerId: string, data: Uint8Array, signature: Uint8Array): boolean
 }
 
-/** The cache needs a bound: each restart brings a new key, and a message can carry any. */
+/**
+ * Limit on the public key cache. It needs one because every restart of a peer brings a new key, and
+ * a message can carry any key.
+ */
 const maxCachedPublicKeys = 1000
 
 /**
- * Signs with node:crypto, which takes a fraction of the time of libp2p's own functions and gives
- * the same signatures.
+ * Generates a new identity. It signs with node:crypto, which produces the same signatures as
+ * libp2p's own functions in a fraction of the time.
  */
 export function createIdentity(): Identity {
   const privateKey = generatePrivateKey()
   const { d = '', x = '' } = privateKey.export({ format: 'jwk' })
   const key = Buffer.concat([Buffer.from(d, 'base64url'), Buffer.from(x, 'base64url')])
 
-  // Creating a key object takes longer than verifying a signature.
+  // Cache the public keys, because creating a key object takes longer than verifying a signature.
   const publicKeys = new Map<string, KeyObject>()
   const publicKeyOf = (peerId: string): KeyObject => {
     const publicKey = publicKeys.get(peerId) ?? extractPublicKey(peerId)
@@ -56,7 +61,7 @@ export function createIdentity(): Identity {
       try {
         return verify(null, data, publicKeyOf(peerId), signature)
       } catch {
-        // The peer ID contains no key, so no signature is valid for it.
+        // The peer ID does not contain a usable public key, so no signature can be valid for it.
         return false
       }
     },
@@ -64,8 +69,11 @@ export function createIdentity(): Identity {
 }
 
 /**
- * Trap: a key object from `generateKeyPairSync` shares a lock with the job that generated it. If
- * that job is garbage-collected during an export, Node.js 20 deadlocks. A parsed key has its own lock.
+ * Generates an Ed25519 private key.
+ *
+ * Workaround: a key object returned by `generateKeyPairSync` shares a lock with the job that
+ * generated it, and Node.js 20 deadlocks if that job is garbage-collected during an export. A key
+ * parsed from DER has its own lock.
  */
 export function generatePrivateKey(): KeyObject {
   const { privateKey } = generateKeyPairSync('ed25519', {
@@ -82,8 +90,8 @@ function extractPublicKey(peerId: string): KeyObject {
 }
 
 /**
- * The address of the first network interface that has one of its own, as Asterisk chooses its
- * entity ID, or undefined.
+ * Returns the first unique MAC address among the network interfaces, which is how Asterisk chooses
+ * its entity ID. Returns undefined if there is none.
  */
 export function entityIdFromInterfaces(interfaces = readInterfaceTable()): string | undefined {
   const nonUniqueMacs = new Set([
@@ -97,8 +105,8 @@ export function entityIdFromInterfaces(interfaces = readInterfaceTable()): strin
 }
 
 /**
- * The hardware addresses that Docker made from the IPv4 addresses of this container. A container on
- * another host has the same ones.
+ * Returns the MAC addresses that Docker derived from this container's IPv4 addresses. They are not
+ * unique, because a container on another host can have the same ones.
  */
 export function dockerMacAddresses(interfaces = readInterfaceTable()): string[] {
   const toHexByte = (octet: string): string => Number(octet).toString(16).padStart(2, '0')

@@ -1,4 +1,7 @@
-/** The network interfaces of this machine. */
+/**
+ * Lists this machine's network interfaces, and checks whether an address is on one of their
+ * networks.
+ */
 import { BlockList } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isBug } from '../telemetry.ts'
@@ -13,14 +16,15 @@ export interface NetworkInterface {
 let cachedTable: InterfaceTable = {}
 
 /**
- * The interfaces that have a link and an address. To list them takes a file descriptor: while none
- * is free, the last list is returned.
+ * Returns the interfaces that are up and have an address. Listing them needs a file descriptor, so
+ * the previous result is returned while none is available.
  */
 export function readInterfaceTable(): InterfaceTable {
   try {
     cachedTable = networkInterfaces()
   } catch (error) {
-    // Interfaces seldom change, and `OwnAddresses` logs the same failure.
+    // The cached table is good enough, because interfaces rarely change. `OwnAddresses` logs the
+    // same failure.
     if (isBug(error)) throw error
   }
   return cachedTable
@@ -30,7 +34,10 @@ export function listInterfaces(): NetworkInterface[] {
   return Object.entries(readInterfaceTable()).map(([name, infos = []]) => ({ name, infos }))
 }
 
-/** Whether an IP address is in a subnet of this interface, or has it as its IPv6 zone. */
+/**
+ * Returns whether an IP address is in one of the interface's subnets, or names the interface as its
+ * IPv6 zone.
+ */
 export function isOnNetworkOf({ name, infos }: NetworkInterface, host: string): boolean {
   const [address = '', zone] = host.split('%')
   if (zone !== undefined) return zone === name

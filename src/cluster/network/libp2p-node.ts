@@ -1,7 +1,10 @@
 /**
- * The configuration of libp2p. In this folder, a comment that begins with "Trap" explains what
- * fails in a cluster without its line. These comments are true for libp2p 3.6.2, gossipsub 17.2.9
- * and yamux 8.0.3. After an upgrade, check each one in the library, and delete those that are not.
+ * Creates and configures the libp2p node.
+ *
+ * In this folder, a comment marked "Workaround" explains what would fail without the code below it.
+ * These comments were verified against libp2p 3.6.2, gossipsub 17.2.9 and yamux 8.0.3. After an
+ * upgrade, check each one as described in `README.md`, and remove the workarounds that are no
+ * longer needed.
  */
 import './workarounds/compat-node-20.ts'
 import { getCiphers } from 'node:crypto'
@@ -32,32 +35,40 @@ export interface Libp2pNodeOptions {
   readonly mdns: Mdns | undefined
   readonly gater: ConnectionGater
   readonly telemetry: Telemetry
-  /** Applies the cluster key, if there is one. */
+  /** Protects connections with the cluster key. Undefined if there is no key. */
   readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
 }
 
-/** A node has one connection with each of up to 200 servers, and some more while they restart. */
+/**
+ * Connection limit: one for each of up to 200 servers, plus headroom for servers that are
+ * restarting.
+ */
 const maxConnections = 300
 
-/** The progress event of a dial whose address has responded. */
+/**
+ * Type of the dial progress event that fires as soon as the remote address accepts the TCP
+ * connection.
+ */
 export const respondedEvent = 'lampfield:responded'
 
-/** Returns a node that is not started. */
+/** Creates a libp2p node without starting it. */
 export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode> {
   const { identity, listen, pubsub, mdns, gater, privateNetwork, telemetry } = options
 
-  // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection
-  // then fails without an error.
+  // Workaround: Bun lacks the native cipher that noise uses for long messages, and the connection
+  // would fail without an error. Fall back to the JavaScript implementation.
   const encrypter = noise(
     getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto },
   )
 
-  // Without keep-alive, yamux knows no round-trip time and never enlarges a window. So a stream has
-  // at most 256 KiB in flight, which limits how long a sync delays other messages.
+  // Without keep-alive, yamux has no round-trip estimate and never grows a stream's window. A
+  // stream then has at most 256 KiB in flight, which limits how long a sync can delay other
+  // messages.
   const muxer = yamux({ enableKeepAlive: false })
 
   return createLibp2p({
-    // Trap: a peer could connect before the listeners of the node exist.
+    // Workaround: by default libp2p starts at once, and a peer could connect before our event
+    // handlers are registered.
     start: false,
     privateKey: privateKeyFromRaw(identity.key),
     addresses: { listen: [...listen] },
@@ -67,29 +78,34 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     peerDiscovery: mdns?.peerDiscovery ?? [],
     connectionGater: gater,
     connectionProtector: ({ events }) => {
-      // Trap: a second after a listener has opened or closed, libp2p updates its own peer record,
-      // and the process cannot exit before. Lampfield never reads that record.
+      // Workaround: libp2p updates its own peer record one second after a listener opens or closes,
+      // and that timer delays the process's exit. Suppress the events, because Lampfield never
+      // reads that record.
       for (const type of ['transport:listening', 'transport:close'] as const) {
         events.addEventListener(type, (event) => event.stopImmediatePropagation())
       }
       return createProtector(privateNetwork)
     },
     connectionManager: {
-      // Trap: by default libp2p resets the sixth connection per second from one address.
+      // Workaround: by default, libp2p resets the sixth connection per second from one address.
       inboundConnectionThreshold: 1000,
-      // Trap: libp2p resets the connections above these limits, and the peer takes that for another
-      // cluster key or a missing node. After a restart, all peers dial at once.
+      // Workaround: libp2p resets connections above these limits, which the peer would misdiagnose
+      // as a wrong cluster key or a missing node. The limits must be high, because all peers dial
+      // at once after a restart.
       maxConnections: maxConnections,
       maxIncomingPendingConnections: maxConnections,
-      // Trap: this timeout covers the whole handshake, also in a dial that has a signal.
+      // Workaround: this timeout covers the whole handshake, and applies even to a dial that has
+      // its own abort signal.
       addressDialTimeout: limits.stepTimeoutMs,
       inboundUpgradeTimeout: limits.stepTimeoutMs,
       inboundStreamProtocolNegotiationTimeout: limits.exchangeTimeoutMs,
     },
-    // Trap: the monitor takes a stall of this process for the death of all peers.
+    // Workaround: after this process stalls, the connection monitor would conclude that all peers
+    // are dead.
     connectionMonitor: { enabled: false },
     services: {
-      // Trap: if identify fails, gossipsub never uses the connection.
+      // Workaround: allow a long timeout, because gossipsub never uses a connection on which
+      // identify has failed.
       identify: identify({ timeout: limits.stepTimeoutMs }),
       pubsub,
       ...(mdns && { mdns: () => mdns }),
@@ -102,7 +118,8 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
 function createProtector(privateNetwork: Libp2pNodeOptions['privateNetwork']): ConnectionProtector {
   return {
     async protect(connection, options) {
-      // Trap: libp2p's own first progress event comes after the cluster key, a round trip later.
+      // Workaround: emit our own progress event as soon as TCP connects. libp2p's first event comes
+      // a round trip later, after the cluster key exchange.
       const { onProgress } = (options ?? {}) as { onProgress?: (event: Event) => void }
       onProgress?.(new Event(respondedEvent))
 
@@ -111,10 +128,16 @@ function createProtector(privateNetwork: Libp2pNodeOptions['privateNetwork']): C
   }
 }
 
-/** The addresses that this node listens on. It is a service, since only those get the manager. */
+/**
+ * Lists the addresses that this node listens on. Implemented as a libp2p service, because only
+ * services get access to the address manager.
+ */
 class OwnAddresses {
   #cachedAddresses: readonly string[] = []
-  /** The interfaces behind `#lastKnown`, as JSON. Even an idle node asks three times a second. */
+  /**
+   * The network interfaces from which `#cachedAddresses` was computed, as JSON. The cache matters
+   * because even an idle node calls `list` three times per second.
+   */
   #interfacesJson: string | undefined
 
   constructor(
@@ -122,7 +145,7 @@ class OwnAddresses {
     private readonly telemetry: Telemetry,
   ) {}
 
-  /** Call it when the listeners have opened. */
+  /** Discards the cached addresses. Call this once the listeners have opened. */
   invalidate(): void {
     this.#interfacesJson = undefined
   }
@@ -132,13 +155,14 @@ class OwnAddresses {
       const interfacesJson = JSON.stringify(networkInterfaces())
       if (interfacesJson === this.#interfacesJson) return [...this.#cachedAddresses]
 
-      // Trap: `getMultiaddrs` leaves public addresses out until another peer has confirmed them.
+      // Workaround: `getMultiaddrs` omits public addresses until another peer has confirmed them.
       const allAddresses = this.manager.getAddressesWithMetadata()
       const listening = allAddresses.filter(({ type }) => type === 'transport')
       this.#cachedAddresses = reachableAddresses(listening.map(({ multiaddr }) => multiaddr))
       this.#interfacesJson = interfacesJson
     } catch (error) {
-      // Trap: listing the network interfaces fails while no file descriptor is free.
+      // Workaround: listing the network interfaces throws when the process is out of file
+      // descriptors. Fall back to the cached addresses.
       this.telemetry.onFailure('listing the network interfaces', error)
     }
     return [...this.#cachedAddresses]

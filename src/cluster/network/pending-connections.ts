@@ -1,15 +1,15 @@
 /**
- * The connections that do not carry messages yet. On a busy machine or a slow link, it takes many
- * seconds until they do.
+ * Tracks connections that are still being set up and do not carry messages yet. On a busy machine
+ * or a slow link, the setup can take many seconds.
  */
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { hostOf } from './address.ts'
 
 interface PendingConnection {
   readonly socket: MultiaddrConnection
-  /** The peer is known after the handshake. */
+  /** The remote peer ID. Undefined until the handshake has identified the peer. */
   peer?: string
-  /** When the last bytes arrived. */
+  /** When bytes last arrived on the socket. */
   lastDataAt: number
 }
 
@@ -27,28 +27,31 @@ export class PendingConnections {
     })
   }
 
-  /** Call it when the handshake has shown the peer of a socket. */
+  /** Records the peer ID of a socket, once the handshake has identified the peer. */
   setPeer(socket: MultiaddrConnection, peer: string): void {
     this.add(socket)
     const pending = this.#bySocket.get(socket)
     if (pending !== undefined) pending.peer = peer
   }
 
-  /** Call it when the messages of this peer arrive. */
+  /** Stops tracking a peer's connections. Call this once the peer's messages can arrive. */
   markEstablished(peer: string): void {
     for (const [socket, pending] of this.#bySocket) {
       if (pending.peer === peer) this.#bySocket.delete(socket)
     }
   }
 
-  /** Whether the host of this address has dialled, and has sent bytes within this time. */
+  /**
+   * Returns whether the host at this address has a pending inbound connection that was active
+   * within the last `withinMs`.
+   */
   hasInboundFrom(address: string, withinMs: number): boolean {
     const isFromHost = ({ socket }: PendingConnection): boolean =>
       socket.direction === 'inbound' && hostOf(socket.remoteAddr.toString()) === hostOf(address)
     return this.#activeWithin(withinMs).some(isFromHost)
   }
 
-  /** Whether a peer has sent bytes within this time. */
+  /** Returns whether a pending connection with this peer was active within the last `withinMs`. */
   isProgressing(peer: string, withinMs: number): boolean {
     return this.#activeWithin(withinMs).some((pending) => pending.peer === peer)
   }

@@ -1,18 +1,18 @@
 /**
- * Pings on a stream of their own to each peer. A ping is one byte, and the same byte comes back as
- * its ack.
+ * Liveness pings, sent on a dedicated stream to each peer. A ping is a single byte, which the peer
+ * echoes as the acknowledgement.
  */
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Telemetry } from '../telemetry.ts'
 import { limits } from './limits.ts'
 
-/** The pings to one peer. */
+/** Sends pings on one connection and measures their round-trip time. */
 export class Pinger {
-  /** The round-trip time of the last ping. */
+  /** Round-trip time of the last acknowledged ping. */
   roundTripMs: number | undefined
-  /** The stream is kept, since opening one takes as long as twenty pings. */
+  /** The stream is reused for all pings, because opening one costs as much as twenty pings. */
   #stream: Promise<Stream | undefined> | undefined
-  /** Pings without an ack, the oldest first. */
+  /** Unacknowledged pings, oldest first. */
   readonly #unackedPings: { readonly sentAt: number; readonly resolve: () => void }[] = []
 
   constructor(
@@ -22,7 +22,9 @@ export class Pinger {
     readonly onAck: (roundTripMs: number) => void,
   ) {}
 
-  /** Resolves with the ack, or when the ping cannot be sent. */
+  /**
+   * Sends a ping. Resolves when it is acknowledged, or when it cannot be sent or its stream closes.
+   */
   async send(): Promise<void> {
     this.#stream ??= this.#openStream()
     const stream = await this.#stream
@@ -35,7 +37,7 @@ export class Pinger {
       this.#unackedPings.push({ sentAt: performance.now(), resolve })
       stream.send(new Uint8Array(1))
     })
-    // Sending fails while the connection closes.
+    // Sending is expected to fail while the connection is closing.
     await ack.catch((error: unknown) => this.#reportFailure(error))
   }
 
@@ -57,7 +59,8 @@ export class Pinger {
       })
       return stream
     } catch (error) {
-      // Release 0.2 lacks this protocol. Its refusal counts as an ack.
+      // Release 0.2 does not support the ping protocol. Its refusal still proves that the peer is
+      // alive, so count it as an ack.
       if ((error as Error).name === 'UnsupportedProtocolError') this.#recordAck(openedAt)
       else this.#reportFailure(error)
       return undefined
@@ -74,14 +77,14 @@ export class Pinger {
   }
 }
 
-/** Acks the pings that arrive on a stream. */
+/** Acknowledges each ping that arrives on a stream, by echoing it. */
 export function ackPings(stream: Stream, telemetry: Telemetry, onPing: () => void): void {
   stream.addEventListener('message', ({ data }) => {
     onPing()
     try {
       stream.send(data)
     } catch (error) {
-      // The connection is about to close.
+      // The send fails if the connection is closing.
       telemetry.onFailure('the ack of a ping', error)
     }
   })

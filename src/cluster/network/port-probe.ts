@@ -1,6 +1,6 @@
 /**
- * Finds out what a TCP port does with a connection that sends nothing. A node waits for the
- * handshake.
+ * Probes a TCP port by connecting without sending anything. A Lampfield node leaves such a
+ * connection open, because it waits for the handshake.
  */
 import { connect } from 'node:net'
 import { onAbort } from '../environment.ts'
@@ -9,8 +9,9 @@ import { hostOf, portOf } from './address.ts'
 export type PortProbeResult = 'refused' | 'unreachable' | 'closed' | 'open'
 
 /**
- * The port has `responseMs` to accept. It is `open` if it then holds the connection for `holdMs`,
- * and `unreachable` once the signal is aborted.
+ * Connects to a port and reports what happens. The result is `open` if the port accepts within
+ * `responseTimeoutMs` and then holds the connection for `holdMs`, and `closed` if it hangs up
+ * sooner. Aborting the signal yields `unreachable`.
  */
 export function probePort(
   address: string,

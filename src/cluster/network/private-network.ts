@@ -1,4 +1,7 @@
-/** The cluster key: without it, a host cannot exchange a byte with this node. */
+/**
+ * Enforces the cluster key with a libp2p private network (pre-shared key). A host without the key
+ * cannot exchange any data with this node.
+ */
 import { hash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'
 import { preSharedKey } from '@libp2p/pnet'
@@ -8,9 +11,12 @@ import { hostOf } from './address.ts'
 import { withJoinedWrites } from './workarounds/fewer-writes.ts'
 import { limits } from './limits.ts'
 
-/** A connection begins with the ID of its key: a hash, which tells nothing about the key. */
+/**
+ * Length of the key ID that a dialling node sends first. The ID is a hash, so it reveals nothing
+ * about the key.
+ */
 const keyIdBytes = 16
-/** Up to this many hosts with a wrong key are remembered, so that each is logged only once. */
+/** Limit on the hosts with a wrong key that are remembered, so that each is logged only once. */
 const maxLoggedHosts = 1000
 
 interface DerivedKey {
@@ -19,8 +25,9 @@ interface DerivedKey {
 }
 
 /**
- * A libp2p private network that accepts several keys, so that the cluster key can be replaced while
- * the cluster runs. The dialling side uses its first key. Returns undefined if there is no key.
+ * Creates a connection protector that accepts any of several keys, so that the cluster key can be
+ * rotated while the cluster runs. Outbound connections use the first key. Returns undefined if
+ * there are no keys.
  */
 export function createPrivateNetwork(
   clusterKeys: readonly Uint8Array[],

@@ -1,4 +1,7 @@
-/** The names on the wire. Nodes of another cluster share neither messages, syncs nor discovery. */
+/**
+ * The topic, protocol and mDNS service names used on the wire. Each depends on the cluster name, so
+ * that different clusters share no messages, syncs or discovery.
+ */
 import { hash } from 'node:crypto'
 import { unescape } from 'node:querystring'
 
@@ -6,7 +9,7 @@ export interface Protocols {
   readonly topic: string
   readonly sync: string
   readonly ping: string
-  /** The name of the service in mDNS. */
+  /** The mDNS service name. */
   readonly serviceTag: string
 }
 
@@ -20,7 +23,10 @@ export function protocolsOf(cluster: string): Protocols {
   }
 }
 
-/** The cluster of a peer that supports these protocols. Undefined if it is no Lampfield. */
+/**
+ * Extracts the cluster name from the protocols that a peer supports. Returns undefined if the peer
+ * is not a Lampfield node.
+ */
 export function clusterNameOf(protocols: readonly string[]): string | undefined {
   for (const protocol of protocols) {
     const [, escaped] = /^\/lampfield\/([^/]+)\/question\//.exec(protocol) ?? []

@@ -1,8 +1,10 @@
 /**
- * Looks up host names with the resolver of the system, so that `/etc/hosts`, search domains and
- * `nsswitch.conf` apply. `dns.lookup` cannot be cancelled: while a name server is silent, it
- * occupies the thread pool of the application and keeps the process alive. So `getent` does the
- * work in a child process, where that is possible.
+ * Resolves host names with the system resolver, so that `/etc/hosts`, search domains and
+ * `nsswitch.conf` apply.
+ *
+ * Lookups run `getent` in a child process where possible, because `dns.lookup` cannot be cancelled.
+ * While a name server is unresponsive, `dns.lookup` would occupy the application's thread pool and
+ * prevent the process from exiting.
  */
 import { execFile } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
@@ -10,19 +12,23 @@ import { isIP } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
-/** `getent` exits with this status if the name has no address. */
+/** Exit code of `getent` when the name has no address. */
 const notFoundExitCode = 2
 
-/** Resolves in the turn of the event loop in which the latest lookup starts. */
+/**
+ * Resolves in the event loop turn in which the most recent lookup spawns `getent`. Each new lookup
+ * waits for the turn after that.
+ */
 let lastSpawnTurn = Promise.resolve()
 
 /**
- * The IP addresses of a name. Rejects if it has none. The resolver has its own timeouts, such as 5
- * s for a name server that is dead.
+ * Resolves a host name to its IP addresses, and rejects if it has none. The system resolver applies
+ * its own timeouts, such as 5 seconds for a dead name server.
  */
 export async function resolveName(name: string, signal: AbortSignal): Promise<string[]> {
   signal.throwIfAborted()
-  // `getent` leaves out a family in which no interface has an address, also for loopback.
+  // Handle `localhost` here, because `getent` omits an IP family for which no interface has an
+  // address, even for loopback.
   if (name === 'localhost') return ['127.0.0.1', '::1']
   if (name.startsWith('-')) throw new Error(`${name} is not a host name`)
 
@@ -32,13 +38,17 @@ export async function resolveName(name: string, signal: AbortSignal): Promise<st
     const isNotFound = (error as { code?: unknown }).code === notFoundExitCode
     if (isNotFound || signal.aborted) throw error
 
-    // `getent` is missing, lacks `ahosts`, or is forbidden by the permission model of Node.js.
+    // Fall back to `dns.lookup` if `getent` is missing, does not support `ahosts`, or is forbidden
+    // by the Node.js permission model.
     const records = await lookup(name, { all: true })
     return records.map(({ address }) => address)
   }
 }
 
-/** All addresses of a name: those of the family that the multiaddress names, or else the others. */
+/**
+ * Resolves a DNS multiaddress to IP multiaddresses. Returns the addresses of the IP family that it
+ * specifies, or those of the other family if there are none.
+ */
 export async function resolveDnsAddress(address: string, signal: AbortSignal): Promise<string[]> {
   const [, kind, name = '', ...rest] = address.split('/')
   const all = await resolveName(name, signal)
@@ -48,7 +58,7 @@ export async function resolveDnsAddress(address: string, signal: AbortSignal): P
 }
 
 async function runGetent(name: string, signal: AbortSignal): Promise<string[]> {
-  // The start of a process blocks the event loop for milliseconds, so each gets a turn of its own.
+  // Spawning a process blocks the event loop for milliseconds, so spawn at most one per turn.
   lastSpawnTurn = lastSpawnTurn.then(() => setImmediate())
   await lastSpawnTurn
   signal.throwIfAborted()

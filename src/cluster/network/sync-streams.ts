@@ -1,4 +1,7 @@
-/** The transport of syncs: a stream carries one request, and then the parts of its response. */
+/**
+ * The transport for anti-entropy syncs. Each sync uses its own stream, which carries one request
+ * and then the parts of the response.
+ */
 import { setImmediate } from 'node:timers/promises'
 import type { Connection, Stream } from '@libp2p/interface'
 import * as lp from 'it-length-prefixed'
@@ -7,23 +10,32 @@ import { LampfieldError } from '../../model/error.ts'
 import { limits } from './limits.ts'
 import { maxPartBytes } from './network.ts'
 
-/** How many syncs a connection carries at a time, in each direction. */
+/** Maximum number of concurrent syncs on a connection, in each direction. */
 export const maxSyncStreams = 256
 
-/** A response up to this size is one packet. A longer one lets other events pass between parts. */
+/**
+ * A response up to this size is handled in one go, as a single packet. Longer responses yield to
+ * the event loop between parts.
+ */
 const shortResponseBytes = 16 * 1024
 
-/** Parts can also be short and take long to make. Other events pass after this time. */
+/**
+ * Longest time spent producing parts before yielding to the event loop. The size limit alone is not
+ * enough, because small parts can be slow to produce.
+ */
 const maxTurnMs = 8
 
-/** The failure of a sync whose response has paused for too long. */
+/** Thrown when the next part of a sync response does not arrive in time. */
 class ResponseTimeoutError extends LampfieldError {
   constructor() {
     super('peer-unreachable', `no answer within ${limits.stepTimeoutMs / 1000} s`)
   }
 }
 
-/** Whether a sync has waited in vain, for its stream to open or for a part of the response. */
+/**
+ * Returns whether a sync failed by timing out, either while opening its stream or while waiting for
+ * a part of the response.
+ */
 export function isSyncTimeout(error: unknown): boolean {
   return error instanceof ResponseTimeoutError || (error as Error).name === 'TimeoutError'
 }
@@ -39,11 +51,12 @@ export async function* sendSyncRequest(
     maxOutboundStreams: maxSyncStreams,
   })
 
-  // On a slow link a long response takes its time, so only silence aborts it.
+  // Use an idle timeout instead of a total one, because a large response can take a long time on a
+  // slow link.
   const idleTimer = setTimeout(() => stream.abort(new ResponseTimeoutError()), limits.stepTimeoutMs)
 
-  // Trap: a stream also ends without an error when its connection is cut. Only this event says that
-  // the peer has sent everything.
+  // Workaround: a stream also ends without an error when its connection is lost. Only this event
+  // proves that the peer sent the whole response.
   let isComplete = false
   stream.addEventListener('remoteCloseWrite', () => {
     isComplete = true
@@ -57,19 +70,21 @@ export async function* sendSyncRequest(
       idleTimer.refresh()
       yield part.subarray()
 
-      // Many parts can have arrived together, and each takes its time to unpack.
+      // Yield to the event loop during a long response, because many parts can arrive together and
+      // each takes time to decode.
       bytes += part.byteLength
       if (bytes > shortResponseBytes) await setImmediate()
     }
     if (!isComplete) throw new LampfieldError('peer-unreachable', 'its response was cut off')
   } finally {
     clearTimeout(idleTimer)
-    // If the caller has stopped reading, the peer must not send the rest.
+    // If the caller stopped reading early, abort the stream so that the peer does not send the
+    // rest.
     if (stream.remoteWriteStatus !== 'closed') stream.abort(new Error('the sync was abandoned'))
   }
 }
 
-/** Reads the request of a stream, and sends the parts that `respond` makes of it. */
+/** Reads one request from a stream, and sends the response parts that `respond` returns for it. */
 export async function serveSyncRequest(
   stream: Stream,
   respond: (request: Uint8Array) => Iterable<Uint8Array>,
@@ -92,8 +107,9 @@ const decodeFrames = (stream: Stream): AsyncIterable<Part> =>
   lp.decode(stream, { maxDataLength: maxPartBytes })
 
 /**
- * Writes to a stream, and closes it for writing. It takes the next part only when all but a window
- * of 256 KiB has reached the process of the peer.
+ * Returns a sink that writes parts to a stream and then closes its write side. It applies
+ * back-pressure: the next part is pulled only when all but one 256 KiB window has reached the
+ * peer's process.
  */
 function createStreamSink(stream: Stream) {
   return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
@@ -101,7 +117,8 @@ function createStreamSink(stream: Stream) {
     let turnEndsAt = performance.now() + maxTurnMs
     for await (const part of source) {
       stream.send(part)
-      // Trap: each window update is a drain, also one that is smaller than the bytes that wait.
+      // Workaround: `onDrain` resolves on every window update, even one that is too small for the
+      // buffered bytes, so wait in a loop.
       while (stream.writableNeedsDrain) await stream.onDrain()
 
       bytes += part.length

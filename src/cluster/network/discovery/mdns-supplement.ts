@@ -1,13 +1,14 @@
 /**
- * Adds to discovery only what `@libp2p/mdns` (see `mdns.ts`) cannot do:
+ * Supplements `@libp2p/mdns` (see `mdns.ts`) with what that library cannot do:
  *
- * - interfaces without the default route, one chosen interface, and more than 20 of them;
- * - IPv6, and public addresses;
- * - diagnosis: the name of the cluster, a taken port, and a sign of life every few seconds, which
- *   tells a firewall from a server that is down.
+ * - using interfaces without the default route, a single chosen interface, or more than 20
+ *   interfaces;
+ * - announcing IPv6 and public addresses;
+ * - supporting diagnosis: the cluster name, detection of an occupied mDNS port, and an announcement
+ *   every few seconds, which distinguishes a firewalled server from one that is down.
  *
- * It sends announcements in the library's format, and leaves queries to the library. Of the
- * connected nodes on a network, only the one with the smallest peer ID goes on announcing.
+ * It sends announcements in the library's format, and leaves queries to the library. Among the
+ * connected nodes on a network, only the one with the smallest peer ID announces periodically.
  */
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
@@ -20,11 +21,20 @@ import { maxAddressesPerPacket, instanceNameOf } from './mdns.ts'
 import { MulticastSocket, type SocketFamily } from './multicast-socket.ts'
 
 const tickIntervalMs = 1000
-/** A node announces in its first two ticks, since servers that start together can miss one. */
+/**
+ * Number of initial ticks in which a node always announces itself. One is not enough, because
+ * servers that start together can miss each other's first announcement.
+ */
 const initialAnnouncementTicks = 2
-/** Announcements repeat after this many ticks, before a new server reports that it is alone. */
+/**
+ * Ticks between periodic announcements. Short enough for a new server to receive one before it
+ * reports that it is alone.
+ */
 const announcementIntervalTicks = 5
-/** A node that has not announced itself for this time counts as new. */
+/**
+ * A node that has not announced itself for this long is forgotten, and is treated as new when it
+ * announces again.
+ */
 const announcerExpiryMs = 12_000
 const maxAnnouncers = 1000
 
@@ -33,31 +43,43 @@ const addressRecordPattern = /^dnsaddr=(\/ip[46]\/[0-9a-f.:]+\/tcp\/\d{1,5})\/p2
 const clusterPrefix = 'cluster='
 
 export interface MdnsSupplementOptions {
-  /** The name of the cluster in DNS records. */
+  /** The mDNS service name that identifies this cluster. */
   readonly serviceTag: string
   readonly cluster: string
   readonly peer: string
   readonly telemetry: Telemetry
-  /** The multiaddresses of this node. Interfaces that have none of them are not used. */
+  /** Returns this node's multiaddresses. Interfaces that have none of them are not used. */
   readonly addresses: () => readonly string[]
   readonly isConnected: (peer: string) => boolean
-  /** Whether the user chose the interface. Then only hosts on its network are heard. */
+  /**
+   * Whether the user restricted the node to specific interfaces. If so, packets from other networks
+   * are ignored.
+   */
   readonly isInterfaceChosen: boolean
-  /** `isOnLink`: the announcement cannot have passed a router. */
+  /**
+   * Called when a node of this cluster is found. `isOnLink` is true if its packet cannot have
+   * crossed a router.
+   */
   readonly onPeer: (peer: string, addresses: string[], isOnLink: boolean) => void
-  /** A server of another cluster is on the network. The library's packets lack the name. */
+  /**
+   * Called when a server of another cluster is found. `cluster` is undefined for packets from
+   * `@libp2p/mdns`, which do not include the name.
+   */
   readonly onOtherCluster: (host: string, cluster: string | undefined) => void
-  /** Another program has bound the port exclusively. The other nodes still hear this one. */
+  /**
+   * Called when another program has bound the mDNS port exclusively. This node can then still
+   * announce itself, but cannot receive.
+   */
   readonly onPortTaken: () => void
 }
 
 interface UsedInterface extends NetworkInterface {
-  /** The multiaddresses of this node on the interface. */
+  /** This node's multiaddresses on the interface. */
   readonly addresses: readonly string[]
 }
 
 interface Announcer {
-  /** The IP addresses from which its announcements came. */
+  /** The IP addresses from which the node's announcements came. */
   readonly hosts: Set<string>
   readonly lastSeenAt: number
 }
@@ -67,11 +89,11 @@ export class MdnsSupplement {
   /** The nodes that have announced themselves recently, by peer ID. */
   readonly #announcers = new Map<string, Announcer>()
   #interfaces: readonly UsedInterface[] = []
-  /** The ticks since the interfaces or the sockets changed. */
+  /** Number of ticks since the interfaces or the sockets last changed. */
   #tickCount = 0
   #isAnswerDue = false
   #lastAnnouncedAt = Number.NEGATIVE_INFINITY
-  /** Undefined while it is stopped. */
+  /** Cancels the periodic tick. Undefined while discovery is stopped. */
   #cancelTicks: Cancel | undefined
 
   constructor(private readonly options: MdnsSupplementOptions) {}
@@ -117,10 +139,12 @@ export class MdnsSupplement {
       if (this.#cancelTicks === undefined) return socket.close()
 
       this.#sockets.set(family, socket)
-      // All interfaces are new to this socket.
+      // Clear the list, so that the next update treats every interface as new and announces on this
+      // socket.
       this.#interfaces = []
     } catch (error) {
-      // The next tick tries again. Many machines have no IPv6.
+      // The next tick retries. A missing address family is not logged, because many machines have
+      // no IPv6.
       const isUnsupported = (error as NodeJS.ErrnoException).code === 'EAFNOSUPPORT'
       if (!isUnsupported) this.options.telemetry.onFailure(`opening mDNS over ${family}`, error)
     }
@@ -142,7 +166,10 @@ export class MdnsSupplement {
     for (const socket of this.#sockets.values()) socket.closeOverflowSockets()
   }
 
-  /** Whether no connected node with a smaller peer ID announces on the network of an interface. */
+  /**
+   * Returns whether this node should send the periodic announcements on an interface, which is the
+   * case unless a connected node with a smaller peer ID announces on the same network.
+   */
   #isDesignatedAnnouncerOn(iface: NetworkInterface): boolean {
     const { peer, isConnected } = this.options
     const smallerPeers = [...this.#announcers].filter(
@@ -153,8 +180,9 @@ export class MdnsSupplement {
   }
 
   /**
-   * The speaker answers a new node. So does each node with a public address, because a node that
-   * admits only known hosts refuses it until it has heard it.
+   * Announces this node in response to a newly seen node. The designated announcer responds, and so
+   * does every node with a public address, because a node that admits only known hosts refuses a
+   * public address until it has discovered it.
    */
   #answerNewNode(): void {
     const mustAnswerOn = (iface: UsedInterface): boolean =>
@@ -177,13 +205,15 @@ export class MdnsSupplement {
     const packet = decodePacket(data)
     if (packet === undefined) return
 
-    // Linux also delivers the packets of other interfaces, if Avahi or the like listens there.
+    // Linux also delivers packets from other interfaces if another program, such as Avahi, has
+    // joined the mDNS group there.
     if (isInterfaceChosen && !this.#interfaces.some((iface) => isOnNetworkOf(iface, sender))) return
 
     const { peer, addresses, cluster } = packet
     if (packet.serviceTag !== serviceTag) {
-      // An announcement comes over IPv4 and IPv6, and its first address is the same in both. An
-      // answer of the library can begin with the address of any interface.
+      // Report each foreign server under a single host. Announcements arrive over both IPv4 and
+      // IPv6, but list the same first address. Responses from `@libp2p/mdns` can list any interface
+      // first, so use the sender's address for those.
       const firstAddress = cluster === undefined ? undefined : addresses[0]
       return onOtherCluster(firstAddress === undefined ? sender : hostOf(firstAddress), cluster)
     }
@@ -203,7 +233,8 @@ export class MdnsSupplement {
     }
     if (existing !== undefined || this.options.isConnected(peer)) return
 
-    // Answers follow each other no faster than ticks.
+    // Respond to the new node at once if the rate limit of one announcement per tick allows it, and
+    // otherwise on the next tick.
     this.#isAnswerDue = true
     if (now >= this.#lastAnnouncedAt + tickIntervalMs) this.#answerNewNode()
   }
@@ -229,7 +260,10 @@ function encodeAnnouncement(
   })
 }
 
-/** A query has only the tag, and an answer of the library has no cluster. */
+/**
+ * A decoded mDNS packet from a Lampfield node. A query has only the service tag, and a response
+ * from `@libp2p/mdns` has no cluster name.
+ */
 interface LampfieldPacket {
   readonly serviceTag: string
   readonly peer: string | undefined
@@ -237,7 +271,7 @@ interface LampfieldPacket {
   readonly cluster: string | undefined
 }
 
-/** Returns undefined for a packet that is malformed, or from another program. */
+/** Decodes an mDNS packet. Returns undefined if it is malformed or does not come from Lampfield. */
 function decodePacket(data: Buffer): LampfieldPacket | undefined {
   let packet: dns.DecodedPacket
   try {

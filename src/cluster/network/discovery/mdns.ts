@@ -1,9 +1,11 @@
 /**
- * Peer discovery with `@libp2p/mdns`, which libp2p runs for as long as the node. It suffices on a
- * private IPv4 network behind the default route. `mdns-supplement.ts` covers other networks.
+ * Peer discovery with `@libp2p/mdns`, which libp2p starts and stops with the node. It is sufficient
+ * on a private IPv4 network on the default route's interface. `mdns-supplement.ts` covers other
+ * networks.
  *
- * A node queries when it starts, and then once a minute. It also answers its own query, which
- * announces it to the others. One side that hears the other is enough, because it dials.
+ * A node sends a query at startup and then once a minute. It also answers its own query, which
+ * announces it to the others. Only one of two nodes needs to discover the other, because that node
+ * then dials.
  */
 import { randomInt } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
@@ -18,48 +20,63 @@ import { isPrivateAddress } from '../admission.ts'
 import { isOnLocalNetwork } from '../interfaces.ts'
 import { decorate } from '../workarounds/decorate.ts'
 
-/** The library cannot change its interval, so it must suit 200 nodes: three queries a second. */
+/**
+ * Interval between a node's mDNS queries. The library cannot change it at run time, so it must suit
+ * a cluster of 200 nodes, where it amounts to three queries per second.
+ */
 const queryIntervalMs = 60_000
-/** A node answers at most once in this time, as RFC 6762 demands. */
+/** Minimum interval between this node's mDNS answers, as required by RFC 6762. */
 const minAnswerIntervalMs = 1000
-/** On average, this many nodes of a cluster answer a query. The one that asks needs only one. */
+/**
+ * Average number of nodes in a cluster that answer each query. The querying node needs only one
+ * answer.
+ */
 const answersPerQuery = 3
-/** More addresses would not fit into one packet. */
+/** Maximum number of addresses in an announcement. More would not fit into one packet. */
 export const maxAddressesPerPacket = 6
 
-/** The library passes on any multiaddress, also one with a name. */
+/**
+ * Matches TCP addresses with a literal IP. Needed because the library passes on any multiaddress
+ * that it receives, including host names.
+ */
 const tcpAddressPattern = /^\/ip[46]\/[^/]+\/tcp\/\d+$/
 
-/** The name of a node in its DNS records. */
+/** Returns a node's instance name in mDNS records. */
 export const instanceNameOf = (peer: string): string => peer.slice(-20)
 
 export interface MdnsOptions {
-  /** The name of the cluster in DNS records. */
+  /** The mDNS service name that identifies this cluster. */
   readonly serviceTag: string
   readonly peer: string
   readonly telemetry: Telemetry
-  /** The multiaddresses of this node. It must not throw. */
+  /** Returns this node's multiaddresses. Must not throw. */
   readonly addresses: () => readonly string[]
   readonly neighbourCount: () => number
   readonly onPeer: (peer: string, addresses: string[]) => void
 }
 
-/** The instance of multicast-dns that the library has while it runs. */
+/** The multicast-dns instance that `@libp2p/mdns` holds while it is running. */
 type MdnsSocket = EventEmitter & { update: () => void }
 
 export class Mdns implements Startable {
-  /** The option `peerDiscovery` of libp2p. */
+  /** The value for libp2p's `peerDiscovery` option. */
   readonly peerDiscovery = [
     (components: MulticastDNSComponents) => this.#createDiscovery(components),
   ]
   #discovery: (PeerDiscovery & { mdns?: MdnsSocket }) | undefined
-  /** The packet that the library is handling. */
+  /**
+   * The packet that `@libp2p/mdns` is currently handling, which the library does not pass to its
+   * callbacks.
+   */
   #currentPacket: { readonly packet: Packet; readonly sender: string } | undefined
   #nextAnswerAt = Number.NEGATIVE_INFINITY
 
   constructor(private readonly options: MdnsOptions) {}
 
-  /** Register this as a service: libp2p then calls it after the library's start, in that turn. */
+  /**
+   * Hooks into the library's socket. Register this object as a libp2p service, so that libp2p calls
+   * `start` right after starting `@libp2p/mdns`, in the same turn of the event loop.
+   */
   start(): void {
     const socket = this.#discovery?.mdns
     if (socket === undefined) return
@@ -68,20 +85,21 @@ export class Mdns implements Startable {
       this.#currentPacket = { packet, sender: address }
     })
 
-    // Trap: multicast-dns 7.2.5 lists the interfaces in a timer, which throws while no file
-    // descriptor is free. It reads `update` when its socket is bound, which is after this turn.
+    // Workaround: multicast-dns 7.2.5 lists the network interfaces from a timer, which throws when
+    // the process is out of file descriptors. Replacing `update` here is early enough, because the
+    // library reads it only when its socket is bound, in a later turn of the event loop.
     const { update } = socket
     socket.update = () => {
       try {
         update()
       } catch (error) {
-        // The timer tries again in five seconds.
+        // The library's timer retries in five seconds.
         this.options.telemetry.onFailure('joining the mDNS group', error)
       }
     }
   }
 
-  /** libp2p stops the library. */
+  /** Does nothing, because libp2p stops `@libp2p/mdns` itself. */
   stop(): void {}
 
   #createDiscovery({ addressManager, logger }: MulticastDNSComponents): PeerDiscovery {
@@ -92,21 +110,28 @@ export class Mdns implements Startable {
       interval: queryIntervalMs,
     })
 
-    // Trap: the library asks for the addresses at each query of any program, and libp2p's manager
-    // throws while no file descriptor is free. Without addresses, the library does not answer.
+    // Workaround: the library requests this node's addresses for every mDNS query from any program,
+    // and libp2p's address manager throws when the process is out of file descriptors. Supplying
+    // the addresses here also limits the answers, because the library does not answer when the list
+    // is empty.
     const getAddresses = (): Multiaddr[] => (this.#claimAnswerSlot() ? this.#ownAddresses() : [])
     const discovery = createMdns({
       addressManager: decorate(addressManager, { getAddresses }),
       logger,
     })
 
-    // Trap: libp2p's `peer:discovery` reports a peer only once, and not again after a partition.
+    // Workaround: listen to the library directly, because libp2p's `peer:discovery` event fires
+    // only once per peer, and not again after a partition.
     discovery.addEventListener('peer', (event) => this.#onPeer(event))
     this.#discovery = discovery
     return discovery
   }
 
-  /** If each node answered each query, the packets would grow with the square of the cluster. */
+  /**
+   * Decides whether this node answers the current query, and applies the rate limit. Only a few
+   * randomly chosen nodes answer, because otherwise traffic would grow with the square of the
+   * cluster size.
+   */
   #claimAnswerSlot(): boolean {
     const { serviceTag, neighbourCount } = this.options
     const now = performance.now()
@@ -119,13 +144,15 @@ export class Mdns implements Startable {
 
   #ownAddresses(): Multiaddr[] {
     const { peer, addresses } = this.options
-    // The library leaves out public addresses, so they must not take the places of others.
+    // The library omits public addresses, so filter them out first, or they would use up the
+    // limited slots.
     const announced = addresses().filter(isPrivateAddress).slice(0, maxAddressesPerPacket)
     return announced.map((address) => multiaddr(`${address}/p2p/${peer}`))
   }
 
   #onPeer(event: CustomEvent<PeerInfo>): void {
-    // libp2p's listener comes next, and would store the peer.
+    // Stop the event for a non-local sender, or libp2p's own listener would run next and store the
+    // peer.
     if (!this.#isSenderLocal()) return event.stopImmediatePropagation()
 
     const { id, multiaddrs } = event.detail
@@ -133,7 +160,10 @@ export class Mdns implements Startable {
     this.options.onPeer(id.toString(), reachableAddresses(addresses))
   }
 
-  /** The library's socket also receives unicast, which can come from anywhere. */
+  /**
+   * Returns whether the current packet came from a local network. The library's socket also
+   * receives unicast packets, which can come from anywhere.
+   */
   #isSenderLocal(): boolean {
     return this.#currentPacket !== undefined && isOnLocalNetwork(this.#currentPacket.sender)
   }

@@ -1,4 +1,7 @@
-/** A socket for the mDNS group of one IP family, which sends and receives on chosen interfaces. */
+/**
+ * A UDP socket for the mDNS multicast group of one IP family, which sends and receives on selected
+ * interfaces.
+ */
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'
 import type { NetworkInterface } from '../interfaces.ts'
@@ -9,17 +12,22 @@ const multicastGroups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
 export type SocketFamily = keyof typeof multicastGroups
 
 export interface MulticastHandlers {
-  /** `isOnLink`: the packet cannot have passed a router. */
+  /**
+   * Called for each received packet. `isOnLink` is true if the packet cannot have crossed a router.
+   */
   onPacket(data: Buffer, sender: string, isOnLink: boolean): void
-  /** Another program has bound the port exclusively. The socket can still send. */
+  /**
+   * Called if another program has bound the mDNS port exclusively. The socket can then only send.
+   */
   onPortTaken(): void
   onError(error: unknown): void
 }
 
 export class MulticastSocket {
   /**
-   * Linux lets a socket join an IPv4 group on 20 interfaces. These sockets join it on the others,
-   * and Linux then delivers their packets to the main socket too.
+   * Linux limits a socket to IPv4 multicast memberships on 20 interfaces. These extra sockets join
+   * the group on the remaining interfaces, and Linux then delivers those packets to the main socket
+   * too.
    */
   readonly #overflowSockets: Socket[] = []
 
@@ -29,10 +37,14 @@ export class MulticastSocket {
     private readonly handlers: MulticastHandlers,
   ) {}
 
-  /** Rejects if this machine lacks the family, or if no file descriptor is free. */
+  /**
+   * Opens the socket. Rejects if this machine does not support the IP family, or if the process is
+   * out of file descriptors.
+   */
   static async open(family: SocketFamily, handlers: MulticastHandlers): Promise<MulticastSocket> {
-    // A socket that is bound to the group gets no unicast, and routers do not forward this group.
-    // In IPv6, the zone of the sender shows the link.
+    // A socket bound to the group address receives no unicast, and routers do not forward this
+    // group, so every packet comes from the local link. For IPv6, a zone ID in the sender's address
+    // shows the same.
     const canBindGroup = family === 'udp4' && process.platform === 'linux'
     const binding = bind(family, mdnsPort, canBindGroup ? multicastGroups.udp4 : undefined)
     const socket = await binding.catch((error: NodeJS.ErrnoException) => {
@@ -41,7 +53,7 @@ export class MulticastSocket {
       return bind(family, 0)
     })
 
-    // An interface that has gone causes errors until it leaves the list.
+    // A removed interface causes errors until the caller's list of interfaces is refreshed.
     socket.on('error', (error) => handlers.onError(error))
     socket.on('message', (data, { address }) => {
       handlers.onPacket(data, address, canBindGroup || address.includes('%'))
@@ -49,14 +61,17 @@ export class MulticastSocket {
     return new MulticastSocket(family, socket, handlers)
   }
 
-  /** Joins the group on each interface, and sends its packet there. It never rejects. */
+  /**
+   * Joins the multicast group on each interface, and sends the packet from `packetFor` there. Never
+   * rejects.
+   */
   async send<TInterface extends NetworkInterface>(
     interfaces: readonly TInterface[],
     packetFor: (iface: TInterface) => Uint8Array,
   ): Promise<void> {
     const group = multicastGroups[this.family]
 
-    // The choice of the interface applies to the whole socket, so one packet follows the other.
+    // Send one packet at a time, because `setMulticastInterface` applies to the whole socket.
     for (const iface of interfaces) {
       const localAddress = this.#localAddressOf(iface)
       if (localAddress === undefined) continue
@@ -69,13 +84,16 @@ export class MulticastSocket {
         )
         if (error) this.handlers.onError(error)
       } catch (error) {
-        // The interface has just gone, or its address is not usable yet.
+        // The interface has just been removed, or its address is not usable yet.
         this.handlers.onError(error)
       }
     }
   }
 
-  /** Call it when the interfaces have changed: one that has gone keeps its place in a socket. */
+  /**
+   * Closes the extra sockets. Call this when the interfaces change, because a removed interface
+   * still occupies one of a socket's membership slots.
+   */
   closeOverflowSockets(): void {
     for (const groupSocket of this.#overflowSockets.splice(0)) groupSocket.close()
   }
@@ -115,7 +133,10 @@ async function bind(family: SocketFamily, port: number, address?: string): Promi
   }
 }
 
-/** Joining also fails if the socket is in the group already. */
+/**
+ * Joins a multicast group on one interface. Returns `full` if the socket has no membership slot
+ * left, and `failed` for any other error, including when it has already joined.
+ */
 function tryJoinGroup(
   socket: Socket,
   group: string,

@@ -1,4 +1,7 @@
-/** Node.js 20 lacks `Promise.withResolvers`, which libp2p calls. Importing this file adds it. */
+/**
+ * Polyfills `Promise.withResolvers`, which libp2p calls and Node.js 20 lacks. Import this file for
+ * its side effect.
+ */
 
 function withResolvers<Value>(): PromiseWithResolvers<Value> {
   const resolvers: Partial<PromiseWithResolvers<Value>> = {}

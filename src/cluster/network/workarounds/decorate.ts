@@ -1,6 +1,7 @@
 /**
- * A view of an object with other implementations of some members. The object is unchanged. libp2p
- * passes its parts to each other as interfaces, and a decorator can take the place of one.
+ * Returns a proxy of `target` in which some members are overridden, leaving `target` itself
+ * unchanged. libp2p's components use each other through interfaces, so a proxy can stand in for one
+ * of them.
  */
 export function decorate<Target extends object>(
   target: Target,
@@ -11,7 +12,8 @@ export function decorate<Target extends object>(
       const name = key as keyof Target
       if (Object.hasOwn(overrides, name)) return overrides[name]
 
-      // A method must run on the object itself, or it cannot read its private fields.
+      // Bind methods to the target, because they cannot access its private fields through the
+      // proxy.
       const member = target[name]
       const isMethod = typeof member === 'function' && !Object.hasOwn(target, name)
       return isMethod ? member.bind(target) : member

@@ -1,30 +1,42 @@
 /**
- * libp2p 3.6.2 and yamux 8.0.3 write to their sockets more often than they must. Each write takes
- * as much time as all other work for a message.
+ * Reduces the number of socket writes. libp2p 3.6.2 and yamux 8.0.3 write more often than
+ * necessary, and each write costs as much as all the other work for a message.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 import { isBug } from '../../telemetry.ts'
 import { decorate } from './decorate.ts'
 
-/** The header of a yamux frame. A window update has no body, and its length is the increment. */
+/**
+ * Layout of a yamux frame header. A window update has no body, and its length field holds the
+ * window increment.
+ */
 const frameHeader = { bytes: 12, typeOffset: 1, flagsOffset: 2, streamIdOffset: 4, lengthOffset: 8 }
 const frameTypes = { windowUpdate: 1, goAway: 3 }
-/** A window update is sent for this many bytes, far fewer than the window of 256 KiB. */
+/**
+ * A stream's window updates are held back until they add up to this many bytes. That is far below
+ * the 256 KiB window, so the sender is not blocked.
+ */
 const maxUnreportedBytes = 32 * 1024
-/** All updates are sent when this many streams have one, since most of those have closed. */
+/**
+ * When this many streams have a held-back window update, all the updates are sent. Most of those
+ * streams have closed, and would otherwise be tracked forever.
+ */
 const maxUnreportedStreams = 16
-/** Frames are written at once when they add up to this size. */
+/** Buffered frames are flushed immediately once they add up to this size. */
 const maxBufferedBytes = 16 * 1024
 
 type SendFrame = (frame: Uint8Array) => boolean
 
-/** Joins the parts of an encrypted frame, which the TCP transport would write one by one. */
+/**
+ * Wraps a socket so that the chunks of an encrypted frame are sent in one write. The TCP transport
+ * would otherwise write each chunk separately.
+ */
 export function withJoinedWrites<Socket extends MessageStream>(socket: Socket): Socket {
   const send: MessageStream['send'] = (data) => socket.send(data.subarray())
   return decorate<MessageStream>(socket, { send }) as Socket
 }
 
-/** Makes yamux send fewer frames, and use fewer writes for them. */
+/** Wraps the yamux factory so that it sends fewer frames, in fewer socket writes. */
 export function withFewerWrites(muxer: StreamMuxerFactory): StreamMuxerFactory {
   return {
     protocol: muxer.protocol,
@@ -35,7 +47,10 @@ export function withFewerWrites(muxer: StreamMuxerFactory): StreamMuxerFactory {
   }
 }
 
-/** Yamux sends a window update after each message. This adds up the updates of each stream. */
+/**
+ * Merges the window updates of each stream, because yamux sends one after every message that it
+ * receives.
+ */
 function coalesceWindowUpdates(send: SendFrame): MessageStream['send'] {
   const unreportedBytesByStream = new Map<number, number>()
 
@@ -47,7 +62,7 @@ function coalesceWindowUpdates(send: SendFrame): MessageStream['send'] {
   return (data) => {
     const frame = data.subarray()
     const view = new DataView(frame.buffer, frame.byteOffset, frameHeader.bytes)
-    // With flags, a window update also opens or closes its stream.
+    // A window update with flags also opens or closes its stream, so it must not be held back.
     const isPlainUpdate =
       frame[frameHeader.typeOffset] === frameTypes.windowUpdate &&
       view.getUint16(frameHeader.flagsOffset) === 0
@@ -76,8 +91,8 @@ function encodeWindowUpdate(streamId: number, bytes: number): Uint8Array {
 }
 
 /**
- * Yamux writes each frame by itself, and to open a stream takes several. This joins the frames that
- * follow from one event.
+ * Batches the frames caused by one event into a single socket write. Yamux writes each frame
+ * separately, and opening a stream alone takes several frames.
  */
 function batchWritesPerTurn(connection: MessageStream): SendFrame {
   const bufferedFrames: Uint8Array[] = []
@@ -92,7 +107,7 @@ function batchWritesPerTurn(connection: MessageStream): SendFrame {
     try {
       if (bufferedFrames.length > 0) flush()
     } catch (error) {
-      // The connection has closed, and libp2p reports that.
+      // The write fails if the connection has closed, which libp2p already reports.
       if (isBug(error)) throw error
     }
   }
@@ -101,12 +116,13 @@ function batchWritesPerTurn(connection: MessageStream): SendFrame {
     bufferedFrames.push(frame)
     bufferedBytes += frame.length
 
-    // The connection closes right after a "go away".
+    // Flush a "go away" frame immediately, because the connection closes right after it.
     const isUrgent =
       bufferedBytes >= maxBufferedBytes || frame[frameHeader.typeOffset] === frameTypes.goAway
     if (isUrgent) return flush()
 
-    // The write follows when all promises that can settle now have done so.
+    // Flush after the microtask queue has drained, so that frames from pending promise callbacks
+    // join the batch.
     if (bufferedFrames.length === 1) queueMicrotask(() => process.nextTick(flushIfBuffered))
     return !connection.writableNeedsDrain
   }

@@ -1,10 +1,10 @@
 /**
- * Opens gossipsub's streams to all peers at the same time.
+ * Lets gossipsub open its streams to all peers concurrently.
  *
- * Trap: gossipsub opens them from one queue, and waits for each peer to respond. A link that is
- * slow or has just failed would hold up all peers that connect after it. So gossipsub gets
- * connections on which `newStream` never waits: it fails until the stream is open, and gossipsub is
- * then told of the peer again.
+ * Workaround: gossipsub opens streams from a single queue and waits for each peer to respond, so
+ * one slow or failed link would delay every peer that connects after it. This module gives
+ * gossipsub connections whose `newStream` never waits. The call fails while the stream opens in the
+ * background, and the peer is offered to gossipsub again once the stream is ready.
  */
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, PeerId, Stream, Topology } from '@libp2p/interface'
@@ -15,13 +15,16 @@ import { limits } from '../limits.ts'
 type Registrar = GossipSubComponents['registrar']
 
 export class GossipStreams {
-  /** By connection, the stream that gossipsub has asked for and not taken yet. */
+  /** For each connection, the stream that gossipsub has requested but not yet collected. */
   readonly #pendingStreams = new Map<Connection, Stream | 'opening'>()
   #topology: Topology | undefined
 
   constructor(private readonly telemetry: Telemetry) {}
 
-  /** The registrar for gossipsub, which gets all its connections from there. */
+  /**
+   * Wraps libp2p's registrar, from which gossipsub gets all its connections, so that it hands out
+   * non-blocking ones.
+   */
   registrar(registrar: Registrar): Registrar {
     return decorate(registrar, {
       handle: (protocol, handler, options) =>
@@ -60,8 +63,11 @@ export class GossipStreams {
   }
 
   /**
-   * Trap: the peer relies on the last stream that it gets, so two open connections must not open
-   * one each. A closed connection holds up no other, although its attempt lasts until its timeout.
+   * Returns whether a stream to this peer is pending on any open connection.
+   *
+   * Workaround: a peer uses only the last gossip stream that it receives, so two connections must
+   * not each open one. Closed connections are ignored, because their attempt stays pending until it
+   * times out.
    */
   #hasPendingStreamTo(peer: PeerId): boolean {
     return [...this.#pendingStreams.keys()].some(
@@ -75,7 +81,7 @@ export class GossipStreams {
     try {
       const signal = AbortSignal.timeout(limits.stepTimeoutMs)
       const stream = await connection.newStream(protocols, { signal })
-      // The connection can close while libp2p records the protocol.
+      // The connection can close while libp2p is still recording the stream's protocol.
       if (stream.status !== 'open') throw new Error('the stream has closed')
 
       this.#pendingStreams.set(connection, stream)
@@ -85,7 +91,7 @@ export class GossipStreams {
       this.#offerToGossipsub(connection)
     } catch (error) {
       this.telemetry.onFailure(`opening gossip with ${connection.remotePeer.toString()}`, error)
-      // gossipsub does not try again, so the peer needs a new connection.
+      // Gossipsub does not retry, so close the connection to force a new one.
       this.#pendingStreams.delete(connection)
       if (connection.status === 'open') connection.abort(error as Error)
     }
