@@ -1,12 +1,13 @@
 /**
- * Keeps a second node of this process away from a store.
+ * Prevents two nodes in the same process from opening the same store.
  *
- * LevelDB keeps other processes away with an fcntl lock. But a process loses such a lock when it
- * closes any descriptor of the file, and LevelDB does so when it refuses a second user. So a second
- * node must not get that far.
+ * LevelDB excludes other processes with an fcntl lock. However, a process loses that lock when it
+ * closes any descriptor of the locked file, and LevelDB does exactly that when it refuses a second
+ * user in the same process. A second node must therefore be stopped before it reaches LevelDB.
  *
- * A node claims its store by keeping the file CLAIM open. All threads and all copies of this
- * library share the descriptors of their process, and a crash leaves none behind.
+ * A node claims its store by holding the file CLAIM open. This works across threads and across
+ * copies of this library, because they share the process's descriptors, and a crash leaves no stale
+ * claim.
  */
 import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,10 +16,13 @@ import { storeInUseError, isDiskFull } from './errors.ts'
 const descriptorDirectory = '/dev/fd'
 
 export class StoreClaim {
-  /** Undefined after the release, and if the disk has no room for an empty file. */
+  /**
+   * Descriptor of the open CLAIM file. Undefined after `release`, or if the disk was too full to
+   * create the file.
+   */
   #descriptor: number | undefined
 
-  /** Throws `data-directory-in-use` if this process has claimed the store already. */
+  /** Claims the store. Throws `data-directory-in-use` if this process has already claimed it. */
   constructor(directory: string) {
     try {
       this.#descriptor = openSync(join(directory, 'CLAIM'), 'a')
@@ -43,7 +47,10 @@ function isOpenTwice(ownDescriptor: number): boolean {
   return otherDescriptors.some((descriptor) => fileIdOf(descriptor) === fileId)
 }
 
-/** Windows has no such list, and a sandbox can hide it. LevelDB then refuses the second node. */
+/**
+ * Returns this process's open file descriptors, or an empty list on Windows or in a sandbox that
+ * hides them. In that case it is left to LevelDB to refuse a second node.
+ */
 function listOpenDescriptors(): number[] {
   try {
     return readdirSync(descriptorDirectory).map(Number)
@@ -59,8 +66,9 @@ function fileIdOf(descriptor: number): string | undefined {
     const { dev, ino } = fstatSync(descriptor, { bigint: true })
     return `${dev}:${ino}`
   } catch (error) {
-    // The descriptor was closed meanwhile, as that of the listing itself always is, or belongs to
-    // another file system that fails. In both cases it is not the file that was just opened.
+    // The descriptor has been closed since it was listed (the one used for the listing always has),
+    // or belongs to another file system that is failing. Either way, it is not the CLAIM file that
+    // was just opened.
     if ((error as NodeJS.ErrnoException).syscall === 'fstat') return undefined
     throw error
   }

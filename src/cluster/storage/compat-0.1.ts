@@ -1,4 +1,4 @@
-/** Reads the store of release 0.1. */
+/** Migrates data from a store written by release 0.1. */
 import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,18 +9,26 @@ import { storeFormat, openLevelStorage } from './level-storage.ts'
 import { openLevel } from './level.ts'
 import type { Storage } from './storage.ts'
 
-/** Version 0.1 counted its writes in this file, which no other version has. */
+/**
+ * Release 0.1 counted its writes in this file. No other release creates it, so it identifies a 0.1
+ * store.
+ */
 const writeCounterFile = 'ACKNOWLEDGED'
-/** In front of each value. */
+/** Length of the checksum that precedes each value in a 0.1 store. */
 const checksumBytes = 4
-/** The last 11 bits of a time are a counter. */
+/**
+ * Divisor that converts a 0.1 timestamp to milliseconds. The timestamp's low 11 bits are a counter.
+ */
 const counterTicksPerMs = 2048
 
-/** Whether version 0.1 wrote the store in this directory. */
+/** Returns whether the store in this directory was written by release 0.1. */
 export const isRelease01Store = (directory: string): boolean =>
   existsSync(join(directory, writeCounterFile))
 
-/** Opens a store of today beside one of release 0.1, which stays as it is. */
+/**
+ * Opens a store in the current format in a sibling directory, and copies the values of the 0.1
+ * store into it. The 0.1 store is left unchanged.
+ */
 export async function openBesideRelease01Store(directory: string, log: Log): Promise<Storage> {
   const storage = await openLevelStorage(`${directory}-${storeFormat}`, log)
   try {
@@ -32,7 +40,10 @@ export async function openBesideRelease01Store(directory: string, log: Log): Pro
   }
 }
 
-/** Copies the values once, and again when the server went back to release 0.1 meanwhile. */
+/**
+ * Copies the values from the 0.1 store on first use, and again if the server has been downgraded to
+ * release 0.1 and written to it since.
+ */
 async function copyValues(directory: string, storage: Storage): Promise<void> {
   const saved = await storage.read()
   const writeCounter = await readWriteCounter(directory)
@@ -44,17 +55,19 @@ async function copyValues(directory: string, storage: Storage): Promise<void> {
     name.startsWith('entry/device_state/'),
   )
   const names = new Set([...previousStateNames, ...values.keys()])
-  // What is written in one turn reaches the disk as a whole or not at all.
+  // Start all writes in the same turn of the event loop, so that they are committed as one atomic
+  // batch.
   await Promise.all(Array.from(names, (name) => storage.write(name, values.get(name))))
 }
 
-/** Changes with each write of version 0.1. */
+/** Reads the 0.1 store's write counter, which changes with every write by that release. */
 const readWriteCounter = (directory: string): Promise<string> =>
   readFile(join(directory, writeCounterFile), 'latin1')
 
 /**
- * Reads the entity ID, the incarnation and the `Custom:` states as today's store has them. LevelDB
- * rewrites a store that it opens, so it gets a copy.
+ * Reads the entity ID, the incarnation number and the `Custom:` device states from a 0.1 store, in
+ * the current record format. Works on a temporary copy, because LevelDB rewrites any store that it
+ * opens.
  */
 async function readRelease01Store(directory: string): Promise<Map<string, unknown>> {
   const copyDirectory = `${directory}-copy`
@@ -64,7 +77,8 @@ async function readRelease01Store(directory: string): Promise<Map<string, unknow
     for (const file of await readdir(directory)) {
       const from = join(directory, file)
       const to = join(copyDirectory, file)
-      // Both have the same lock, so that a node of version 0.1 that still runs is noticed.
+      // Hard-link the lock file, so that opening the copy fails if a 0.1 node is still running on
+      // the original.
       if (file === 'LOCK') await link(from, to).catch(() => copyFile(from, to))
       else await copyFile(from, to)
     }

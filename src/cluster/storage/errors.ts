@@ -1,13 +1,18 @@
 /**
- * What LevelDB and the file system report, as errors with a remedy. Only their messages tell it.
+ * Translates LevelDB and file system failures into errors that suggest a remedy. Most causes can be
+ * recognised only by their message text.
  */
 import { types } from 'node:util'
 import { LampfieldError } from '../../model/error.ts'
 
-/** abstract-level wraps the reason in "database failed to open". */
+/**
+ * Returns the innermost cause of an error. abstract-level wraps the real reason in a generic
+ * "database failed to open".
+ */
 function rootCauseOf(error: unknown): NodeJS.ErrnoException {
   let reason = error as Error
-  // `instanceof` would miss an error of another realm, such as one of Node.js under Jest.
+  // Avoid `instanceof`, which misses errors from another realm, such as Node.js's own errors under
+  // Jest.
   while (types.isNativeError(reason.cause)) reason = reason.cause
   return reason
 }
@@ -15,7 +20,10 @@ function rootCauseOf(error: unknown): NodeJS.ErrnoException {
 export const isDiskFull = (error: unknown): boolean =>
   /no space left|quota exceeded/i.test(rootCauseOf(error).message)
 
-/** Returns a handler for `catch` that gives this result for a missing file, and throws otherwise. */
+/**
+ * Returns a `catch` handler that yields `result` if a file does not exist, and rethrows any other
+ * error.
+ */
 export const fallbackIfMissing =
   <Result>(result: Result) =>
   (error: NodeJS.ErrnoException): Result => {
@@ -23,15 +31,15 @@ export const fallbackIfMissing =
     throw error
   }
 
-/** The error for a store that cannot be opened or read. */
+/** Creates the error for a store that cannot be opened or read. */
 export function unusableStoreError(directory: string, cause: unknown): LampfieldError {
   if (cause instanceof LampfieldError) return cause
   const { code, message: reason } = rootCauseOf(cause)
 
   if (code === 'LEVEL_LOCKED') return storeInUseError(directory, { cause })
 
-  // Only certain damage is called so, because the remedy gives up the data. LevelDB reports a file
-  // that is missing or cut off as an I/O error.
+  // Report damage only when it is certain, because the suggested remedy discards the data. LevelDB
+  // reports a missing or truncated file as an I/O error, so match those by message.
   const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(reason)
   if (code === 'LEVEL_CORRUPTION' || cause instanceof SyntaxError || isIncomplete) {
     return damagedStoreError(directory, reason, { cause })
@@ -60,7 +68,6 @@ export function damagedStoreError(
   return new LampfieldError('store-damaged', message, options)
 }
 
-/** The error for a write that has failed. */
 export function writeFailedError(directory: string, cause: unknown): LampfieldError {
   const remedy = isDiskFull(cause) ? ': free some disk space' : ''
   const message = `${directory} cannot be written (${rootCauseOf(cause).message})${remedy}`

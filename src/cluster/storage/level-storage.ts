@@ -1,4 +1,4 @@
-/** The port `Storage` on LevelDB. */
+/** Implements the `Storage` interface on LevelDB. */
 import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -26,20 +26,23 @@ import type { Storage } from './storage.ts'
 import { checkTables } from './tables.ts'
 
 /**
- * The number of the format. A change that earlier releases would misread gets a new number and a
- * directory of its own, so that they find their store as they left it.
+ * Version of the on-disk format. A change that earlier releases would misread needs a new number
+ * and a separate directory, so that their store is still intact after a downgrade.
  */
 export const storeFormat = 2
 
-/** Tells the format of a store, and the release that wrote it. LevelDB leaves this file alone. */
+/**
+ * File that records the store's format version and the release that wrote it. LevelDB ignores this
+ * file.
+ */
 const formatFile = 'FORMAT'
 
-/** An alarm gives this many names of damaged records. */
+/** Maximum number of damaged records that the alarm lists by name. */
 const maxReportedNames = 3
 
 type Level = ClassicLevel
 
-/** Opens the store in a directory, and creates both if they are missing. */
+/** Opens the store in a directory, creating the directory and the store if needed. */
 export async function openLevelStorage(directory: string, log: Log): Promise<Storage> {
   let claim: StoreClaim | undefined
   try {
@@ -71,17 +74,23 @@ class LevelStorage implements Storage {
   loss: string | undefined
   readonly #claim: StoreClaim
   readonly #log: Log
-  /** Undefined while the disk is full, and after a failed write, when LevelDB accepts no more. */
+  /**
+   * The open database. Undefined while a full disk prevents opening it, and after a failed write,
+   * because LevelDB refuses further writes until it is reopened.
+   */
   #level: Level | undefined
-  /** Whether the file FORMAT names this release. */
+  /** Whether the FORMAT file already names this release. */
   #isFormatFileCurrent: boolean
-  /** Values that are not on disk yet. */
+  /** Values waiting to be written in the next batch. */
   #pendingValues = new Map<string, unknown>()
-  /** What `read` has found, until a batch has removed the damaged records and renewed the total. */
+  /**
+   * The damaged records and the correct total checksum, as found by `read`. Cleared once a batch
+   * has deleted those records and written the new total.
+   */
   #pendingRepair: Pick<StoreContent, 'total' | 'damaged'> | undefined
-  /** The newest batch, which ends after all others. */
+  /** The most recently scheduled batch, which settles after all earlier ones. */
   #lastBatch: Promise<void> = Promise.resolve()
-  /** The batch that will take the pending values. Undefined once it has begun. */
+  /** The scheduled batch that will write `#pendingValues`. Undefined once it has started. */
   #nextBatch: Promise<void> | undefined
 
   constructor(
@@ -93,7 +102,10 @@ class LevelStorage implements Storage {
     this.#isFormatFileCurrent = isFormatFileCurrent
   }
 
-  /** A full disk is no error here. Each write tries again, and says so. */
+  /**
+   * Opens the database. A full disk is not an error here, because each write retries the open and
+   * reports the failure.
+   */
   async open(): Promise<void> {
     try {
       await this.#ensureOpen()
@@ -122,7 +134,10 @@ class LevelStorage implements Storage {
     return values
   }
 
-  /** LevelDB keeps no order among batches, so each one waits for the one before. */
+  /**
+   * Adds a value to the next batch. LevelDB does not order concurrent batches, so each batch waits
+   * for the previous one.
+   */
   write(name: string, value: unknown): Promise<void> {
     this.#pendingValues.set(name, value)
     this.#nextBatch ??= Promise.allSettled([this.#lastBatch]).then(() => this.#writePending())
@@ -131,7 +146,8 @@ class LevelStorage implements Storage {
   }
 
   async close(): Promise<void> {
-    // A value can arrive during the wait, and its batch would open the store again.
+    // Wait until no new batch has been scheduled. A write can arrive during the wait, and its batch
+    // would reopen the store.
     for (let awaited; awaited !== this.#lastBatch;) {
       awaited = this.#lastBatch
       await Promise.allSettled([awaited])
@@ -206,12 +222,14 @@ class LevelStorage implements Storage {
 }
 
 /**
- * Throws unless this release can open the store. Returns the release that wrote it, if it is known.
+ * Throws if this release cannot open the store. Returns the version of the release that wrote it,
+ * if known.
  */
 async function checkStoreFiles(directory: string): Promise<string | undefined> {
   const files = await readdir(directory)
-  // LevelDB would take such a directory for an empty one, and delete what is left. It writes its
-  // first manifest before CURRENT, so a crash can leave that one alone.
+  // Without a CURRENT file, LevelDB would treat the directory as empty and delete the remaining
+  // data. The first manifest alone is not data: it is written before CURRENT, so a crash during
+  // creation can leave it behind.
   const hasData = files.some((file) => /^MANIFEST-(?!000001$)|\.(ldb|log)$/.test(file))
   if (hasData && !files.includes('CURRENT')) {
     throw damagedStoreError(directory, 'its file CURRENT is missing')
@@ -231,7 +249,7 @@ async function checkStoreFiles(directory: string): Promise<string | undefined> {
 }
 
 async function writeFormatFile(file: string): Promise<void> {
-  // The permission model of Node.js forbids fsync.
+  // The Node.js permission model forbids fsync.
   const flush = !('permission' in process)
   await writeFile(`${file}.new`, `${JSON.stringify({ format: storeFormat, version })}\n`, { flush })
   await rename(`${file}.new`, file)
@@ -250,8 +268,8 @@ async function readAndClose(level: Level): Promise<StoreContent> {
 }
 
 /**
- * Reads a store on a full disk. LevelDB writes when it is opened, so this opens a copy. Returns
- * undefined if no place has room for one.
+ * Reads a store whose disk is full. LevelDB needs to write in order to open a store, so this opens
+ * a copy in a temporary directory. Returns undefined if there is no room for a copy either.
  */
 async function readFromTemporaryCopy(directory: string): Promise<StoreContent | undefined> {
   for (const parentDirectory of [tmpdir(), '/dev/shm']) {
@@ -270,7 +288,10 @@ async function readFromTemporaryCopy(directory: string): Promise<StoreContent | 
   return undefined
 }
 
-/** LevelDB skips damaged parts of its log when it is opened, and says so only in its file LOG. */
+/**
+ * Returns how many bytes of its write-ahead log LevelDB skipped as damaged when it opened the
+ * store. LevelDB reports this only in its LOG file.
+ */
 async function countSkippedLogBytes(directory: string): Promise<number> {
   const logText = await readFile(join(directory, 'LOG'), 'utf8').catch(fallbackIfMissing(''))
   const counts = [...logText.matchAll(/: dropping (\d+) bytes/g)].map(([, bytes]) => Number(bytes))

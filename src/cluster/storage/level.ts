@@ -3,14 +3,15 @@ import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
 
 /**
- * Opens a LevelDB, and creates it if it is missing. The native module is loaded only here, so that
- * programs without a data directory do not need it.
+ * Opens a LevelDB database, creating it if needed. The native module is imported lazily, so that
+ * applications without a data directory do not need it.
  */
 export async function openLevel<Value>(
   directory: string,
   valueEncoding: 'utf8' | 'buffer',
 ): Promise<ClassicLevel<string, Value>> {
-  // In a program that was built as one file, the class is only in the default export.
+  // Use the default export, because a single-file bundle does not expose the class as a named
+  // export.
   const { default: classicLevel } = await import('classic-level').catch((cause: Error) => {
     const message = `the package classic-level, which a data directory needs, cannot be loaded (${cause.message.trim().split('\n')[0]})`
     const remedy =

@@ -1,10 +1,10 @@
 /**
- * The checksums of the store. `classic-level` never verifies those of its tables, so one changed
- * bit would become a wrong value, and spread to all servers.
+ * Encodes store records with checksums. `classic-level` never verifies LevelDB's own table
+ * checksums, so a flipped bit would otherwise become a wrong value and spread to all servers.
  *
- * A record is JSON, followed by the checksum of its name and text. The checksum is written in the
- * four characters that JSON takes for white space, so earlier releases read the record as before.
- * One more record has the XOR of all checksums, which shows when a whole record is lost.
+ * A record is JSON followed by a checksum of its name and that JSON. The checksum is encoded in the
+ * four characters that JSON treats as whitespace, so earlier releases can still parse the record.
+ * One extra record holds the XOR of all checksums, which reveals the loss of a whole record.
  */
 import { hash } from 'node:crypto'
 
@@ -26,7 +26,7 @@ export function encodeRecord(name: string, value: unknown): string {
 
 type DecodedRecord =
   | { readonly kind: 'sound'; readonly value: unknown; readonly checksum: number }
-  /** A release up to 0.5 wrote it. */
+  /** A record without a checksum, written by a release up to 0.5. */
   | { readonly kind: 'unchecked'; readonly value: unknown }
   | { readonly kind: 'damaged' }
 
@@ -42,7 +42,10 @@ function decodeRecord(name: string, text: string): DecodedRecord {
   return isValid ? { kind: 'sound', value, checksum } : { kind: 'damaged' }
 }
 
-/** The checksum that a record has at its end. 0 without a record, or without a checksum. */
+/**
+ * Extracts the checksum from the end of a record. Returns 0 if there is no record or it has no
+ * checksum.
+ */
 export function storedChecksumOf(text = ''): number {
   let checksum = 0
   for (let index = 0; index < checksumLength; index += 1) {
@@ -53,16 +56,21 @@ export function storedChecksumOf(text = ''): number {
   return checksum
 }
 
-/** What the records of a store hold. */
+/** The result of decoding and verifying all records of a store. */
 export interface StoreContent {
   readonly values: Map<string, unknown>
-  /** The XOR of the checksums of the sound records. */
+  /** The XOR of the checksums of all valid records. */
   readonly total: number
-  /** The names of the records without a checksum. */
+  /** Names of the records that have no checksum. */
   readonly unchecked: readonly string[]
-  /** The names of the records that are left out, as their bytes. */
+  /**
+   * Names of the records that were skipped as damaged. They are raw bytes, because a name can be
+   * damaged too.
+   */
   readonly damaged: readonly Buffer[]
-  /** Whether a record is missing, or an older one has taken its place. */
+  /**
+   * Whether the total checksum shows that a record is missing or has reverted to an older version.
+   */
   readonly isIncomplete: boolean
 }
 
@@ -86,7 +94,8 @@ export function decodeStoreContent(
     else if (name !== totalChecksumKey) total ^= record.checksum
   }
 
-  // An earlier release that has used the store meanwhile did not keep the total.
+  // Skip this check if any record lacks a checksum. An earlier release has then written to the
+  // store without updating the total.
   const isIncomplete = unchecked.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
   values.delete(totalChecksumKey)
   return { values, total, unchecked, damaged, isIncomplete }

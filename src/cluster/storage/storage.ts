@@ -1,14 +1,23 @@
-/** The port through which a node keeps values over a restart. */
+/** The interface through which a node persists its state across restarts. */
 
-/** What a node persists across restarts: JSON values by name. */
+/**
+ * A key-value store for the state that a node persists across restarts, as JSON-serialisable
+ * values. The default uses LevelDB in the data directory, and tests can replace it through the
+ * `storage` option.
+ */
 export interface Storage {
+  /** Returns all stored values by name. The node calls this once, when it starts. */
   read(): Promise<ReadonlyMap<string, unknown>>
   /**
-   * Resolves when the value is on disk; undefined deletes it. A value that was refused is written
-   * with the next one.
+   * Stores a value, or deletes it if `value` is undefined. Resolves when the change is on disk. If
+   * a write fails, the storage must retry that value along with the next write.
    */
   write(name: string, value: unknown): Promise<void>
+  /** Finishes any pending writes and releases the store. */
   close(): Promise<void>
-  /** Says which values were lost before this run, and what to do. */
+  /**
+   * Set if stored data was found to be lost or damaged. The message says what was lost and what to
+   * do, and the node reports it as an alarm.
+   */
   readonly loss?: string | undefined
 }

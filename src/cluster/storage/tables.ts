@@ -1,17 +1,22 @@
 /**
- * LevelDB trusts its tables, and some damage makes it abort the process. So if a table has a wrong
- * checksum, another process first tries a copy of the store.
+ * Checks LevelDB's table files before a store is opened. LevelDB trusts its tables, and some kinds
+ * of damage make it abort the whole process. If a table has a wrong checksum, a child process
+ * therefore tests a copy of the store first.
  */
 import { execFile, type ExecFileException } from 'node:child_process'
 import { cp, readdir, readFile, rm } from 'node:fs/promises'
-// Bundles often begin with an import of `createRequire`, with which a named one would collide.
+// Use the default import, because bundles often start with their own import of `createRequire`,
+// which would collide with a named one.
 import nodeModule from 'node:module'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Log } from '../environment.ts'
 import { damagedStoreError, fallbackIfMissing } from './errors.ts'
 
-/** A table is a row of blocks, each followed by its CRC-32C, and then a footer. */
+/**
+ * Size of a table's footer. A table file is a sequence of blocks, each followed by its CRC-32C, and
+ * ends with the footer.
+ */
 const footerBytes = 48
 const checksumBytes = 4
 const footerMagic = Buffer.from('57fb808b247547db', 'hex')
@@ -25,7 +30,10 @@ const crcTable = Uint32Array.from({ length: 256 }, (_, byte) => {
 const corruptionExitCode = 65
 const crashSignals = ['SIGABRT', 'SIGBUS', 'SIGSEGV']
 
-/** Reads and rewrites all tables. Its arguments are the path of `classic-level` and of a store. */
+/**
+ * Script for the child process, which reads and compacts all tables. Its arguments are the paths of
+ * `classic-level` and of the store.
+ */
 const readTestScript = `
   const level = new (require(process.argv[1]).ClassicLevel)(process.argv[2])
   level.values().all().then(() => level.compactRange('', '\\uffff')).catch((error) => {
@@ -40,12 +48,13 @@ type ReadTestResult =
   | { readonly kind: 'inconclusive'; readonly reason: string }
 
 /**
- * Throws `store-damaged` if LevelDB is seen to fail on a table. If the trial cannot run, the store
- * is opened without it, and the checksums of its records still keep wrong values out.
+ * Throws `store-damaged` if a table has a wrong checksum and LevelDB fails to read a copy of the
+ * store. If that test cannot run, the store is opened anyway, because the per-record checksums
+ * still reject wrong values.
  */
 export async function checkTables(directory: string, log: Log): Promise<void> {
   const copyDirectory = `${directory}-trial`
-  // A crash during a trial leaves its copy behind.
+  // Remove any copy left behind by a crash during an earlier test.
   await rm(copyDirectory, { recursive: true, force: true })
 
   const table = await findDamagedTable(directory)
@@ -66,7 +75,7 @@ export async function checkTables(directory: string, log: Log): Promise<void> {
 async function findDamagedTable(directory: string): Promise<string | undefined> {
   const tables = (await readdir(directory)).filter((file) => file.endsWith('.ldb'))
   for (const table of tables) {
-    // Another node can be using the store, and have removed the table.
+    // The file can disappear if another node is using the store and has just removed this table.
     const bytes = await readFile(join(directory, table)).catch(fallbackIfMissing(Buffer.alloc(0)))
     if (hasFooter(bytes) && !hasValidBlocks(bytes)) return table
   }
@@ -74,13 +83,17 @@ async function findDamagedTable(directory: string): Promise<string | undefined> 
 }
 
 /**
- * LevelDB reads no block of a file without a footer. It deletes a table that it had not finished,
- * and reports one that was cut off later.
+ * Returns whether a table file ends with a footer. A file without one is harmless, because LevelDB
+ * reads none of its blocks: it deletes an unfinished table, and reports a truncated one as an
+ * error.
  */
 const hasFooter = (table: Buffer): boolean =>
   table.subarray(-footerMagic.length).equals(footerMagic)
 
-/** The end of a block is found by its checksum, so nothing else of the format must be known. */
+/**
+ * Returns whether all blocks of a table have valid checksums. The end of each block is found by
+ * scanning for its checksum, which avoids parsing the rest of the format.
+ */
 function hasValidBlocks(table: Buffer): boolean {
   const end = table.length - footerBytes
   let blockStart = 0
@@ -89,7 +102,7 @@ function hasValidBlocks(table: Buffer): boolean {
     crc = (crc >>> 8) ^ crcTable[(crc ^ table[offset]!) & 0xff]!
     offset += 1
 
-    // The last byte of a block is 0 or 1, and says whether it is compressed.
+    // A block can end only after a byte that is 0 or 1, which is its compression flag.
     if (table[offset - 1]! > 1 || table.readInt32LE(offset) !== maskCrc(~crc)) continue
     offset += checksumBytes
     blockStart = offset
@@ -98,12 +111,12 @@ function hasValidBlocks(table: Buffer): boolean {
   return blockStart === end
 }
 
-/** LevelDB stores a checksum in this form. */
+/** Applies the masking that LevelDB uses when it stores a CRC. */
 const maskCrc = (crc: number): number => (((crc >>> 15) | (crc << 17)) + 0xa282ead8) | 0
 
 async function runReadTest(directory: string, copyDirectory: string): Promise<ReadTestResult> {
   try {
-    // A CommonJS bundle has no `import.meta.url`.
+    // Fall back to `__filename`, because a CommonJS bundle has no `import.meta.url`.
     const require = nodeModule.createRequire(import.meta.url ?? __filename)
     const args = ['-e', readTestScript, require.resolve('classic-level'), copyDirectory]
 
