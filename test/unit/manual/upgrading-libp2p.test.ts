@@ -1,3 +1,4 @@
+/** Checks that the table of workarounds in src/cluster/network/README.md matches the code. */
 import { join, relative } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { filesIn, read } from '../../support/manual-pages.ts'
@@ -12,7 +13,10 @@ const rows = page
     return { where, failingTest }
   })
 
-/** A cell has a link reference and a part of a title: `[network] "answers a ping"`. */
+/**
+ * Returns whether the test named in a table cell exists. A cell holds a link reference to the test
+ * file and part of the test's title, such as `[network] "answers a ping"`.
+ */
 function testExists(cell: string): boolean {
   const [, label, title = ''] = /^\[([\w-]+)\] "(.+)"/.exec(cell) ?? []
   const [, path] = new RegExp(`^\\[${label}\\]: (.+)`, 'm').exec(page) ?? []
@@ -30,10 +34,10 @@ describe('the table of libp2p workarounds', () => {
     expect(named.filter((cell) => !testExists(cell))).toEqual([])
   })
 
-  test('lists exactly the files that have a Trap or are in workarounds/', () => {
+  test('lists exactly the files that have a Workaround comment or are in workarounds/', () => {
     const listed = rows.flatMap(({ where }) => where.match(/[\w/-]+\.ts/g) ?? [])
     const files = filesIn(folder, '.ts')
-      .filter((path) => path.includes('/workarounds/') || read(path).includes('Trap:'))
+      .filter((path) => path.includes('/workarounds/') || read(path).includes('Workaround:'))
       .map((path) => relative(folder, path))
 
     expect(new Set(listed)).toEqual(new Set(files))
