@@ -92,7 +92,7 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
       // Workaround: libp2p resets connections above these limits, which the peer would misdiagnose
       // as a wrong cluster key or a missing node. The limits must be high, because all peers dial
       // at once after a restart.
-      maxConnections: maxConnections,
+      maxConnections,
       maxIncomingPendingConnections: maxConnections,
       // Workaround: this timeout covers the whole handshake, and applies even to a dial that has
       // its own abort signal.

@@ -51,9 +51,9 @@ export async function resolveName(name: string, signal: AbortSignal): Promise<st
  */
 export async function resolveDnsAddress(address: string, signal: AbortSignal): Promise<string[]> {
   const [, kind, name = '', ...rest] = address.split('/')
-  const all = await resolveName(name, signal)
-  const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
-  const hosts = preferred.length > 0 ? preferred : all
+  const allHosts = await resolveName(name, signal)
+  const preferred = allHosts.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
+  const hosts = preferred.length > 0 ? preferred : allHosts
   return hosts.map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
 }
 

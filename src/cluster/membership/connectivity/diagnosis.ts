@@ -81,9 +81,9 @@ export class ConnectivityDiagnosis {
 
     // Only some of a server's mDNS packets carry its cluster name. Do not let a report without the
     // name overwrite a report that has it.
-    const isLessExact = failure.kind === 'cluster-name' && failure.cluster === undefined
-    const mostExact = isLessExact ? (previous ?? failure) : failure
-    this.#recordedFailures.set(id, { failure: mostExact, recordedAt: this.options.clock.now() })
+    const lacksClusterName = failure.kind === 'cluster-name' && failure.cluster === undefined
+    const mostDetailed = lacksClusterName ? (previous ?? failure) : failure
+    this.#recordedFailures.set(id, { failure: mostDetailed, recordedAt: this.options.clock.now() })
   }
 
   /**
