@@ -120,8 +120,8 @@ export class Daemon implements AsyncDisposable {
     return (await json(await this.request('GET', path))) as Body
   }
 
-  #until(what: string, isDone: () => Promise<boolean>): Promise<void> {
-    return poll(timeoutMs, what, () => {
+  #until(description: string, isDone: () => Promise<boolean>): Promise<void> {
+    return poll(timeoutMs, description, () => {
       const { exitCode } = this.#process
       if (exitCode !== null) throw new MeasurementError(`a daemon exited with ${exitCode}`)
       return isDone()

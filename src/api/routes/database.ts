@@ -118,12 +118,12 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
       params,
     },
   ).schema
-  const value = plainTextResponse(
+  const valueResponse = plainTextResponse(
     'The text and nothing else. It is empty if there is no such key, as with the function DB.',
   )
   app.get(
     '/db/*',
-    { schema: { ...readSchema, response: { ...readSchema.response, ...value } } },
+    { schema: { ...readSchema, response: { ...readSchema.response, ...valueResponse } } },
     async ({ params }, reply) =>
       reply.type('text/plain; charset=utf-8').send(node.get(channel, params['*']) ?? ''),
   )

@@ -24,7 +24,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
       pattern: Type.Optional(Type.String({ description: '`*` matches any string.' })),
     }),
   }
-  const value = {
+  const setRequest = {
     params,
     querystring: Type.Object({
       deviceState: Type.String({ description: 'Such as INUSE, in any case.' }),
@@ -41,11 +41,11 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
     ),
     ({ query: { pattern = '*' } }) => {
       const exactMatches = node.list('device_state', pattern)
-      const found =
+      const matches =
         exactMatches.length > 0
           ? exactMatches
           : node.list('device_state', normalizeDeviceName(pattern))
-      return found.map(({ key, value }) => ({ name: key, state: value }))
+      return matches.map(({ key, value }) => ({ name: key, state: value }))
     },
   )
 
@@ -63,7 +63,11 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
 
   app.put(
     '/deviceStates/*',
-    describeNoContentRoute('setDeviceState', 'Sets what this server reports for a device', value),
+    describeNoContentRoute(
+      'setDeviceState',
+      'Sets what this server reports for a device',
+      setRequest,
+    ),
     async ({ params, query }, reply) => {
       const name = normalizeDeviceName(params['*'])
       await node.set('device_state', name, parseDeviceState(query.deviceState), {
@@ -86,11 +90,11 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
       },
     ),
     async ({ params }, reply) => {
-      const found = [
+      const removalResults = [
         await node.unset('device_state', normalizeDeviceName(params['*'])),
         await node.cleanUp('device_state', params['*']),
       ]
-      if (found.includes(true)) return reply.code(204).send(null)
+      if (removalResults.includes(true)) return reply.code(204).send(null)
       throw notFoundError(`this server does not report the device ${params['*']}`)
     },
   )
