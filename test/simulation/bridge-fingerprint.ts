@@ -1,27 +1,33 @@
 /**
- * A hash of all that the bridges of a history send to Asterisk, write to the cluster and save, with
- * the times. A change that only restructures the bridge keeps it.
+ * Hashes everything that the bridges of a simulated history send to Asterisk, write to the cluster
+ * and save to disk, with timestamps. A pure refactoring of the bridge leaves the hash unchanged.
  */
 import { createHash } from 'node:crypto'
 
-/** UUIDs of SIP, IDs of dialplan requests, and the numbers of markers. */
+/**
+ * Matches the random IDs that differ between runs: SIP UUIDs, dialplan request IDs and marker
+ * numbers.
+ */
 const randomId =
   /[\da-f]{8}(?:-?[\da-f]{4}){3}-?[\da-f]{12}|(?<=lampfield-mark(?:-|@default","old":))[1-9]\d*/g
 
-/** A record in a line of a journal. The order of its fields has no meaning. */
+/**
+ * Matches the JSON record in a journal line. Its fields are sorted before hashing, as their order
+ * is irrelevant.
+ */
 const journalRecord = /(?<=\t)\{.*\}/g
 
 export class BridgeFingerprint {
   readonly #hash = createHash('sha1')
-  /** Numbers the random IDs in the order in which they first appear. */
+  /** Maps each random ID to a sequence number, in order of first appearance. */
   readonly #ids = new Map<string, number>()
 
-  /** Returns the line that is hashed for this effect. */
+  /** Adds a side effect to the hash, and returns the normalised line that was hashed. */
   add(effect: string): string {
     const line = effect
       .replaceAll(randomId, (id) => `#${this.#numberOf(id)}`)
       .replaceAll(journalRecord, withSortedFields)
-      // The length depends on the digits of a marker.
+      // Drop the Content-Length header, which varies with the number of digits in a random marker.
       .replace(/content-length: \d+/, '')
       .replaceAll(/\s+/g, ' ')
     this.#hash.update(`${line}\n`)

@@ -12,8 +12,8 @@ const seeds = (count: number): number[] => Array.from({ length: count }, (_, ind
 const networkCases = (count: number, size: number): [seed: number, size: number][] =>
   withMutantSeeds(seeds(count), 'network', size).map((seed) => [seed, size])
 
-// A change of the engine or of a generator gives a seed another history. So a fault needs a test of
-// its own, or a place in `mutants/mutants.ts`.
+// Seeds that once exposed a bug. Any change to the engine or a generator changes the history that a
+// seed produces, so each bug also needs its own test, or an entry in `mutants/mutants.ts`.
 const regressionCases: [seed: number, size: number][] = [
   [968, 8],
   [290, 3],
@@ -23,7 +23,8 @@ const regressionCases: [seed: number, size: number][] = [
 ]
 
 describe('random histories of the engine', () => {
-  // Most clusters have two or three servers. There, no other server makes up for a fault.
+  // Include clusters of two and three servers. They are the most common, and have no spare servers
+  // that could mask a bug.
   test.each([
     ...networkCases(30, 8),
     ...networkCases(10, 2),

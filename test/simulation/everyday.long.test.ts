@@ -3,7 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../support/releases.ts'
 import { cases, compareReleases, tableHeading, formatRow } from './everyday/comparison.ts'
 
-/** Ten sites take most of the time, so each scenario meets them only once. */
+/**
+ * The cases to run. The ten-site meshes are the slowest, so each scenario runs on a mesh only once.
+ */
 const sampledCases = cases.filter(
   ({ name }) => !name.includes('mesh') || name.endsWith('80ms idle peer-off'),
 )

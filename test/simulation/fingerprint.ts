@@ -1,6 +1,6 @@
 /**
- * A hash of all that the nodes of a history do: their messages, dials, disk writes and events, with
- * their times. A change that only restructures the engine keeps it.
+ * Hashes everything that the nodes of a simulated history do: messages, dials, disk writes and
+ * events, with timestamps. A pure refactoring of the engine leaves the hash unchanged.
  */
 import { createHash } from 'node:crypto'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
@@ -16,7 +16,9 @@ const hashedCalls = [
   'isRefused',
 ] as const
 
-/** The fields of each event that are hashed. Sentences are left out. */
+/**
+ * The event fields that are hashed. Human-readable messages are left out, so they can be reworded.
+ */
 const hashedEventFields = {
   change: ['channel', 'key', 'before', 'after', 'by'],
   entry: ['channel', 'key', 'entity', 'value', 'time'],
@@ -27,19 +29,22 @@ const hashedEventFields = {
 export class Fingerprint {
   #hash = createHash('sha1')
 
-  /** Watches all virtual clusters of this process. `onAction` gets each line that is hashed. */
+  /**
+   * Instruments all virtual clusters in this process. `onAction` receives each line that is hashed.
+   */
   constructor(readonly onAction: (line: string) => void) {
     for (const call of hashedCalls) this.#watchCall(call)
     this.#watchServers()
 
-    // Otherwise each reading of a clock would take time, and a tidier engine would be another one.
+    // Disable simulated work time. It is charged per clock read, so a refactoring that reads the
+    // clock less often would change the hash.
     const { clock } = VirtualNetwork.prototype
     VirtualNetwork.prototype.clock = function (machine) {
       return clock.call(this, Object.create(machine, { workMs: { value: 0 } }))
     }
   }
 
-  /** Returns the hash of all since the last call. */
+  /** Returns the hash of all actions since the previous call, and starts a new hash. */
   takeDigest(): string {
     const digest = this.#hash.digest('hex').slice(0, 16)
     this.#hash = createHash('sha1')

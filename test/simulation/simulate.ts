@@ -1,7 +1,8 @@
 /**
- * Random histories: `npm run simulate -- [histories] [first seed] [--servers N | --sites |
- * --topologies | --lasting | --joins | --scenes] [--mixed] [--verbose] [--first]`. A failure names
- * its seed, and the seed repeats it.
+ * Runs random histories of the engine. A failure prints its seed, which reproduces it.
+ *
+ * Usage: `npm run simulate -- [histories] [first seed] [--servers N | --sites | --topologies |
+ * --lasting | --joins | --scenes] [--mixed] [--verbose] [--first]`
  */
 import { AssertionError } from 'node:assert'
 import { setImmediate } from 'node:timers/promises'
@@ -56,7 +57,7 @@ for (
   seed < firstSeed + historyCount && !(failedCount > 0 && values.first);
   seed += 1
 ) {
-  // The event loop holds on to earlier clusters until it turns.
+  // Yield to the event loop, so that the clusters of earlier histories can be garbage collected.
   await setImmediate()
 
   const options = { size: Number(values.servers), isMixed: values.mixed, isVerbose: values.verbose }

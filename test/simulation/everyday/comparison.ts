@@ -1,4 +1,4 @@
-/** Runs a case on two releases, and judges whether the first one is clearly worse. */
+/** Runs an everyday scenario on two releases, and decides whether the first is clearly worse. */
 import { setImmediate } from 'node:timers/promises'
 import type { createNode } from 'lampfield'
 import { networks } from './networks.ts'
@@ -14,20 +14,22 @@ import {
 
 export interface ComparisonCase extends ScenarioConditions {
   readonly scenario: keyof typeof scenarios
-  /** Such as `job relay busy peer-off`. */
+  /** The scenario, network, load and absence of the case, such as `job relay busy peer-off`. */
   readonly name: string
 }
 
 export interface Comparison {
   readonly ours: Measurements
   readonly theirs: Measurements
-  /** The measures that are clearly worse, and are no accepted trade-off. */
+  /**
+   * The measurements in which `ours` is clearly worse than `theirs`, excluding accepted trade-offs.
+   */
   readonly worse: readonly Measure[]
 }
 
 type Measure = keyof Measurements
 
-/** The worst result that passes, given that of the other release. */
+/** For each measurement, computes the worst passing result from the result of the other release. */
 const worstAcceptable: Record<Measure, (theirs: number) => number> = {
   lost: () => 0,
   flickers: (count) => count,
@@ -57,7 +59,8 @@ export async function runCase(
   release: typeof createNode,
   seed = 1,
 ): Promise<Measurements> {
-  // Virtual time never yields to the event loop, which holds on to earlier clusters until it turns.
+  // Yield to the event loop, which virtual time never does, so that earlier clusters can be garbage
+  // collected.
   await setImmediate()
 
   const scenarioRun = new ScenarioRun(testCase, release, seed)
@@ -66,8 +69,8 @@ export async function runCase(
 }
 
 /**
- * The order of dials is a matter of luck. So a case that looks worse runs with more seeds, and is
- * judged by the means.
+ * Runs a case on both releases and compares the results. Timings depend on the random order of
+ * dials, so a case that looks worse is repeated with more seeds and judged by the means.
  */
 export async function compareReleases(
   testCase: ComparisonCase,
@@ -100,7 +103,8 @@ function judgeMeasurements(
         tradeOff.measure === measure &&
         ours[measure] <= tradeOff.maxValue,
     )
-  // A release that loses writes also saves the time and the bytes to deliver them.
+  // If the other release lost writes, ignore traffic and stop time, which it saved by not
+  // delivering them.
   const judgedMeasures =
     theirs.lost > 0
       ? measures.filter((measure) => measure !== 'bytes' && measure !== 'stopMs')
@@ -138,7 +142,7 @@ export const tableHeading = formatLine(
   measures.map((measure) => columns[measure][0]),
 )
 
-/** Each cell has both results. An exclamation mark stands before one that is clearly worse. */
+/** Formats a table row with "ours / theirs" in each cell. A `!` marks a clearly worse result. */
 export function formatRow({ name }: ComparisonCase, { ours, theirs, worse }: Comparison): string {
   const cells = measures.map((measure) => {
     const [, format] = columns[measure]

@@ -1,4 +1,9 @@
-/** `npm run simulate:everyday -- [regular expression for the cases] [--of 0.8] [--against 0.7]` */
+/**
+ * Compares two releases in everyday scenarios, and prints the results as a table.
+ *
+ * Usage: `npm run simulate:everyday -- [regular expression for the cases] [--of 0.8] [--against
+ * 0.7]`
+ */
 import { parseArgs } from 'node:util'
 import { createNode } from 'lampfield'
 import { libraryOf, revisions, type Release } from '../../support/releases.ts'

@@ -1,7 +1,10 @@
-/** The networks on which people run clusters. The first server of each is in the head office. */
+/**
+ * Typical network layouts for the everyday comparison. The first server of each is in the head
+ * office.
+ */
 import type { VirtualCluster } from 'lampfield/testing'
 
-/** Lays the WAN links, and returns the option `peers` of each server by its name. */
+/** Creates the WAN links of a network, and returns the `peers` option of each server, by name. */
 type NetworkBuilder = (hub: VirtualCluster['hub']) => Record<string, string[]>
 
 const dslLink = { roundTripMs: 60, kbitPerSecond: 2000 }
@@ -19,7 +22,9 @@ const meshNetwork =
 export const networks = {
   lan: () => ({ pbx1: [], pbx2: [], pbx3: [] }),
 
-  /** Multicast does not cross the router, so each server has the other one as a peer. */
+  /**
+   * Two routed subnets. mDNS does not cross the router, so each server lists the other as a peer.
+   */
   subnets(hub) {
     hub.line(['pbx2'], { roundTripMs: 1 })
     return { pbx1: ['pbx2'], pbx2: ['pbx1'] }
@@ -30,7 +35,9 @@ export const networks = {
     return { pbx1: [], pbx2: [], branch1: ['pbx1'], branch2: ['pbx1'] }
   },
 
-  /** The branch is behind NAT, and only pbx1 has a port forward. */
+  /**
+   * A branch behind NAT that can reach only pbx1, so its traffic to other servers must be relayed.
+   */
   relay(hub) {
     hub.line(['branch'], { ...dslLink, nat: true })
     for (const name of ['pbx2', 'job']) hub.firewall('branch', name)

@@ -1,4 +1,4 @@
-/** One cluster of one release, with its load and its missing peer, and what is measured in it. */
+/** Runs one scenario on a virtual cluster of one release, and collects the measurements. */
 import type { createNode, Node, NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { networks } from './networks.ts'
@@ -12,27 +12,33 @@ export interface ScenarioConditions {
   readonly absence: (typeof absences)[number]
 }
 
-/** Less is better in each field. */
+/** The results of one scenario run. Lower is better for every field. */
 export interface Measurements {
-  /** Acknowledged writes that some running server lacks in the end. */
+  /** The number of acknowledged writes that some running server is still missing at the end. */
   lost: number
-  /** How often a server dropped a lamp or a value that had not changed. */
+  /** How often a server dropped a device state or shared value that nobody had removed. */
   flickers: number
-  /** Nodes that reported ready without a value that a running server had before they started. */
+  /**
+   * The number of nodes that reported ready while missing a value that a running server already had
+   * when they started.
+   */
   stale: number
-  /** The longest time that a node took from its start until it had joined. */
+  /** The longest time that any node took from starting to having joined. */
   readyMs: number
-  /** The longest time that a stop took. */
+  /** The longest time that any node took to stop. */
   stopMs: number
-  /** From the beginning of the scenario until all servers had all its writes and lamps. */
+  /**
+   * The time from the start of measuring until every server had all shared values and device
+   * states.
+   */
   convergedMs: number
-  /** Sent by all nodes until then, and for at least `windowMs`. */
+  /** The traffic of all nodes until convergence, measured over at least `minTrafficWindowMs`. */
   bytes: number
 }
 
 const db = 'shared_db'
 const lampsPerServer = 20
-/** A busy server changes a lamp and writes a shared value this often. */
+/** The interval at which each busy server changes a device state and writes a shared value. */
 const busyIntervalMs = 500
 const minTrafficWindowMs = 20_000
 const maxWaitMs = 120_000
@@ -52,15 +58,18 @@ const hasValue = (node: Node, key: string): boolean => node.get(db, key) !== und
 
 export class ScenarioRun {
   readonly cluster: VirtualCluster
-  /** None of them has started yet. */
+  /** The servers of the network. They are created stopped, and the scenario starts them. */
   readonly servers: readonly VirtualServer[]
   readonly #conditions: ScenarioConditions
   readonly #createNode: typeof createNode
-  /** All servers have it as a peer, unless the cluster is complete. */
+  /**
+   * An extra server that is powered off or frozen before measuring starts. All other servers list
+   * it as a peer, except in `complete` cases, where it is unused.
+   */
   readonly #absentPeer: VirtualServer
   readonly #running = new Set<VirtualServer>()
   readonly #networks: VirtualServer['network'][] = []
-  /** The keys of the acknowledged shared values. */
+  /** The keys of all shared values whose writes have been acknowledged. */
   readonly #writtenKeys: string[] = []
   #result = emptyMeasurements()
   #measurementStart = { at: 0, bytes: 0 }
@@ -80,7 +89,8 @@ export class ScenarioRun {
       }),
     )
 
-    // Only across a link does a frozen virtual host accept TCP, as a real one does.
+    // Put the absent peer behind a link, because only there does a frozen virtual host still accept
+    // TCP connections, as a real one does.
     hub.line(['absentee'], { roundTripMs: conditions.network === 'lan' ? 1 : 60 })
     this.#absentPeer = this.createServer('absentee', { entityId: entityIdOf(99) })
     if (conditions.load === 'busy') this.#generateLoad(0)
@@ -95,7 +105,10 @@ export class ScenarioRun {
     return server
   }
 
-  /** These servers have run for a while and share a phone book. Then the missing peer has failed. */
+  /**
+   * Starts the servers, writes 200 shared values and lets the cluster settle. Then powers off or
+   * freezes the absent peer, if the case has one.
+   */
   async establishCluster(servers = this.servers): Promise<void> {
     const { absence } = this.#conditions
     if (absence !== 'complete') await this.#absentPeer.start()
@@ -108,13 +121,13 @@ export class ScenarioRun {
     if (absence !== 'complete') await this.cluster.pass(25_000)
   }
 
-  /** What happened so far is not measured. */
+  /** Resets the measurements, so that the preparation of the scenario is not counted. */
   startMeasuring(): void {
     this.#result = emptyMeasurements()
     this.#measurementStart = { at: this.cluster.clock.now(), bytes: this.#totalBytes() }
   }
 
-  /** Resolves when they have joined. */
+  /** Starts the servers and waits until all have joined, recording `readyMs` and `stale`. */
   async start(servers: readonly VirtualServer[]): Promise<void> {
     const running = [...this.#running]
     const existingKeys = this.#writtenKeys.filter((key) =>
@@ -151,7 +164,7 @@ export class ScenarioRun {
     this.#result.stopMs = Math.max(this.#result.stopMs, tookMs)
   }
 
-  /** Sets new shared values. */
+  /** Writes `count` new shared values on a server. */
   async writeValues({ name, node }: VirtualServer, count: number): Promise<void> {
     for (let number = 0; number < count; number += 1) {
       const key = `cidname/${name}-${this.#writtenKeys.length}`
@@ -160,7 +173,9 @@ export class ScenarioRun {
     }
   }
 
-  /** Lets a call of a node run, and returns how long it took, or `waitMaxMs`. */
+  /**
+   * Advances virtual time until `call` settles, and returns the time taken, at most `maxWaitMs`.
+   */
   async timeCall(call: Promise<unknown>): Promise<number> {
     let outcome: PromiseSettledResult<unknown> | undefined
     void Promise.allSettled([call]).then(([settled]) => (outcome = settled))
@@ -201,7 +216,9 @@ export class ScenarioRun {
     return (await this.cluster.until(condition, maxWaitMs, stepMs)) ?? maxWaitMs
   }
 
-  /** A job has no lamps. */
+  /**
+   * Returns the devices that a server publishes. The temporary node of the `job` scenario has none.
+   */
   #lampsOf(server: VirtualServer): string[] {
     const length = this.servers.includes(server) ? lampsPerServer : 0
     return Array.from({ length }, (_, number) => `PJSIP/${server.name}-${number}`)
@@ -213,7 +230,7 @@ export class ScenarioRun {
     })
   }
 
-  /** The servers take turns. */
+  /** Makes one server write and schedules the next turn, so that the servers write round-robin. */
   #generateLoad(turn: number): void {
     const { length } = this.servers
     const server = this.servers[turn % length]!

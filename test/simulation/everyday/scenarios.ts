@@ -1,4 +1,7 @@
-/** What people do with a cluster every day. */
+/**
+ * The routine operations that the everyday comparison measures, such as restarts, joins and
+ * imports.
+ */
 import type { ScenarioRun } from './scenario-run.ts'
 
 export const scenarios = {
@@ -33,8 +36,8 @@ export const scenarios = {
   },
 
   /**
-   * A server misses a write while it is down. After its restart, its switch port or VPN takes 4
-   * seconds to pass packets.
+   * A server misses a write while it is down. When it restarts, its switch port or VPN needs 4
+   * seconds before it passes packets.
    */
   async 'late-network'(run) {
     await run.establishCluster()
@@ -50,7 +53,9 @@ export const scenarios = {
     await run.start([lateServer])
   },
 
-  /** It runs on the LAN of the head office, without a data directory. */
+  /**
+   * A short-lived script without a data directory joins on the head office LAN, writes and stops.
+   */
   async job(run) {
     await run.establishCluster()
     run.startMeasuring()
@@ -61,7 +66,10 @@ export const scenarios = {
     await run.stop(job)
   },
 
-  /** In the steps of `db import`. Releases before 0.7 have no back-pressure. */
+  /**
+   * A bulk import in batches, like `db import`. Releases before 0.7 have no `drain` for
+   * back-pressure.
+   */
   async import(run) {
     await run.establishCluster()
     run.startMeasuring()

@@ -1,8 +1,12 @@
 /**
- * Random histories of two or three PBX servers in virtual time: `npm run simulate:bridge --
- * [histories] [first seed] [--verbose] [--hash] [--trace]`. People and programs change switches,
- * forwardings and mailboxes, while Asterisks and nodes restart at any moment. They check invariant
- * 11: a shared switch or a mailbox changes only when a person or a program changed it.
+ * Generates random histories of two or three PBX servers in virtual time. Users and applications
+ * change switches, call forwarding and mailboxes, while Asterisk and the nodes restart at any
+ * moment.
+ *
+ * The histories check invariant 11: a shared switch or mailbox changes only when a user or an
+ * application changed it.
+ *
+ * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
 import assert, { AssertionError } from 'node:assert/strict'
 import { parseArgs } from 'node:util'
@@ -17,23 +21,29 @@ import { BridgeFingerprint } from '../bridge-fingerprint.ts'
 
 const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
 const mailboxes = ['100@default', '101@default']
-/** Do not disturb and the forwarding of a user. */
+/** The AstDB keys for do-not-disturb and call forwarding of one user. */
 const userKeys = ['DND/104', 'CF/104']
-/** A lamp of each server that a program sets. */
+/** A device that applications set through the node, on any server. */
 const doorDevice = 'Custom:door'
 
-/** A change on an undisturbed server has reached its node within this time. */
+/** The longest time that a change needs from Asterisk to its node, if neither is disturbed. */
 const maxArrivalMs = 500
 
-/** A person or a program changed a switch or a mailbox. */
+/** A change to a switch or mailbox that a user or an application made. */
 interface UserChange {
   readonly site: VirtualSite
   readonly key: string
   readonly value: string
   readonly atMs: number
-  /** The node heard of it at once. */
+  /**
+   * Whether the node is certain to have received the change promptly, rather than discovering it
+   * later.
+   */
   isReceived: boolean
-  /** An entry stands for it. */
+  /**
+   * Whether a cluster entry has been matched to this change. Each change can justify only one
+   * entry.
+   */
   hasEntry: boolean
 }
 
@@ -45,7 +55,7 @@ const formatCounts = (counts: Counts | undefined): string =>
   `${counts?.new ?? 0}/${counts?.old ?? 0}`
 
 interface HistoryOptions {
-  /** Prints each step, and the debug log of the bridges. */
+  /** Prints each step of the history, and the debug log of the bridges. */
   readonly isVerbose?: boolean
   readonly onEffect?: (effect: string) => void
 }
@@ -55,18 +65,22 @@ class BridgeHistory {
   readonly #options: HistoryOptions
   readonly #sites: VirtualSite[] = []
   readonly #isStorageShared: boolean
-  /** Since all servers last agreed. */
+  /** The changes made since all servers last agreed. */
   #changes: UserChange[] = []
   /**
-   * Users are halfway through a change of lamp and key. It ends with the process of their Asterisk.
+   * Changes that have updated only one of a feature's BLF lamp and AstDB key so far. The second
+   * half is cancelled if Asterisk is killed first.
    */
   readonly #pendingHalfChanges = new Set<{ readonly site: VirtualSite }>()
   readonly #restartedSites = new Set<VirtualSite>()
-  /** What they agreed on. */
+  /** The value of each key at the time when all servers last agreed. */
   readonly #agreedValues = new Map<string, string>()
-  /** Entries that were checked. A node publishes them again when it starts. */
+  /**
+   * Entries that were already checked, so that they are skipped when a restarted node republishes
+   * them.
+   */
   readonly #checkedEntries = new Set<string>()
-  /** The states that the phones of a server have had since its node started. */
+  /** For each site, every state that its phones have had since its node last started. */
   readonly #phoneStates = new Map<VirtualSite, Set<string>>()
   readonly #violations: string[] = []
 
@@ -182,20 +196,23 @@ class BridgeHistory {
     await run()
   }
 
-  // People and programs
+  // Actions of users and applications
 
   #setSwitch(site: VirtualSite): void {
     const [device, state] = [this.#pick(switches), this.#pick<DeviceState>(['INUSE', 'NOT_INUSE'])]
     if (site.asterisk.ownStates.get(device) === state) return site.asterisk.set(device, state)
     this.#recordChange(site, device, state)
-    // As the feature code of FreePBX does.
+    // Write the AstDB key as well, as FreePBX's day/night feature code does.
     if (device === switches[0]) {
       site.asterisk.database.set('DAYNIGHT/C10', state === 'INUSE' ? 'NIGHT' : 'DAY')
     }
     site.asterisk.set(device, state)
   }
 
-  /** Lamp and key change in any order, and with any delay. */
+  /**
+   * Changes do-not-disturb or forwarding. Its BLF lamp and AstDB key change in random order, with a
+   * random delay in between.
+   */
   #setUserSwitch(site: VirtualSite): void {
     const { asterisk } = site
     const key = this.#pick(userKeys)
@@ -211,7 +228,8 @@ class BridgeHistory {
       this.#pendingHalfChanges.size === 0
     const setKey = (): void => {
       const before = asterisk.database.get(key) ?? ''
-      // A key is found later if its lamp stays as it is, or changes at another time.
+      // The bridge notices the key promptly only if the lamp changes at about the same time.
+      // Otherwise it finds the change later.
       if (before !== value) {
         this.#recordChange(site, key, value).isReceived &&=
           isAnnounced && (before === '' || value === '')
@@ -219,7 +237,8 @@ class BridgeHistory {
       asterisk.setKey(kind, '104', value)
     }
     const setLamp = (): void => asterisk.setLamp(kind, '104', value !== '')
-    // Nothing tells of a key that has never had a lamp.
+    // Write the key first only if the lamp exists or follows at once, because the bridge cannot
+    // know about a key that has never had a lamp.
     const [first, second] =
       this.#chance(0.5) && (delayMs === 0 || asterisk.ownStates.has(lamp))
         ? [setKey, setLamp]
@@ -257,7 +276,8 @@ class BridgeHistory {
         ? node.unset('device_state', doorDevice)
         : node.set('device_state', doorDevice, state))
     }
-    // On shared storage the next poll corrects a program.
+    // Skip mailboxes on shared storage, where Asterisk's next poll would overwrite the
+    // application's value.
     if (mailboxes.includes(key) && this.#isStorageShared) return
     this.#recordChange(site, key, switches.includes(key) ? state : '0/0').isReceived = true
     void (switches.includes(key)
@@ -342,14 +362,14 @@ class BridgeHistory {
 
   // Checks
 
-  /** Checks each entry that a node writes. */
+  /** Checks that every entry which the node writes is explained by a real change. */
   #watchEntries(site: VirtualSite, node: Node): void {
     node.addEventListener('entry', ({ detail: { entity, key, value, time } }) => {
       if (entity !== node.entity || value === undefined || site.node !== node) return
       const text = formatValue(value)
       if (key.startsWith('PJSIP/')) {
-        // While it stands by, the entries of its entity can be those of the run that has just lost
-        // power.
+        // Check only states that this node wrote itself. While it is on standby, entries with its
+        // entity ID can come from the previous incarnation, which has just lost power.
         if (
           node.own('device_state', key) !== undefined &&
           !this.#phoneStates.get(site)!.has(`${key} ${text}`)
@@ -367,7 +387,8 @@ class BridgeHistory {
       }
       this.#checkedEntries.add(name)
       this.#log(site, `  publishes ${key} = ${text} at ${time}`)
-      // What a server has at its installation replaces nothing.
+      // Entries with time 0 are a server's initial values at installation, which never override a
+      // change.
       if (time === 0) return
       const changes = this.#changes.filter((change) => change.key === key)
       if (this.#isStorageShared && mailboxes.includes(key)) {
@@ -388,7 +409,10 @@ class BridgeHistory {
     })
   }
 
-  /** Mends everything, and checks what all servers show then. */
+  /**
+   * Clears all faults, restarts whatever is down, and checks the values on which the servers
+   * converge.
+   */
   async #healAndCheck(): Promise<void> {
     this.#log(undefined, 'everything is mended')
     this.#cluster.hub.heal()
@@ -400,8 +424,8 @@ class BridgeHistory {
     await waitUntilAllAlive(this.#cluster, 60_000)
     await waitUntil(this.#cluster, () => this.#pendingHalfChanges.size === 0, 20_000, 100)
     await this.#pass(12_000)
-    // A poll makes a lamp blink on its own server. A lamp that differs from its key is corrected
-    // after some seconds.
+    // Allow for transient differences: a mailbox poll briefly changes the local MWI lamp, and a BLF
+    // lamp that disagrees with its AstDB key is corrected only after a few seconds.
     const tookMs = await this.#cluster.until(() => this.#findDifferences().length === 0, 8000, 50)
     assert(tookMs !== undefined, this.#findDifferences().join('; '))
     for (const key of [...switches, ...mailboxes, ...userKeys]) {
@@ -423,8 +447,7 @@ class BridgeHistory {
   }
 
   /**
-   * Where an Asterisk shows something else than the cluster has, or the cluster something else than
-   * the phones.
+   * Lists every state in which an Asterisk differs from the cluster, or from a phone's real state.
    */
   #findDifferences(): string[] {
     const [{ node: first }] = this.#sites as [VirtualSite]
@@ -473,7 +496,10 @@ class BridgeHistory {
     })
   }
 
-  /** The values that a key can have after the acts. Undefined at the installation. */
+  /**
+   * Returns the values that a key may have after the recorded changes. Returns undefined in the
+   * first round, when any value is allowed.
+   */
   #allowedValues(key: string): string[] | undefined {
     const agreed = this.#agreedValues.get(key)
     if (agreed === undefined) return undefined
@@ -484,14 +510,17 @@ class BridgeHistory {
       ({ isReceived, atMs }, index) =>
         isReceived && atMs - (changes[index - 1]?.atMs ?? -maxArrivalMs) >= maxArrivalMs,
     )
-    // A node that was away finds a single change. Only that of a switch can be lost with the
-    // process of Asterisk.
+    // A single change must win even if the node was down, because the node discovers it later. The
+    // exception is a switch change, which is lost if Asterisk is killed.
     const isFound =
       changes.length === 1 && (mailboxes.includes(key) || !this.#restartedSites.has(last.site))
     return areInOrder || isFound ? [last.value] : [agreed, ...changes.map(({ value }) => value)]
   }
 
-  /** The bridge logs only unexpected failures as errors. */
+  /**
+   * Asserts that no bridge has logged an error, since that level is reserved for unexpected
+   * failures.
+   */
   #assertNoErrors(): void {
     for (const { server, errors } of this.#sites) {
       assert(errors.length === 0, `${server.name} has logged an error: ${errors[0]}`)
@@ -502,7 +531,7 @@ class BridgeHistory {
     this.#violations.push(`${site.server.name} ${problem}`)
   }
 
-  // Chance and time
+  // Randomness and time
 
   async #pass(ms: number): Promise<void> {
     await this.#cluster.pass(ms)
@@ -527,7 +556,7 @@ class BridgeHistory {
   }
 }
 
-/** Rejects if the history of this seed breaks an invariant. */
+/** Runs the bridge history for a seed, and rejects if it violates an invariant. */
 export const simulate = (seed: number, options: HistoryOptions = {}): Promise<void> =>
   new BridgeHistory(seed, options).run()
 

@@ -1,6 +1,6 @@
 /**
- * Random histories in which empty servers of a branch join at once across a WAN link, after the
- * authors of some lasting values were removed. `npm run simulate -- --joins` runs them.
+ * Generates random histories in which a branch of empty servers joins across a WAN link, after the
+ * author of some lasting values has left the cluster. Run them with `npm run simulate -- --joins`.
  */
 import type { VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
@@ -10,7 +10,10 @@ import { describeSettings, type Choices, type HistoryOptions } from './settings.
 
 const db = 'shared_db'
 
-/** The settings of the branch. With the low limit, a server ignores the feeds of busy writers. */
+/**
+ * The settings that branch servers draw from. With the low `entriesMax`, a server ignores the feeds
+ * of busy writers.
+ */
 const choices: Choices = {
   entriesMax: [100, 250_000],
   heartbeatMs: [500, 1000, 3000],
@@ -18,14 +21,14 @@ const choices: Choices = {
   disklessShare: 0.3,
 }
 
-/** Throws if invariant 8, 12, 14 or 19 does not hold. */
+/** Runs the join history for a seed, and throws if it violates invariant 8, 12, 14 or 19. */
 export async function simulateJoins(seed: number, options: HistoryOptions = {}): Promise<void> {
   await new JoinHistory(seed, options).run()
 }
 
 class JoinHistory extends RandomHistory {
   readonly #options = { channels: [db], deletionsMax: this.pick([0, 10_000]) }
-  /** The last write of each key that was not deleted. */
+  /** The expected value of each key: its last write, unless the key was deleted afterwards. */
   readonly #values = new Map<string, string>()
   readonly #staleValues: string[] = []
 
@@ -63,7 +66,10 @@ class JoinHistory extends RandomHistory {
     await this.pass(200)
   }
 
-  /** The first server has the head office as its seed. The others may know only their LAN. */
+  /**
+   * Adds up to three servers behind a WAN link. The first has the head office as its seed, while
+   * the others may have to rely on discovery in their LAN.
+   */
   async #addBranch(): Promise<{ branch: VirtualServer[]; wanLink: VirtualLine }> {
     const names = Array.from(
       { length: this.pick([1, 2, 3]) },
@@ -99,7 +105,10 @@ class JoinHistory extends RandomHistory {
     })
   }
 
-  /** A sync is cut off. If the server has met the head office by then, an outage can follow. */
+  /**
+   * Interrupts one of the server's syncs. If it has connected to the head office by then, a WAN
+   * outage may follow.
+   */
   #injectSyncFault(server: VirtualServer, wanLink: VirtualLine): void {
     interruptSync(server, Math.ceil(30 * this.random() ** 2), () => {
       const isConnected = server.node
@@ -135,7 +144,10 @@ class JoinHistory extends RandomHistory {
     }
   }
 
-  /** A script in the branch writes and stops. Unless it warns, a server has each of its values. */
+  /**
+   * Runs a short-lived node in the branch that writes values and stops. Every value must reach a
+   * server, unless the node warns about lost writes.
+   */
   async #expectHandoffOrWarning(): Promise<void> {
     let hasWarned = false
     const warn = (message: string, fields = {}): void => {

@@ -1,7 +1,10 @@
 /**
- * Random histories of lasting values: deletions, lifetimes and signals, with partitions, pauses,
- * absences of days, clocks that jump, compactions, earlier releases, and disks that are damaged,
- * lost or restored. `npm run simulate -- --lasting` runs them.
+ * Generates random histories of lasting values, which outlive the server that wrote them. Run them
+ * with `npm run simulate -- --lasting`.
+ *
+ * Values are set, deleted, given a TTL or bound to an abort signal. The faults include partitions,
+ * pauses, absences of days, clock jumps, compactions, earlier releases, and disks that are damaged,
+ * lost or restored from a backup.
  */
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
@@ -20,7 +23,7 @@ import {
   type HistoryOptions,
 } from './settings.ts'
 
-/** It is not on disk, so a restart loses what a node knows of it. */
+/** A lasting channel that is not persisted, so a node loses its values when it restarts. */
 const notesChannel = defineChannel({
   name: 'notes',
   value: (value): value is string => typeof value === 'string',
@@ -28,7 +31,10 @@ const notesChannel = defineChannel({
 })
 const dayMs = 86_400_000
 
-/** The oracle reads both channels on all servers, and allows for heartbeats of up to a second. */
+/**
+ * The settings that servers draw from. The oracle needs both `shared_db` and `notes` on every
+ * server, and its timing assumes a heartbeat of at most one second.
+ */
 const choices: Choices = {
   entriesMax: [100, 250_000],
   heartbeatMs: [500, 1000],
@@ -39,7 +45,9 @@ const choices: Choices = {
   disklessShare: 0.3,
 }
 
-/** Throws if invariant 1, 12, 13 or 16 does not hold. */
+/**
+ * Runs the lasting-value history for a seed, and throws if it violates invariant 1, 12, 13 or 16.
+ */
 export async function simulateLasting(
   seed: number,
   { steps = 40, ...options }: HistoryOptions & { readonly steps?: number } = {},
@@ -55,9 +63,9 @@ class LastingHistory {
   readonly #isVerbose: boolean
   readonly #hosts: LastingHost[] = []
   readonly #oracle: LastingOracle
-  /** With a small limit, deletions are forgotten all the time. */
+  /** The `deletionsMax` of all servers. A small limit makes them discard tombstones constantly. */
   readonly #maxTombstones: number
-  /** The last server begins with it. */
+  /** The earlier release that the last server runs at first, if any. */
   readonly #earlierRelease: Release | undefined
   #relay: VirtualServer | undefined
 
@@ -89,7 +97,8 @@ class LastingHistory {
 
     const releases = withLaterReleases(['0.4', '0.5', '0.6', '0.7'], options)
     this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(releases) : undefined
-    // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
+    // Keep all tombstones if release 0.4 takes part. It stores values without their dot (write ID),
+    // so only the tombstone itself can supersede its copy.
     this.#maxTombstones = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
     const forgetsDeletions = this.#maxTombstones <= 2
     this.#oracle = new LastingOracle(
@@ -177,7 +186,7 @@ class LastingHistory {
     const value = `v${this.#oracle.writes.length}`
     const replacedWrite = this.#oracle.shownBy(host, id)
 
-    // Release 0.4 passes a value on without its lifetime.
+    // Use no TTLs or signals if release 0.4 takes part, because it relays a value without them.
     const canExpire = this.#earlierRelease !== '0.4'
     const ttlMs = canExpire ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
     const binding = canExpire && this.#cluster.random() < 0.15 ? new AbortController() : undefined
@@ -192,12 +201,12 @@ class LastingHistory {
     const id = this.#pick(keyIds)
     if (!host.isRunning) return
     const replacedWrite = this.#oracle.shownBy(host, id)
-    // Earlier releases delete only what they show.
+    // Earlier releases ignore the deletion of a key for which they have no value.
     if (replacedWrite === undefined && host.release !== undefined) return
     void host.server.node.unset(...splitKeyId(id))
 
-    // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be
-    // later than all.
+    // A deletion's timestamp can only be read from the disk. If it is not there, use Infinity: the
+    // deletion is later than the value it removed, and may be later than all other writes.
     const persistedEntry = host.server.disk.get(`entry/${splitKeyId(id).join('/')}`) ?? []
     const [, time = Infinity] = persistedEntry as [null?, number?]
     this.#recordWrite(host, { id, value: undefined, time, replacedWrite })
@@ -225,7 +234,7 @@ class LastingHistory {
     this.#pick(this.#oracle.boundWrites())?.binding?.abort()
   }
 
-  /** This many overwritten values make the feed compact itself. */
+  /** Overwrites one key often enough to trigger a compaction of the server's feed. */
   async #compact({ server, isRunning }: LastingHost): Promise<void> {
     if (!isRunning) return
     this.#log(server.name, 'compacts its feed')
@@ -283,7 +292,7 @@ class LastingHistory {
     for (const host of this.#hosts) await this.#start(host)
   }
 
-  /** Empty servers take the place of the others, and join at once. */
+  /** Wipes the disks of all servers but one, and starts the empty servers at the same time. */
   async #replaceAllBut(survivor: LastingHost): Promise<void> {
     const others = this.#hosts.filter((host) => host !== survivor)
     for (const host of others) {
@@ -300,7 +309,7 @@ class LastingHistory {
     host.knownWrites = new Set(backup?.knownWrites)
   }
 
-  /** The store leaves a damaged record out. */
+  /** Simulates a corrupt record by deleting it, since the store skips records that are damaged. */
   #damageDisk(host: LastingHost): void {
     const { disk, name } = host.server
     const record = this.#pick(
@@ -313,7 +322,7 @@ class LastingHistory {
     this.#log(name, 'loses the record', record)
   }
 
-  /** Another server writes meanwhile, and its message waits. */
+  /** Suspends a server while another one writes, so that the write is waiting when it resumes. */
   async #pause({ server, isRunning }: LastingHost): Promise<void> {
     if (!isRunning) return
     const { hub } = this.#cluster
@@ -327,11 +336,14 @@ class LastingHistory {
     hub.resume(server.name)
   }
 
-  /** The servers that run spend it suspended, which takes no time to simulate. */
+  /**
+   * Advances time by three days. Running servers are suspended meanwhile, so that it is cheap to
+   * simulate.
+   */
   async #skipThreeDays(): Promise<void> {
     const { hub } = this.#cluster
-    // Across a cut, TCP would send its packets again for three days. So those connections close
-    // first.
+    // During a partition, first let the broken connections time out. Otherwise the simulated TCP
+    // would retransmit for three days.
     const [first, ...others] = this.#cluster.servers.map(({ name }) => name)
     const isPartitioned = others.some((other) => hub.isCut(first!, other))
     await this.#cluster.pass(isPartitioned ? 6000 : 100)
@@ -358,7 +370,10 @@ class LastingHistory {
     this.#log('all clocks are right')
   }
 
-  /** All servers that run hear of each other's writes. */
+  /**
+   * Heals the network, waits for the running servers to exchange their writes, and checks the
+   * result.
+   */
   async #healAndCheck(ms: number): Promise<void> {
     this.#cluster.hub.heal()
     await this.#cluster.pass(ms)

@@ -1,4 +1,6 @@
-/** Random histories of the servers of one network, which `npm run simulate` runs by default. */
+/**
+ * Generates random histories of servers on a single LAN. `npm run simulate` runs these by default.
+ */
 import { deviceStates } from '../../../src/model/device-state.ts'
 import { entityIdOf, VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { forgeUpdate, corruptRelayedUpdates } from '../../support/hostile-member.ts'
@@ -23,15 +25,18 @@ const keys = [
 ]
 
 /**
- * A few entries of one server, with the overwritten values that it may keep, take less on the
- * network. A fifth of them have a stamp of 28 bytes.
+ * The most traffic that a joining node may receive per existing server: a few entries, plus
+ * overwritten values that are not compacted yet. A fifth of them carry 28 bytes of write metadata.
  */
 const maxBytesPerServer = 4500 + 20 * 28
 
-/** The values that outlived their servers. */
+/** Additional traffic allowed for lasting values whose authors are gone. */
 const maxLastingBytes = 1000
 
-/** What each run of a node leaves in each of the two lasting channels, as the manual states it. */
+/**
+ * Additional traffic allowed for each incarnation (node start) so far, which leaves a record in
+ * each of the two lasting channels. The size is the one that the manual states.
+ */
 const maxBytesPerIncarnation = 2 * 100
 const failureDetectionMs = 3000
 
@@ -41,7 +46,7 @@ export interface SimulationOptions {
   readonly isVerbose?: boolean
 }
 
-/** Throws at the first moment at which an invariant does not hold. */
+/** Runs the single-LAN history for a seed, and throws as soon as an invariant is violated. */
 export async function simulate(
   seed: number,
   { size = 8, steps = 100, isVerbose = false }: SimulationOptions = {},
@@ -52,7 +57,7 @@ export async function simulate(
 class OneNetworkHistory {
   readonly #cluster: VirtualCluster
   readonly #random: () => number
-  /** The number of servers at the beginning. */
+  /** The initial number of servers. */
   readonly #size: number
   readonly #isVerbose: boolean
   readonly #servers: TrackedServer[]
@@ -107,7 +112,7 @@ class OneNetworkHistory {
         : this.#leakEntries(server))
     } else if (draw < 0.74) {
       if (server.isRunning) this.#set(server, this.#pick(keys), undefined)
-      // Later values have another time than the one that was withdrawn.
+      // Advance the clock, so that later writes get a different timestamp than the withdrawn value.
       await this.#pass(2)
     } else if (draw < 0.85) {
       if (server.status === 'suspended') this.#resume(server)
@@ -125,7 +130,7 @@ class OneNetworkHistory {
     }
   }
 
-  // The end of each history
+  // Final checks of each history
 
   async #healAll(): Promise<void> {
     const { hub } = this.#cluster
@@ -139,7 +144,9 @@ class OneNetworkHistory {
     this.#oracle.checkAtRest()
   }
 
-  /** A server names all others whose clocks differ from its own. */
+  /**
+   * Checks that `check()` on a server names exactly the servers whose clocks differ from its own.
+   */
   async #checkClocks(): Promise<void> {
     const live = this.#world.running
     if (live.length === 0) return
@@ -164,7 +171,10 @@ class OneNetworkHistory {
     }
   }
 
-  /** Every server can set and clear a shared toggle, whatever its clock says. */
+  /**
+   * Checks that a server can set and clear a shared switch for all servers, however wrong its clock
+   * is.
+   */
   async #checkSharedToggle(server: TrackedServer): Promise<void> {
     const id = 'device_state Custom:night'
     for (const value of ['INUSE', 'NOT_INUSE']) {
@@ -187,7 +197,10 @@ class OneNetworkHistory {
     }
   }
 
-  /** Of two servers with one entity ID, only the one that started last counts. */
+  /**
+   * Returns whether a server's entries take effect. Of several running servers with one entity ID,
+   * only those of the one with the highest incarnation number do.
+   */
   #isActiveIncarnation(server: TrackedServer): boolean {
     const sameEntityServers = this.#world.running.filter(
       (otherServer) => otherServer !== server && otherServer.entity === server.entity,
@@ -195,7 +208,10 @@ class OneNetworkHistory {
     return sameEntityServers.every(({ incarnation }) => incarnation < server.incarnation)
   }
 
-  /** All drop a silent server within 3 seconds, although each has heard another heartbeat of it. */
+  /**
+   * Checks that all nodes drop a server within 3 seconds of its power failure, even when a
+   * preceding `check()` has left each of them with a different last heartbeat from it.
+   */
   async #checkSilentFailure(): Promise<void> {
     if (this.#world.running.length < 2) return
     const failing = this.#pick(this.#world.running)
@@ -217,7 +233,10 @@ class OneNetworkHistory {
     await this.#pass(2000)
   }
 
-  /** A new server gets everything, and not much more than the live entries. */
+  /**
+   * Adds a server, and checks that it gets the full state without much more traffic than the live
+   * entries need.
+   */
   async #addNewcomer(): Promise<TrackedServer> {
     const live = this.#world.running
     const areHostile = this.#random() < 0.5
@@ -229,8 +248,8 @@ class OneNetworkHistory {
     await this.#pass(3000)
     const bytes = newcomer.node.stats()['bytes_in']!
 
-    // Of two servers with one entity ID it can meet the ignored one first, and then has lasting
-    // values that the others must still learn.
+    // If two servers share an entity ID, the newcomer may sync with the ignored one first. It then
+    // has lasting values that the other servers need time to learn.
     if (new Set(live.map(({ entity }) => entity)).size < live.length) {
       await this.#pass(lastingSettleMs)
     }
@@ -247,8 +266,9 @@ class OneNetworkHistory {
   }
 
   /**
-   * A machine is set back behind a cut, and stays there until it has as many updates as before, and
-   * more heartbeats. This takes long.
+   * Restores a machine from a snapshot during a partition. The partition lasts until the machine
+   * has as many updates as before and more heartbeats, so those counters do not reveal the
+   * rollback. This is slow to simulate.
    */
   async #rollBackBehindPartition(server: TrackedServer): Promise<void> {
     const { hub } = this.#cluster
@@ -270,7 +290,7 @@ class OneNetworkHistory {
 
   async #pass(ms: number): Promise<void> {
     await this.#cluster.clock.advance(ms, () => this.#oracle.check())
-    // In a small cluster no task may have run.
+    // Check once more, because in a small cluster no timer may have fired during this time.
     this.#oracle.check()
     checkInternalState(this.#cluster)
   }
@@ -292,12 +312,12 @@ class OneNetworkHistory {
     this.#set(server, id, value)
   }
 
-  /** Devices that exist for one call. Their names never return. */
+  /** Sets and then withdraws a burst of per-call devices, whose names are never used again. */
   async #makeCalls(server: TrackedServer): Promise<void> {
     this.#log(server.name, 'makes calls')
     const names = Array.from({ length: 150 }, () => this.#nextCallDevice())
     server.burstTimes.push(this.#cluster.clock.now())
-    // Another server can just have reached the limit of entries.
+    // Ignore rejections, because another server may just have filled the cluster's entry limit.
     for (const name of names) server.node.set('device_state', name, 'INUSE').catch(() => {})
     await this.#pass(2)
     for (const name of names) {
@@ -306,8 +326,8 @@ class OneNetworkHistory {
   }
 
   /**
-   * A program that does not withdraw its names reaches the limit of entries, and another one fills
-   * its share. No other entry may suffer.
+   * Simulates an application that leaks keys until the entry limit is reached, while a second
+   * server fills its own share. No other entry may be affected.
    */
   async #leakEntries(server: TrackedServer): Promise<void> {
     this.#log(server.name, 'reaches the limit of entries')
@@ -329,7 +349,7 @@ class OneNetworkHistory {
     }
   }
 
-  /** A wrong clock, which can also jump while a node runs. */
+  /** Sets a server's wall clock to a wrong time, even while its node is running. */
   #skewClock(server: TrackedServer): void {
     server.virtual.clockOffsetMs =
       this.#random() < 0.4
@@ -359,12 +379,12 @@ class OneNetworkHistory {
     this.#oracle.recordStop(server)
     if (endKind === 'stop') await server.virtual.stop()
     else server.virtual.kill({ power: endKind === 'power failure' })
-    // What the process wrote last reaches the disk first.
+    // Let the last writes of the process reach the disk before it may be wiped.
     await this.#pass(0)
     if (this.#random() < 0.4) server.virtual.disk.clear()
   }
 
-  /** A planned restart, which changes no lamp. */
+  /** Performs a planned restart, during which no other server may see a device state change. */
   async #restart(server: TrackedServer): Promise<void> {
     const values = [...server.published.keys()].flatMap((id) =>
       server.currentPublication(id) === undefined
@@ -381,8 +401,8 @@ class OneNetworkHistory {
   }
 
   /**
-   * Its node continues with the key that it had, and knows nothing of what it published since the
-   * snapshot.
+   * Simulates restoring a virtual machine snapshot. The node continues with the same key pair, but
+   * has forgotten everything that it published since the snapshot.
    */
   async #rollBackToSnapshot(server: TrackedServer): Promise<void> {
     this.#oracle.recordStop(server)
@@ -409,7 +429,7 @@ class OneNetworkHistory {
     this.#cluster.hub.resume(server.name)
   }
 
-  /** Starts another server with a copy of the disk, and so with the same entity ID. */
+  /** Starts another server from a copy of this one's disk, which gives both the same entity ID. */
   #copyDisk({ entity, virtual }: TrackedServer): Promise<void> {
     const copy = new TrackedServer(this.#cluster, `server${this.#servers.length + 1}`, entity)
     for (const [name, value] of virtual.disk) copy.virtual.disk.set(name, value)

@@ -1,11 +1,17 @@
-/** The base of a random history: a virtual cluster, draws from its seed, a log and a verdict. */
+/**
+ * The base class of random histories: a virtual cluster with seeded random choices, logging, and a
+ * way to report a violated invariant.
+ */
 import { AssertionError } from 'node:assert'
 import type { Log } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { settingsOf, type DrawSettings, type HistoryOptions } from './settings.ts'
 
-/** A check of the internal state reads all entries of all nodes, so it cannot follow each step. */
+/**
+ * The interval between checks of the nodes' internal state, which are too slow to run after every
+ * step because they read all entries.
+ */
 const internalCheckIntervalMs = 5000
 
 export class RandomHistory extends VirtualCluster {
@@ -46,7 +52,7 @@ export class RandomHistory extends VirtualCluster {
     }
   }
 
-  /** The log of a node, for `--verbose`. */
+  /** Creates a logger for a node, which prints only with `--verbose`. */
   createNodeLog(name: string): Log {
     const write = (line: string): void => this.log(name, line)
     return { error: write, warn: write, info: write, debug: write }

@@ -1,6 +1,6 @@
 /**
- * Short histories of situations that the long ones meet only once in hundreds of seeds. The seed
- * chooses the timing. `npm run simulate -- --scenes` runs all of them for each seed.
+ * Short, scripted histories for situations that random histories reach only once in hundreds of
+ * seeds. The seed varies the timing. `npm run simulate -- --scenes` runs all of them for each seed.
  */
 import assert from 'node:assert/strict'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
@@ -15,12 +15,15 @@ const scenarios = [
   replacedSlowIncarnation,
 ]
 
-/** Throws if invariant 1, 5, 9 or 10 does not hold. */
+/** Runs all scenarios for a seed, and throws if one violates invariant 1, 5, 9 or 10. */
 export async function simulateRareScenarios(seed: number): Promise<void> {
   for (const scenario of scenarios) await scenario(new VirtualCluster({ seed }))
 }
 
-/** A disk is copied, and both servers start with one incarnation. */
+/**
+ * Two servers start from copies of one disk, so they have the same entity ID and incarnation
+ * number.
+ */
 async function copiedDisk(cluster: VirtualCluster): Promise<void> {
   const servers = await cluster.add(2, { entityId: entityIdOf(1) })
   for (const server of servers) await server.stop()
@@ -35,7 +38,9 @@ async function copiedDisk(cluster: VirtualCluster): Promise<void> {
   assert.ok(shown[0] === shown[1], `invariant 1: twins show ${shown.join()}`)
 }
 
-/** A check gives each node another heartbeat of a server, which then loses power. */
+/**
+ * A server loses power just after its `check()` has left each peer with a different last heartbeat.
+ */
 async function silentAfterCheck(cluster: VirtualCluster): Promise<void> {
   const [silent, ...viewers] = await publishLamps(cluster.add(8))
   await cluster.pass(3000 + 1000 * cluster.random())
@@ -44,18 +49,21 @@ async function silentAfterCheck(cluster: VirtualCluster): Promise<void> {
   await expectDropped(silent!, viewers, 3000)
 }
 
-/** A node stands still for long enough that the others close their connections. */
+/** A node is suspended for long enough that its peer closes the connection. */
 async function longStall(cluster: VirtualCluster): Promise<void> {
   const [stalling] = await publishLamps(cluster.add(2))
   await cluster.pass(3000 + 1000 * cluster.random())
   await expectNoLoss(9, [stalling!], () => suspend(stalling!, 10_000 * cluster.random()))
 }
 
-/** A node is suspended just before its verdict, and the network returns meanwhile. */
+/**
+ * A node is suspended just before it would declare its peer dead, and the partition heals
+ * meanwhile.
+ */
 async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
   const [stalling, other] = await publishLamps(cluster.add(2))
   await cluster.pass(3000)
-  // On a network that loses packets, a new connection takes its time.
+  // Add packet loss, so that reconnecting can take a while.
   cluster.hub.loss = 0.02
   cluster.hub.partition([stalling!.name])
   stalling!.network.disconnect(other!.node.peer)
@@ -67,7 +75,10 @@ async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
   })
 }
 
-/** The link of a branch is out, and one of its servers is relayed by the other one. */
+/**
+ * A branch has repeated WAN outages, while one of its servers reaches the head office only through
+ * the other.
+ */
 async function repeatedOutages(cluster: VirtualCluster): Promise<void> {
   await publishLamps(cluster.add(1))
   const wanLink = cluster.hub.line(['server2', 'server3'], {
@@ -90,7 +101,10 @@ async function repeatedOutages(cluster: VirtualCluster): Promise<void> {
   })
 }
 
-/** A link was slow when it closed, and its server is relayed since. */
+/**
+ * A connection was slow when it closed, and its server has been relayed since. The old round-trip
+ * time must not delay the detection of another server's failure.
+ */
 async function closedSlowLink(cluster: VirtualCluster): Promise<void> {
   const [, office] = await publishLamps(cluster.add(2))
   const { slow, victim, viewer } = await addSlowAndQuickBranches(cluster)
@@ -102,7 +116,8 @@ async function closedSlowLink(cluster: VirtualCluster): Promise<void> {
 }
 
 /**
- * A link is quick again, and its server loses power before it has told so. Then it starts again.
+ * A slow link recovers, but its server loses power before reporting that, and then restarts. The
+ * old incarnation's round-trip time must not delay the detection of another server's failure.
  */
 async function replacedSlowIncarnation(cluster: VirtualCluster): Promise<void> {
   const [office] = await publishLamps(cluster.add(1))
@@ -122,7 +137,10 @@ async function publishLamps(starting: Promise<VirtualServer[]>): Promise<Virtual
   return servers
 }
 
-/** Behind NAT, so that branches reach each other only through the head office. */
+/**
+ * Adds a one-server branch behind NAT, so that branches reach each other only through the head
+ * office.
+ */
 async function addBranch(cluster: VirtualCluster) {
   const line = cluster.hub.line([`server${cluster.servers.length + 1}`], { nat: true })
   const [server] = await publishLamps(cluster.add(1, { peers: ['server1'] }))

@@ -1,15 +1,19 @@
-/** The settings in which the servers of a history differ, with the option `--mixed`. */
+/**
+ * Draws different settings for each server of a history, when the simulator runs with `--mixed`.
+ */
 import type { NodeOptions } from 'lampfield'
 import { seededRandom } from '../../../src/testing/virtual-clock.ts'
 import type { Release } from '../../support/releases.ts'
 
 export interface HistoryOptions {
   readonly isVerbose?: boolean
-  /** Whether each server draws its own settings. Otherwise all have the same ones. */
+  /** Whether each server draws its own settings. By default, all servers use the same ones. */
   readonly isMixed?: boolean
 }
 
-/** The values that the oracle of a generator can judge. */
+/**
+ * The values to draw each setting from. A generator lists only those that its oracle can handle.
+ */
 export interface Choices {
   readonly entriesMax: readonly number[]
   readonly heartbeatMs: readonly number[]
@@ -18,10 +22,13 @@ export interface Choices {
   readonly disklessShare: number
 }
 
-/** Returns the options of one more server, which override those that all servers share. */
+/** Draws the options for one server, which override the options that all servers share. */
 export type DrawSettings = (choices: Choices) => NodeOptions
 
-/** The draws have their own random stream, so a new setting does not shift the other draws. */
+/**
+ * Returns the function that draws a server's settings. It uses a separate random stream, so that
+ * adding a setting does not change the other random choices of a history.
+ */
 export function settingsOf(seed: number, { isMixed = false }: HistoryOptions): DrawSettings {
   if (!isMixed) return () => ({})
 
@@ -36,8 +43,8 @@ export function settingsOf(seed: number, { isMixed = false }: HistoryOptions): D
 }
 
 /**
- * Adds the releases that only mixed histories run. A longer list would change the other histories,
- * whose seeds the mutants and the regression tests depend on.
+ * Appends the releases that only `--mixed` histories use. Extending the normal list would change
+ * the history of each seed, which the mutants and regression tests rely on.
  */
 export function withLaterReleases(
   releases: readonly Release[],
@@ -46,10 +53,12 @@ export function withLaterReleases(
   return isMixed ? [...releases, '0.8'] : releases
 }
 
-/** A virtual server has a disk unless its options remove the storage. */
+/**
+ * Returns whether a virtual server has a disk, which it does unless its options override `storage`.
+ */
 export const hasDisk = (options: NodeOptions): boolean => !('storage' in options)
 
-/** For `--verbose`. */
+/** Formats a server's settings for the `--verbose` log. */
 export function describeSettings(options: NodeOptions): string {
   const { entriesMax, heartbeatMs, channels } = options
   return JSON.stringify({ entriesMax, heartbeatMs, channels, hasDisk: hasDisk(options) })

@@ -1,11 +1,14 @@
 /**
- * Random histories of a head office and its branches, behind WAN links that are slow, full or out.
- * `npm run simulate -- --sites` runs them.
+ * Generates random histories of a head office and its branches, whose WAN links can be slow,
+ * saturated or down. Run them with `npm run simulate -- --sites`.
  */
 import type { VirtualLine, VirtualServer } from 'lampfield/testing'
 import { RandomHistory, type Violation } from './random-history.ts'
 
-/** The times that the manual states. */
+/**
+ * The limits that the manual promises: how fast a failure is detected over near, far and slow
+ * links, and the longest outage and process pause that are tolerated.
+ */
 const documentedTimes = {
   nearMs: 3000,
   farMs: 15_000,
@@ -15,19 +18,27 @@ const documentedTimes = {
 }
 
 /**
- * The cluster heals within this time: the longest pause between two dials, a handshake on the
- * slowest link, and one that fails.
+ * The time allowed for the cluster to heal. It covers the longest dial backoff, one handshake over
+ * the slowest link, and one failed handshake.
  */
 const healTimeoutMs = 180_000
 
-/** A link that was full stays slow for some more pings, and its connections can be replaced. */
+/**
+ * How long a link still counts as slow after saturation ends. Its measured round trip stays high
+ * for several more pings, and its connections may be replaced.
+ */
 const saturationRecoveryMs = 60_000
 
-/** A condition on a server, and on a viewer of its lamp. */
+/**
+ * A condition on a pair of servers: `server` publishes a device state, and `viewer` observes it.
+ */
 type PairPredicate = (viewer: VirtualServer, server: VirtualServer) => boolean
 type Disturbance = (wanLink: VirtualLine, server: VirtualServer) => Promise<void> | void
 
-/** Throws at the first moment at which invariant 1, 5, 9 or 10 does not hold. */
+/**
+ * Runs the multi-site history for a seed, and throws as soon as it violates invariant 1, 5, 9 or
+ * 10.
+ */
 export async function simulateSites(
   seed: number,
   { steps = 12, isVerbose = false } = {},
@@ -36,20 +47,25 @@ export async function simulateSites(
 }
 
 class SitesHistory extends RandomHistory {
-  /** Each server has a lamp with its name. */
+  /** The current state of each server's lamp, which is a device named after the server. */
   readonly #lamps = new Map<VirtualServer, 'INUSE' | 'RINGING'>()
   readonly #wanLinks: VirtualLine[] = []
-  /** The servers of the head office have no link. */
+  /** The WAN link of each branch server. Head office servers have no entry. */
   readonly #wanLinkByServer = new Map<VirtualServer, VirtualLine>()
-  /** Whether the present disturbance can take the lamp of a server from a viewer. */
+  /** Whether the current disturbance permits a viewer to drop the lamp of a server. */
   #mayLoseLamp: PairPredicate = () => true
-  /** The server that is stopped or suspended. */
+  /** The server that is currently stopped or suspended, if any. */
   #absentServer: VirtualServer | undefined
-  /** A listener cannot throw, so the first lost lamp waits here. */
+  /**
+   * The first wrongly dropped lamp. It is stored for later, because an event listener cannot throw.
+   */
   #lostLamp: Violation | undefined
-  /** When a link was last full. */
+  /** The last time at which any link was saturated. */
   #lastSaturatedAt = -Infinity
-  /** On a narrow link, each sync makes the round trip long. */
+  /**
+   * Whether any link has high latency or low bandwidth. On the latter, each sync inflates the round
+   * trip.
+   */
   #hasSlowLink = false
 
   readonly #disturbances: Readonly<Record<string, Disturbance>> = {
@@ -87,7 +103,7 @@ class SitesHistory extends RandomHistory {
     }
   }
 
-  // The cluster
+  // Cluster setup
 
   async #addSites(): Promise<void> {
     const offices = await this.add(this.pick([1, 1, 2, 3]))
@@ -132,7 +148,7 @@ class SitesHistory extends RandomHistory {
     return server.node.set('device_state', server.name, this.#lamps.get(server)!)
   }
 
-  /** Lets time pass, in which lamps change. */
+  /** Advances time while random servers change their lamps. */
   async #passWithLoad(ms: number): Promise<void> {
     for (let remaining = ms; remaining > 0; remaining -= 1000) {
       const server = this.pick(this.servers)
@@ -161,7 +177,10 @@ class SitesHistory extends RandomHistory {
 
   // Disturbances
 
-  /** A promise is weakest at its limit, which a uniform draw never reaches. */
+  /**
+   * Draws a duration that equals `limitMs` half of the time. A guarantee is most likely to break
+   * exactly at its limit, which a uniform draw would never hit.
+   */
   #randomDurationUpTo(limitMs: number): number {
     return limitMs * Math.min(1, 2 * this.random())
   }
@@ -173,13 +192,16 @@ class SitesHistory extends RandomHistory {
       wanLink.isOut = false
       if (remaining === 1) return
 
-      // Each outage begins at another moment between two heartbeats.
+      // Wait a random time, so that each outage starts at a different point between two heartbeats.
       await this.#converge()
       await this.#passWithLoad(this.random() * 3000)
     }
   }
 
-  /** The round trip over two full links is longer than the stated limit. */
+  /**
+   * Saturates a link, or ends the saturation. At most one link is saturated, because the round trip
+   * over two would exceed the documented limit.
+   */
   #toggleBackup(wanLink: VirtualLine): void {
     wanLink.isFull = !this.#hasSaturatedLink
   }
@@ -203,7 +225,8 @@ class SitesHistory extends RandomHistory {
   }
 
   async #crash(victim: VirtualServer): Promise<void> {
-    // A server of the head office can be the only relay between two others.
+    // A head office server may be the only relay between two others, which then lose each other's
+    // lamps.
     const isInHeadOffice = !this.#wanLinkByServer.has(victim)
     const relayed = isInHeadOffice ? this.#pairsWhere((a, b) => !isConnected(a, b)) : []
     this.#absentServer = victim
@@ -246,7 +269,10 @@ class SitesHistory extends RandomHistory {
     if (this.#lostLamp !== undefined) this.fail(this.#lostLamp.invariant, this.#lostLamp.problem)
   }
 
-  /** Waits until all servers have been alive to each other for a while, and show the same. */
+  /**
+   * Waits until all servers have seen each other alive, with the correct lamps, for a stable
+   * period.
+   */
   async #converge(): Promise<void> {
     let last = { at: this.now, difference: '' }
     const isStable = (): boolean => {
@@ -276,7 +302,10 @@ class SitesHistory extends RandomHistory {
     return undefined
   }
 
-  /** Call it when the silence begins. */
+  /**
+   * Checks that each viewer drops the lamp of each silent server in time. Call it when the silence
+   * begins.
+   */
   async #expectDropped(isSilent: PairPredicate): Promise<void> {
     const deadlines = this.#pairsWhere(isSilent)
       .map((pair) => ({ ...pair, at: this.now + this.#maxStaleMs(pair.viewer, pair.server) }))
@@ -290,7 +319,10 @@ class SitesHistory extends RandomHistory {
     }
   }
 
-  /** How long a viewer can show the lamp of a silent server, whose last message can be late. */
+  /**
+   * Returns how long a viewer may keep the lamp of a silent server, allowing for a late last
+   * message.
+   */
   #maxStaleMs(viewer: VirtualServer, server: VirtualServer): number {
     if (this.#areAtOneSite(viewer, server)) return documentedTimes.nearMs
     if (this.#lastSaturatedAt > this.now - saturationRecoveryMs || this.#hasSlowLink) {

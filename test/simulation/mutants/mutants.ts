@@ -1,18 +1,28 @@
-/** The faults that `run.ts` plants, by the kind of histories that finds them. */
+/**
+ * The deliberate bugs that `run.ts` plants, grouped by the kind of simulation that must catch them.
+ */
 
 export interface Mutant {
-  /** What is wrong then. */
+  /** A description of the bug that the mutation introduces. */
   readonly name: string
-  /** The invariant that does not hold then. */
+  /** The number of the invariant in `test/README.md` that the bug violates. */
   readonly invariant: number
-  /** Occurs once in src/cluster and src/model, or for the bridge in src/asterisk, in any format. */
+  /**
+   * The code to replace, ignoring whitespace. It must occur exactly once in src/cluster and
+   * src/model, or in src/asterisk for a bridge mutant.
+   */
   readonly find: string
   readonly replace: string
-  /** The size of a network, if not that of the simulator. */
+  /** The number of servers to simulate, if it differs from the simulator's default. */
   readonly servers?: number
-  /** The search begins at this seed, which has found the fault before. Default 1. */
+  /**
+   * The seed at which the search starts, because it has caught this mutant before. Defaults to 1.
+   */
   readonly seed?: number
-  /** For a fault that few histories reach: parts of the path and title of the test that finds it. */
+  /**
+   * For a bug that few histories reach: substrings of the path and title of the test that catches
+   * it.
+   */
   readonly test?: { readonly file: string; readonly title: string }
 }
 
@@ -542,7 +552,10 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
 }
 
-/** Adds the seeds that catch the mutants of a kind, so that the regular run finds such faults too. */
+/**
+ * Adds the seeds that catch the mutants of one kind to `seeds`, so that the regular test run would
+ * catch similar bugs too.
+ */
 export function withMutantSeeds(
   seeds: readonly number[],
   kind: SimulationKind,

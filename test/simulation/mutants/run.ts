@@ -1,7 +1,8 @@
 /**
- * Plants one fault after the other into a copy of the sources, and shows that a history or a test
- * finds each of them, and passes without it:
- * `npm run simulate:faults -- [number of the fault]`.
+ * Mutation testing: plants each bug from `mutants.ts` in a build of the sources, and verifies that
+ * a history or test fails with the bug and passes without it.
+ *
+ * Usage: `npm run simulate:faults -- [numbers of the mutants]`
  */
 import { execFile } from 'node:child_process'
 import { readFile, realpath } from 'node:fs/promises'
@@ -14,8 +15,8 @@ import { mutantsByKind, type Mutant, type SimulationKind } from './mutants.ts'
 const maxHistories = 200
 
 /**
- * The simulator builds earlier releases with this module, which finds the repository from its own
- * place.
+ * Pins `import.meta.dirname` in support/bundle.ts to its source location. The bundled simulator
+ * uses that module to build earlier releases, and it finds the repository relative to itself.
  */
 const preserveBundleDirname: Plugin = {
   name: 'in place',
@@ -31,7 +32,9 @@ const preserveBundleDirname: Plugin = {
   },
 }
 
-/** No history starts libp2p, which would take most of the time of each build and of each start. */
+/**
+ * Stubs out libp2p, which no simulation uses and which would dominate the build and startup time.
+ */
 const withoutLibp2p: Plugin = {
   name: 'without libp2p',
   setup: (bundler) =>
@@ -40,7 +43,10 @@ const withoutLibp2p: Plugin = {
     })),
 }
 
-/** Between two words or signs there can be any space, and a comma before the end of a list. */
+/**
+ * Compiles a mutant's `find` into a regular expression that ignores formatting: it allows any
+ * whitespace between tokens, and a trailing comma before a closing parenthesis.
+ */
 function compilePattern(find: string): RegExp {
   const parts = (find.match(/\w+|[^\s\w]/g) ?? []).map((part) =>
     part === ')' ? ',?\\s*\\)' : part.replace(/\W/, '\\$&'),
@@ -77,14 +83,18 @@ function runTest({ find, replace, test }: Mutant, variant: Variant): Promise<Run
   )
 }
 
-/** A mutant runs histories until one fails. Its control runs only the first of them. */
+/**
+ * Runs the simulator from the mutant's seed. The mutated build runs until a history fails, while
+ * the unmodified control build runs only that one seed.
+ */
 async function runHistories(
   kind: SimulationKind,
   mutant: Mutant,
   variant: Variant,
 ): Promise<RunResult> {
   const { servers, seed = 1 } = mutant
-  // The simulator runs if it is called by its real path.
+  // Resolve symlinks, because the bridge simulator only starts if `process.argv[1]` is its real
+  // path.
   return runProgram(process.execPath, [
     await realpath(await (variant === 'mutant' ? buildMutant(kind, mutant) : buildControl(kind))),
     `${variant === 'mutant' ? maxHistories : 1}`,
@@ -140,7 +150,7 @@ async function buildMutant(kind: SimulationKind, { find, replace }: Mutant): Pro
 const runVariant = (kind: SimulationKind, mutant: Mutant, variant: Variant): Promise<RunResult> =>
   kind === 'tests' ? runTest(mutant, variant) : runHistories(kind, mutant, variant)
 
-/** Mutants that the same history or test catches share its control run. */
+/** Cached results of control runs, shared by mutants that the same history or test catches. */
 const controlResults = new Map<string, RunResult>()
 
 async function testMutant(

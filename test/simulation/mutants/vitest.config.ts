@@ -1,5 +1,6 @@
 /**
- * Runs the tests of the engine on sources with a fault. `run.ts` gives it in the environment.
+ * Runs the engine's tests on mutated sources. `run.ts` passes the mutation in environment
+ * variables.
  */
 import { join } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'

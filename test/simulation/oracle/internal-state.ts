@@ -1,12 +1,15 @@
-/** Invariant 22: the invariants that the stateful classes of the engine document on their fields. */
+/** Checks invariant 22: every "Invariant:" documented on a field of the engine's classes holds. */
 import { AssertionError } from 'node:assert'
 import type { VirtualCluster } from 'lampfield/testing'
 import type { Components } from '../../../src/cluster/runtime/components.ts'
 
-/** Throws if a node of today's release violates one. It skips a node in the middle of long work. */
+/**
+ * Throws if any node violates an internal invariant. Nodes of earlier releases are skipped, and so
+ * are nodes in the middle of a long-running task.
+ */
 export function checkInternalState({ servers, clock }: VirtualCluster): void {
   for (const { name, node } of servers) {
-    // Releases up to 0.8 lack this getter.
+    // This is undefined for a busy node, and for releases up to 0.8, which lack the getter.
     const components = node.idleComponents
     if (components === undefined) continue
 

@@ -1,6 +1,6 @@
 /**
- * One function for each of the invariants 1 to 10 in `test/README.md`. It looks at one observation,
- * and yields what is wrong with it. Invariant 7 is measured by the history itself.
+ * The checks for invariants 1 to 10 of `test/README.md`. Each function examines one observation and
+ * yields the violations in it. Invariant 7 is the exception, which the history measures itself.
  */
 import type { Entry } from '../../../src/model/reducer.ts'
 import {
@@ -24,19 +24,21 @@ import {
 } from './world.ts'
 
 /**
- * A connection outlasts a partition of this length. The last messages of a server wait in it, and
- * are news when it heals.
+ * The longest partition that a connection survives. A server's last messages stay queued in it, and
+ * arrive as fresh evidence of life when the partition heals.
  */
 const maxQueuedMs = 3000
 /**
- * A node that stood still gives the others 3.5 s to be heard again, and then 1.65 s to refute its
- * suspicion. That is so much longer.
+ * Extra detection time allowed after a node resumes from suspension. It waits 3.5 s for its peers
+ * to reappear and 1.65 s for them to refute its suspicion, which slightly exceeds `maxStaleMs`.
  */
 const recoveryMs = 500
-/** With more changes than this in a moment, only the last value of each key must arrive. */
+/**
+ * In a burst of more changes than this, only the last value of each key is guaranteed to arrive.
+ */
 const maxBacklog = 64
 
-/** The viewer shows another entry of an entity. `last` is the one that it showed before. */
+/** The viewer now shows a new entry from some server. `last` is the entry that it showed before. */
 interface ShownObservation {
   readonly kind: 'shown'
   readonly id: string
@@ -59,7 +61,7 @@ export type Observation = { readonly viewer: TrackedServer } & (
       readonly at: number
       readonly before: Publication
     }
-  /** `counted` are the entries that its reducer used. */
+  /** The combined value of a key changed. `counted` holds the entries that the reducer used. */
   | {
       readonly kind: 'changed'
       readonly id: string
@@ -69,18 +71,18 @@ export type Observation = { readonly viewer: TrackedServer } & (
   | { readonly kind: 'changed-after-stop'; readonly id: string }
   | { readonly kind: 'lasting-changed'; readonly id: string }
   | { readonly kind: 'declared-dead'; readonly server: TrackedServer }
-  /** It starts with this own entry on its disk. */
+  /** The viewer is starting, and has one of its own entries saved on disk. */
   | {
       readonly kind: 'restored'
       readonly id: string
       readonly saved: PersistedEntry
       readonly last: Publication
     }
-  /** Its node has ended. */
+  /** The viewer's node has stopped or crashed. */
   | { readonly kind: 'ended' }
-  /** A look at all that it shows, some times a second. */
+  /** A periodic check of everything that the viewer shows, several times a second. */
   | { readonly kind: 'sweep' }
-  /** All nodes have had time to agree. */
+  /** All nodes have had enough time to converge. */
   | { readonly kind: 'at-rest' }
 )
 
@@ -104,7 +106,8 @@ function* nodesAgree({ running }: World, { kind, viewer }: Observation): Problem
     yield `${key} is still there, and it was withdrawn`
   }
 
-  // A server and the copy of its disk can start with one incarnation. Then the peer ID decides.
+  // A server and a copy of its disk can have the same incarnation number. The peer ID breaks the
+  // tie.
   const outranks = (a: TrackedServer, b: TrackedServer): boolean =>
     (a.incarnation - b.incarnation || Number(a.node.peer > b.node.peer)) > 0
   const activeServers = running.filter(
@@ -205,8 +208,8 @@ function* healthyMembersStay(world: World, observation: Observation): Problems {
   const { viewer, server } = observation
   if (!server.isRunning || world.sameEntityServers(server).length > 0) return
 
-  // The viewer itself may have been suspended: then the silence was its own, unless the server
-  // restarted meanwhile.
+  // A viewer that was suspended must not blame the server for its own silence. The exception is a
+  // server that restarted during the suspension, whose old incarnation really is dead.
   if (server.startedAt > viewer.suspendedAt && server.startedAt < viewer.resumedAt) return
 
   const { partitionedAt } = world.reachability(viewer, server)
@@ -253,7 +256,7 @@ function* noLampFlickers(world: World, observation: Observation): Problems {
   }
 }
 
-// What the invariants ask
+// Helpers for the invariants
 
 const publishedKeyIds = (servers: readonly TrackedServer[]): Set<string> =>
   new Set(servers.flatMap(({ published }) => [...published.keys()]))
@@ -264,7 +267,7 @@ const describePublication = ({
 }: Pick<ShownObservation, 'id' | 'publication'>): string =>
   `${id} = ${formatValue(publication.value)} of ${publication.server.name}`
 
-/** Whether the viewer has shown a later value of the same server before. */
+/** Returns whether the viewer has already shown a later value from the same server. */
 function isOutOfOrder(
   { continuedAt }: World,
   { publication, last, at }: ShownObservation,
@@ -276,7 +279,11 @@ function isOutOfOrder(
   )
 }
 
-/** During long work the entry of each server can be there before it is announced. */
+/**
+ * Returns whether a key's new value is the reduction of its entries. During a long-running task, a
+ * server's entry can be applied before its `entry` event fires, so both versions of each entry are
+ * accepted.
+ */
 function followsFromEntries(
   viewer: TrackedServer,
   { id, after, counted }: Extract<Observation, { kind: 'changed' }>,
@@ -296,7 +303,10 @@ function followsFromEntries(
   return combinations.some(reducesToValue)
 }
 
-/** The lasting keys to look at, each with the time of a write that the viewer must have. */
+/**
+ * Yields the lasting keys to check, each with the timestamp of a write that the viewer must have by
+ * now.
+ */
 function* knownLastingTimes(
   world: World,
   observation: Observation,
@@ -323,8 +333,8 @@ function* knownLastingTimes(
 }
 
 /**
- * Whether the value of the viewer is neither older than one that it showed, nor than `newest`. It
- * records the value, for the next look.
+ * Returns whether the viewer's value of a lasting key is at least as new as both `newest` and every
+ * value that it showed before. Also records the value for the next check.
  */
 function showsLastingValue(
   world: World,
@@ -351,7 +361,10 @@ function showsLastingValue(
   return true
 }
 
-/** From when on the viewer can know that a value has ended, or that its server is gone. */
+/**
+ * Returns the earliest time at which the viewer could know that a value was replaced or withdrawn,
+ * or that its server is gone.
+ */
 function knownToHaveEndedAt(
   world: World,
   viewer: TrackedServer,
@@ -363,8 +376,8 @@ function knownToHaveEndedAt(
   const earliestKnowledgeAt = Math.max(world.continuedAt, viewer.resumedAt + recoveryMs, since)
 
   if (isReachable) {
-    // After a return to a snapshot a server can publish a value with the same time again. A node
-    // that missed the gap sees no change.
+    // After a snapshot restore, a server can republish a value with the same timestamp. A node that
+    // missed the gap sees no change, so use the latest matching publication.
     const latest = (): Publication =>
       server.published
         .get(id)!
@@ -373,8 +386,8 @@ function knownToHaveEndedAt(
     return Math.max(earliestKnowledgeAt, to, world.lastPacketLossAt('any'))
   }
 
-  // A node that starts learns from its neighbours how long a server has been silent. Its time runs
-  // from when they lost it.
+  // A starting node learns from its neighbours how long a server has been silent, so its timeout
+  // runs from when they lost contact with that server.
   const lostAt =
     since < viewer.startedAt
       ? world.servers.map((other) => world.reachability(other, server).since)
@@ -392,8 +405,8 @@ function knownToHaveEndedAt(
 
 function* missingValues(world: World, viewer: TrackedServer): Problems {
   for (const server of world.servers) {
-    // A slow machine goes through the names of calls up to three times: to drop them, to replace
-    // them, and to count the feed again.
+    // Allow extra time on a slow machine, which may process a burst of per-call devices three
+    // times: to drop them, to replace them, and to activate the feed again.
     const workMs = server.burstTimes.length > 0 ? 3 * maxEntries * viewer.virtual.workMs : 0
     const isDue =
       world.sameEntityServers(server).length === 0 &&
@@ -426,8 +439,8 @@ function* valuesNotOnDisk(server: TrackedServer): Problems {
 }
 
 /**
- * Whether the viewer must have shown this value. With more changes at the same moment, only the
- * last value of each key is promised.
+ * Returns whether the viewer was guaranteed to see this intermediate value. In a burst of changes,
+ * only the last value of each key is guaranteed.
  */
 function mustHaveArrived(
   world: World,

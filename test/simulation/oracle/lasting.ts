@@ -1,6 +1,6 @@
 /**
- * The oracle of lasting values, with one method for each of the invariants 1, 12, 13 and 16. It
- * judges only today's nodes: earlier releases take part, with their own faults.
+ * The oracle for lasting values, with one method for each of the invariants 1, 12, 13 and 16. Nodes
+ * of earlier releases take part in a history but are not checked, because they have known bugs.
  */
 import { AssertionError } from 'node:assert'
 import type { ChangeEvent, CheckReport, Node } from 'lampfield'
@@ -11,41 +11,47 @@ import { splitKeyId } from './tracked-server.ts'
 export const keyIds = ['shared_db a/1', 'shared_db a/2', 'shared_db a/3', 'notes n/1', 'notes n/2']
 
 /**
- * Within this time connected servers know the same: a dial, a regular sync, and its way through a
- * relay.
+ * The time in which connected servers must converge. It covers a dial, a periodic sync, and the way
+ * through a relay.
  */
 export const settleMs = 12_000
 
 export interface Write {
   readonly id: string
-  /** Undefined for a deletion. Each value is written once. */
+  /** The value written, which is unique within a history, or undefined for a deletion. */
   readonly value: string | undefined
   readonly time: number
   readonly at: number
   readonly node: Node
-  /** What its server showed before. */
+  /** The write that the author showed for this key just before, and thus knowingly replaced. */
   readonly replacedWrite: Write | undefined
   readonly ttlMs?: number | undefined
   readonly binding?: AbortController | undefined
-  /** Its true end, if all clocks were right when it was written. */
+  /** The true expiry time. It is only known if all clocks were correct at the time of the write. */
   readonly expiresAt?: number | undefined
-  /** Its server was alone, with a clock that was behind. So its expiry time is too early. */
+  /**
+   * Whether the author was disconnected and had a slow clock, which makes the expiry time too
+   * early.
+   */
   readonly expiresTooEarly: boolean
 }
 
 export interface LastingHost {
   readonly server: VirtualServer
   isRunning: boolean
-  /** Undefined for today's. */
+  /** The earlier release that this host runs, or undefined for the current code. */
   release: Release | undefined
-  /** The writes that it has heard of for certain. */
+  /** The writes that this host is certain to have received. */
   knownWrites: Set<Write>
   backup?: { readonly disk: Map<string, unknown>; readonly knownWrites: readonly Write[] }
 }
 
 type Observation = { readonly viewer: LastingHost; readonly id: string } & (
   | { readonly kind: 'written'; readonly write: Write }
-  /** `hadLeft` says that the node has shown the new value before, and then another one. */
+  /**
+   * The viewer's value changed. `wasShownBefore` means that it had already shown and replaced the
+   * new value.
+   */
   | {
       readonly kind: 'changed'
       readonly was: Write | undefined
@@ -54,13 +60,16 @@ type Observation = { readonly viewer: LastingHost; readonly id: string } & (
       readonly hasComeFromOthers: boolean
     }
   | { readonly kind: 'step'; readonly shown: Write | undefined }
-  /** `known` are the writes of the key that some running server had heard of. */
+  /**
+   * The cluster has converged. `known` holds the writes to this key that some running server had
+   * received.
+   */
   | {
       readonly kind: 'at-rest'
       readonly shown: Write | undefined
       readonly known: readonly Write[]
     }
-  /** All lifetimes are over, and all signals aborted. */
+  /** The history is over: all TTLs have expired, and all signals have been aborted. */
   | { readonly kind: 'end'; readonly shown: Write | undefined }
 )
 
@@ -72,11 +81,11 @@ const removesValue = ({ value, ttlMs, binding }: Write): boolean =>
 export class LastingOracle {
   readonly writes: Write[] = []
   readonly #violations: AssertionError[] = []
-  /** The writes that all running nodes have had at some time, also a relay. */
+  /** The writes that at some point had reached all running nodes, including the relay. */
   readonly #replicatedWrites = new Set<Write>()
   readonly #damagedWrites = new Set<Write>()
   #clockSetAt = -Infinity
-  /** When a node last started or continued. */
+  /** The last time at which any node started or resumed from suspension. */
   #resumedAt = -Infinity
 
   constructor(
@@ -90,14 +99,14 @@ export class LastingOracle {
     return this.#writeOf(server.node.get(...splitKeyId(id)))
   }
 
-  /** The writes with a signal whose nodes still run. */
+  /** Returns the writes that are bound to an abort signal, and whose authors are still running. */
   boundWrites(): Write[] {
     return this.writes.filter(
       (write) => write.binding !== undefined && this.#isAuthorRunning(write),
     )
   }
 
-  // Inputs
+  // Events that the history reports
 
   watch(viewer: LastingHost, node: Node): void {
     const replacedValues = new Set<unknown>()
@@ -109,7 +118,8 @@ export class LastingOracle {
       replacedValues.add(before)
       const hasComeFromOthers = node.status === 'running'
 
-      // A write of this very step is not in the list yet.
+      // Defer the check, because a write that triggered this event synchronously is not recorded
+      // yet.
       queueMicrotask(() => {
         const [was, is] = [this.#writeOf(before), this.#writeOf(after)]
         this.#checkInvariants({
@@ -146,7 +156,7 @@ export class LastingOracle {
     author.knownWrites.add(write)
   }
 
-  /** A disk has lost the record of this value. */
+  /** Records that a disk has lost its record of the given value. */
   onDamage(value: unknown): void {
     const write = this.#writeOf(value)
     if (write !== undefined) this.#damagedWrites.add(write)
@@ -160,7 +170,7 @@ export class LastingOracle {
     this.#resumedAt = this.clock.now()
   }
 
-  // Checks. Each throws the first fault so far.
+  // Checks, each of which throws the first violation found so far
 
   checkStep(): void {
     this.#checkAllKeys((observation) => ({ ...observation, kind: 'step' }))
@@ -192,7 +202,7 @@ export class LastingOracle {
     const theirs = this.shownBy(other, observation.id)
     if (theirs === observation.shown) return
 
-    // Nodes hide a value at the same time only if their clocks are right.
+    // Nodes expire a value at the same moment only if their clocks are correct.
     const mayHaveExpired = (write: Write | undefined): boolean =>
       write?.ttlMs !== undefined && (!this.#areClocksRight || this.#isAboutToExpire(write))
     if (!mayHaveExpired(theirs) && !mayHaveExpired(observation.shown)) {
@@ -201,7 +211,8 @@ export class LastingOracle {
   }
 
   *#endedValuesNeverReturn(observation: Observation): Problems {
-    // A value that a wrong clock has hidden is shown again for the rest of its time.
+    // Values with a TTL may reappear: one that a wrong clock hid too early is shown again until it
+    // expires.
     if (
       observation.kind === 'changed' &&
       observation.wasShownBefore &&
@@ -223,7 +234,7 @@ export class LastingOracle {
       yield `shows ${shown.value}, which has ended`
     }
 
-    // Whatever the clocks say, a node shows a value no longer than its time to live.
+    // However wrong the clocks are, a node must not show a value for longer than its TTL.
     const latestEndAt = Math.max(shown.at, this.#resumedAt) + (shown.ttlMs ?? Infinity)
     if (this.clock.now() > latestEndAt + 1000) yield `shows ${shown.value} for too long`
 
@@ -231,7 +242,8 @@ export class LastingOracle {
     if (observation.known.some(({ replacedWrite }) => replacedWrite === shown)) {
       yield `shows ${shown.value}, which was replaced or deleted`
     }
-    // Only a deletion that is forgotten lets an older write through, which its server never saw.
+    // An older write may win only if a later deletion, whose author never saw that write, has had
+    // its tombstone discarded.
     const isOlder = shown.time < (newestOf(observation.known)?.time ?? -Infinity)
     if (isOlder && !this.limits.forgetsDeletions) {
       yield `shows ${shown.value}, and a later write is known`
@@ -241,7 +253,7 @@ export class LastingOracle {
   *#onlyLaterWritesReplace(observation: Observation): Problems {
     const { viewer, id } = observation
     const writesOfKey = this.writes.filter((write) => write.id === id)
-    // A write whose only record is damaged has still replaced the earlier ones.
+    // A later write removes an earlier value even if its own record was then lost to disk damage.
     const removes = (later: Write, earlier: Write): boolean =>
       removesValue(later) || (later !== earlier && this.#damagedWrites.has(later))
 
@@ -293,13 +305,16 @@ export class LastingOracle {
     if (Math.abs(movedMs) > 1000) yield `has moved the expiry of ${value} by ${movedMs} ms`
   }
 
-  // What the invariants ask
+  // Helpers for the invariants
 
   get #running(): LastingHost[] {
     return this.hosts.filter(({ isRunning }) => isRunning)
   }
 
-  /** Also long enough for all nodes to have measured that. */
+  /**
+   * Whether all clocks are correct, and have been for long enough that every node has measured
+   * that.
+   */
   get #areClocksRight(): boolean {
     const areRight = this.hosts.every(({ server }) => server.clockOffsetMs === 0)
     return areRight && this.clock.now() >= this.#clockSetAt + settleMs
@@ -322,12 +337,15 @@ export class LastingOracle {
     return [...this.#replicatedWrites].some((write) => write.replacedWrite === is && isKnown(write))
   }
 
-  /** Its end reaches the servers at about this moment. */
+  /**
+   * Returns whether a write expires at about this moment, so that servers may briefly disagree
+   * about it.
+   */
   #isAboutToExpire({ at, ttlMs = Infinity }: Write): boolean {
     return Math.abs(this.clock.now() - at - ttlMs) < 500
   }
 
-  /** Whether a value must be shown, unless a later write has replaced it. */
+  /** Returns whether the viewer must show a write, assuming that no later write has replaced it. */
   #mustBeShown(write: Write, viewer: LastingHost): boolean {
     if (!removesValue(write)) return true
     if (write.ttlMs === undefined || write.binding !== undefined || write.expiresTooEarly) {
@@ -339,7 +357,10 @@ export class LastingOracle {
     return this.#isAuthorRunning(write) || (write.expiresAt !== undefined && this.#areClocksRight)
   }
 
-  /** Such a node cannot tell that its clock is wrong. A relay always has the right time. */
+  /**
+   * Returns whether a node and all its connected peers have fast clocks, so that it cannot detect
+   * the error. The relay's clock is always correct.
+   */
   #knowsOnlyFastClocks({ server: { node } }: LastingHost): boolean {
     const connectedMembers = node
       .members()

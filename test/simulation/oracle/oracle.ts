@@ -1,6 +1,6 @@
 /**
- * Records what all servers publish and show, and puts each observation to every invariant at once,
- * so that no short error escapes.
+ * Records what every server publishes and shows, and checks each event against all invariants, so
+ * that even a transient violation is caught.
  */
 import { AssertionError } from 'node:assert'
 import type { Node } from '../../../src/cluster/node.ts'
@@ -23,8 +23,8 @@ const numberedInvariants = Object.entries(invariants)
 
 export class Oracle {
   /**
-   * They wait for the end of the present step, so that `publish` has noted what a server sets in
-   * it.
+   * Checks that are deferred to the end of the current step, by when `recordPublication` has
+   * recorded the write that caused the event.
    */
   readonly #pendingEventChecks: (() => void)[] = []
   #publicationCount = 0
@@ -35,7 +35,7 @@ export class Oracle {
     readonly log: (...details: readonly unknown[]) => void,
   ) {}
 
-  /** Starts a server with what its disk holds. */
+  /** Starts a server from the contents of its disk, and begins observing it. */
   async start(server: TrackedServer, prepare?: () => void): Promise<void> {
     const { disk } = server.virtual
     server.startCount += 1
@@ -59,7 +59,7 @@ export class Oracle {
     this.check()
   }
 
-  /** The server ends, and may have promised to return. */
+  /** Records that a server stops or crashes. A positive `returnMs` means a planned restart. */
   recordStop(server: TrackedServer, returnMs = 0): void {
     const { world } = this
     this.check()
@@ -77,7 +77,7 @@ export class Oracle {
     world.recordNetworkChange()
   }
 
-  /** The server published its present value of a key, or withdrew it. */
+  /** Records that a server has just set or withdrawn a key. */
   recordPublication(server: TrackedServer, id: string): void {
     if (isLasting(id)) return this.#recordLastingPublication(server, id)
 
@@ -88,8 +88,7 @@ export class Oracle {
   }
 
   /**
-   * Checks all events since the last call, and from time to time the whole state. Throws when an
-   * invariant does not hold.
+   * Checks all events since the last call, and periodically the whole state. Throws on a violation.
    */
   check(): void {
     if (this.#pendingEventChecks.length > 0) {
@@ -101,7 +100,7 @@ export class Oracle {
     for (const viewer of this.world.running) this.#checkInvariants({ kind: 'sweep', viewer })
   }
 
-  /** All nodes have had time to agree. */
+  /** Checks that all nodes agree. Call it only after they have had time to converge. */
   checkAtRest(): void {
     for (const viewer of this.world.running) this.#checkInvariants({ kind: 'at-rest', viewer })
   }
@@ -183,7 +182,8 @@ export class Oracle {
 
     const keyAndEntity = `${id} ${entity}`
     const last = viewer.lastShown.get(keyAndEntity)
-    // The same value was set, withdrawn and set within a millisecond, so the order is not known.
+    // The same value was set, withdrawn and set again within a millisecond, so the order cannot be
+    // checked.
     if (matches.length > 1) return void viewer.lastShown.delete(keyAndEntity)
     viewer.lastShown.set(keyAndEntity, publication)
     this.#checkInvariants({ kind: 'shown', viewer, id, at, publication, last })
@@ -199,7 +199,7 @@ export class Oracle {
 
   #recordLastingPublication(server: TrackedServer, id: string): void {
     const saved = server.persistedEntry(id)
-    // A key without a value cannot be unset.
+    // Unsetting a key that has no value writes nothing, so there is nothing to record.
     if (saved === undefined) return
 
     const { value, time, mayBeOverridden } = this.#addPublication(server, id, [
@@ -220,7 +220,7 @@ export class Oracle {
 
       const saved = server.persistedEntry(id)!
       const last = server.published.get(id)?.at(-1)
-      // The disk of another server was copied.
+      // This server never published the entry, so it came with a disk copied from another server.
       if (last === undefined) {
         this.#addPublication(server, id, saved)
         continue

@@ -1,65 +1,81 @@
-/** A virtual server with what it has published and what it shows, as the oracle records it. */
+/** The oracle's record of a virtual server: what it has published, and what it currently shows. */
 import type { Node } from '../../../src/cluster/node.ts'
 import { combineDeviceStates, type DeviceState } from '../../../src/model/device-state.ts'
 import type { MailboxCounts } from '../../../src/model/mailbox.ts'
 import type { Entry } from '../../../src/model/reducer.ts'
 import { VirtualServer, type VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 
-/** A value that a server published for a key. It is undefined when the server withdrew the key. */
+/** One write of a key by a server. `value` is undefined if the server withdrew the key. */
 export interface Publication {
   readonly server: TrackedServer
   readonly number: number
   readonly value: unknown
   readonly time: number
-  /** Another server with its entity ID counts in its place, perhaps not everywhere. */
+  /**
+   * Whether another server with the same entity ID may be active instead, at least on some nodes.
+   */
   readonly mayBeOverridden: boolean
   startCount: number
   from: number
   to: number
 }
 
-/**
- * How many entries the cluster can have. Only a server that never withdraws its names reaches this
- * number.
- */
+/** The cluster's entry limit in simulations. Only a server that leaks keys ever reaches it. */
 export const maxEntries = 600
-/** Devices with such names exist for one call. Only what is left of them at the end matters. */
+/**
+ * The prefix of devices that exist for only one call. The oracle only checks that none remain at
+ * the end.
+ */
 export const callDevicePrefix = 'AudioSocket/'
-/** Keys whose newest value outlives its server. */
+/**
+ * Returns whether a key is lasting, which means that its newest value outlives the server that
+ * wrote it.
+ */
 export const isLasting = (id: string): boolean =>
   id.startsWith('mwi ') || id.includes('Custom:night')
 
-/** A virtual server, what it published, and what it shows. Keys have the form `channel key`. */
+/**
+ * A virtual server, with what it has published and what it shows. Key IDs have the form `<channel>
+ * <key>`.
+ */
 export class TrackedServer {
   readonly virtual: VirtualServer
   status: 'running' | 'suspended' | 'down' = 'down'
-  /** Counts its starts. */
+  /** How many times this server has started. */
   startCount = 0
   startedAt = 0
   endedAt = -Infinity
   resumedAt = 0
   suspendedAt = 0
-  /** Of two servers with one entity ID the one with the higher incarnation counts. */
+  /**
+   * The incarnation number. Of two servers with the same entity ID, the one with the higher number
+   * is active.
+   */
   incarnation = 0
   highestIncarnation = 0
   /**
-   * It lost its disk and the clock was set back: others show its former life until they see that it
-   * is over.
+   * Whether this server restarted with a lower incarnation number, after losing its disk with its
+   * clock set back. Other nodes show the previous incarnation until they detect that it is dead.
    */
   isOutranked = false
-  /** After a planned stop its entries count until then, and these nodes must show no change. */
+  /**
+   * After a planned stop, the nodes in `heldFor` must keep this server's entries until this time.
+   */
   heldUntil = 0
   heldFor: readonly TrackedServer[] = []
-  /** When it set or withdrew many devices of calls at once. */
+  /** The times at which this server set or withdrew a burst of per-call devices. */
   readonly burstTimes: number[] = []
   readonly published = new Map<string, Publication[]>()
-  /** By key and entity. */
+  /** The publications that this server currently shows, by key ID and then by entity ID. */
   shown = new Map<string, Map<string, Publication>>()
-  /** The last value that it showed of each server, whether or not it shows it now. */
+  /**
+   * The last publication that this server showed for each key and entity, even if it was dropped
+   * since.
+   */
   lastShown = new Map<string, Publication>()
   /**
-   * Of each lasting key: the value that it shows, its time, or a little less, and since when. It
-   * stays on disk.
+   * For each lasting key: the value that this server shows, a lower bound for its timestamp, and
+   * since when it has been shown. Like the values on disk, this survives a restart.
    */
   readonly lasting = new Map<
     string,
@@ -87,17 +103,17 @@ export class TrackedServer {
     return this.status === 'running'
   }
 
-  /** What its node shows for a key. */
+  /** Returns the value that this server's node shows for a key. */
   get(id: string): unknown {
     return this.node.get(...splitKeyId(id))
   }
 
-  /** Its own entry of a key on its disk. */
+  /** Returns this server's own entry for a key, as stored on its disk. */
   persistedEntry(id: string): PersistedEntry | undefined {
     return this.virtual.disk.get(`entry/${splitKeyId(id).join('/')}`) as PersistedEntry | undefined
   }
 
-  /** Its present value of a key. */
+  /** Returns what this server currently publishes for a key, if anything. */
   currentPublication(id: string): Publication | undefined {
     const last = this.published.get(id)?.at(-1)
     return last?.to === Infinity && last.value !== undefined ? last : undefined
@@ -124,7 +140,7 @@ export const matchesPublication = (
     ? entry === undefined && value === undefined
     : entry[1] === time && (entry[0] === value || formatValue(entry[0]) === formatValue(value))
 
-/** The cluster state of a key, computed in another way than in the core. */
+/** Computes the expected cluster state of a key, independently of the engine's reducers. */
 export function referenceReduce(id: string, entries: readonly Entry[]): unknown {
   if (entries.length === 0) return undefined
   if (id.startsWith('device_state ') && !id.includes('night')) {

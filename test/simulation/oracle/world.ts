@@ -1,39 +1,47 @@
-/** What has happened to the servers and their network, and so what each node can know by now. */
+/**
+ * The oracle's ground truth about the servers and the network, which determines what each node can
+ * know.
+ */
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import type { Publication, TrackedServer } from './tracked-server.ts'
 
 /**
- * Between two nodes that stay connected, everything is right within this time: a heartbeat, and a
- * question that can wait for another one.
+ * The time in which two directly connected nodes must converge. It covers a heartbeat, and a sync
+ * request that may be queued behind another.
  */
 export const directSettleMs = 2000
-/** Nodes without a direct connection reach each other within this time. */
+/** The time in which nodes without a direct connection must reach each other. */
 export const indirectSettleMs = 12_000
-/** A node shows the entries of a dead or unreachable one for at most this time. */
+/** The longest time for which a node may show the entries of a dead or unreachable server. */
 export const maxStaleMs = 5000
 /**
- * Two nodes that can reach each other know the same lasting values within this time, also where
- * others must pass them on.
+ * The time in which two mutually reachable nodes must agree on lasting values, even through relays.
  */
 export const lastingSettleMs = 12_000
-/** Up to this share of lost packets, no healthy server is dropped. A value can arrive later. */
+/**
+ * The packet loss rate up to which no healthy server may be dropped, although values may arrive
+ * late.
+ */
 const maxToleratedLoss = 0.02
 
-/** What two servers have in common. */
+/** The state of the network path between two servers. */
 interface Reachability {
-  /** Whether messages can travel between them, directly or through others, and since when. */
+  /**
+   * Whether messages can travel between the two servers, directly or through others. `since` is
+   * when that last changed.
+   */
   isReachable: boolean
   since: number
-  /** When the direct path between them was cut last. */
+  /** The last time at which the direct path between the two servers was blocked. */
   partitionedAt: number
 }
 
 export class World {
   readonly healTimes: number[] = []
-  /** What all servers published for lasting keys. */
+  /** The publications of all servers for each lasting key. */
   readonly lastingPublications = new Map<string, Publication[]>()
   readonly #reachability = new Map<TrackedServer, Map<TrackedServer, Reachability>>()
-  /** When anything in the network changed last. */
+  /** The time of the last change to the network. */
   #networkChangedAt = 0
   readonly #lossEndedAt = { any: 0, much: 0 }
 
@@ -50,7 +58,10 @@ export class World {
     return this.cluster.clock.now()
   }
 
-  /** When packets were lost last: any, or more than `lossMax`. */
+  /**
+   * Returns the last time with packet loss: either `any` at all, or `much`, above
+   * `maxToleratedLoss`.
+   */
   lastPacketLossAt(kind: 'any' | 'much'): number {
     return this.cluster.hub.loss > (kind === 'any' ? 0 : maxToleratedLoss)
       ? this.now
@@ -58,14 +69,17 @@ export class World {
   }
 
   /**
-   * When a suspended node continued last. For a moment it believes what was true before, and tells
-   * it to others.
+   * The last time at which any suspended node resumed. For a moment, that node still has outdated
+   * state and may pass it on to others.
    */
   get continuedAt(): number {
     return Math.max(...this.servers.map(({ resumedAt }) => resumedAt))
   }
 
-  /** Call it before and after each change of the network. */
+  /**
+   * Updates the reachability of all server pairs. Call it before and after each change to the
+   * network.
+   */
   recordNetworkChange(): void {
     const now = (this.#networkChangedAt = this.now)
     for (const kind of ['any', 'much'] as const) {
@@ -83,7 +97,10 @@ export class World {
     }
   }
 
-  /** Whether two running nodes had time to exchange everything. */
+  /**
+   * Returns whether two running nodes have been able to communicate for long enough to have
+   * converged.
+   */
   isSettled(
     a: TrackedServer,
     b: TrackedServer,
@@ -109,7 +126,7 @@ export class World {
     )
   }
 
-  /** Other servers with the same entity ID that run, or did so a short time ago. */
+  /** Returns the other servers with the same entity ID that are running, or were until recently. */
   sameEntityServers(
     server: TrackedServer,
     sinceMs: number = this.now - indirectSettleMs,
@@ -137,7 +154,10 @@ export class World {
     return reachability
   }
 
-  /** Running servers between which messages can travel have the same number. */
+  /**
+   * Returns a group number for each running server. Servers that can reach each other share a
+   * number.
+   */
   #connectedGroups(): Map<TrackedServer, number> {
     const groups = new Map<TrackedServer, number>()
     const visit = (server: TrackedServer, group: number): void => {

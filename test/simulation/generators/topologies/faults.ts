@@ -1,4 +1,4 @@
-/** Random faults of networks and servers, which overlap. */
+/** Injects random, overlapping network and server faults into a topology. */
 import type { RandomHistory } from '../random-history.ts'
 import type { EndFault, Host } from './host.ts'
 import type { Topology } from './topology.ts'
@@ -10,7 +10,10 @@ interface FaultTarget {
   readonly otherHost: Host
 }
 
-/** Each function begins a fault. It returns undefined if this host cannot have it. */
+/**
+ * Each function starts a network fault and returns a function that ends it, or undefined if the
+ * fault does not apply to the host.
+ */
 const networkFaults: Record<string, (target: FaultTarget) => EndFault | undefined> = {
   outage({ host: { wanLink } }) {
     if (wanLink === undefined) return undefined
@@ -46,7 +49,7 @@ const networkFaults: Record<string, (target: FaultTarget) => EndFault | undefine
   },
 }
 
-/** A server has one of these at a time. */
+/** Faults of a server process. Each server has at most one of these at a time. */
 const serverFaults: Record<string, (target: FaultTarget) => EndFault | Promise<EndFault>> = {
   pause: ({ host }) => host.pause(),
 
@@ -90,7 +93,10 @@ interface ActiveFault {
   readonly end: EndFault
 }
 
-/** Resolves when the last fault has ended. A lamp changes before each beginning and each end. */
+/**
+ * Runs a random series of faults, and resolves once the last one is over. A random server changes
+ * its device state before each fault starts or ends.
+ */
 export async function runFaults(history: RandomHistory, topology: Topology): Promise<void> {
   const activeFaults: ActiveFault[] = []
   let remainingFaults = history.pick([1, 3, 6, 10])

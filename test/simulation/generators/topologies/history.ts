@@ -1,6 +1,6 @@
 /**
- * Random histories that also draw the topology. Every tenth one runs without forwarding.
- * `npm run simulate -- --topologies` runs them.
+ * Generates random histories on random network topologies. Every tenth seed disables gossip
+ * forwarding, so that syncs alone must converge. Run them with `npm run simulate -- --topologies`.
  */
 import { every } from '../../../../src/cluster/environment.ts'
 import { RandomHistory, type Violation } from '../random-history.ts'
@@ -10,15 +10,18 @@ import type { Host } from './host.ts'
 import { Topology } from './topology.ts'
 
 /**
- * The cluster heals within this time: the longest timeout, the longest pause between two dials, and
- * a handshake that fails.
+ * The time allowed for the cluster to heal. It covers the longest failure timeout, the longest dial
+ * backoff, and one failed handshake.
  */
 const healTimeoutMs = 150_000
 
-/** The cluster must then stay right for this time. */
+/** How long the cluster must stay correct before it counts as converged. */
 const stablePeriodMs = 12_000
 
-/** Throws if invariant 1, 5, 8, 10, 14, 15, 20 or 21 does not hold. */
+/**
+ * Runs the topology history for a seed. Throws if it violates invariant 1, 5, 8, 10, 14, 15, 20 or
+ * 21.
+ */
 export async function simulateTopology(seed: number, options: HistoryOptions = {}): Promise<void> {
   const history = new TopologyHistory(seed, options)
   history.hub.isForwarding = seed % 10 !== 0
@@ -55,7 +58,10 @@ class TopologyHistory extends RandomHistory {
     await this.#expectAlarmUntilForgotten(victim, restartingHost)
   }
 
-  /** The link of a site can come up last. */
+  /**
+   * Starts all hosts in random order. Some WAN links stay down until after their hosts have
+   * started.
+   */
   async #startAll(): Promise<void> {
     const { hosts } = this.#topology
     const wanLinks = hosts.flatMap(({ wanLink }) => wanLink ?? [])
@@ -84,7 +90,10 @@ class TopologyHistory extends RandomHistory {
 
   // Convergence
 
-  /** Waits until all has been right for some time, in which no lamp has gone out. */
+  /**
+   * Waits until device states, members and leaders have been correct for `stablePeriodMs`, without
+   * any state being dropped.
+   */
   async #converge(): Promise<void> {
     const stepMs = 1000
     const endAt = this.now + healTimeoutMs
@@ -102,7 +111,10 @@ class TopologyHistory extends RandomHistory {
     }
   }
 
-  /** An idle node syncs once in five heartbeats. Without forwarding, syncs carry heartbeats too. */
+  /**
+   * Checks that idle nodes settle to about one sync every five heartbeats. This is skipped without
+   * gossip forwarding, where extra syncs are needed to carry heartbeats.
+   */
   async #expectIdleSyncRate(): Promise<void> {
     if (!this.hub.isForwarding) return
 
@@ -164,7 +176,7 @@ class TopologyHistory extends RandomHistory {
     return { invariant: 14, problem: `the leaders are ${[...names].map(String).join()}` }
   }
 
-  // The check
+  // Health checks and alarms
 
   async #expectNoFalseAgreement(): Promise<void> {
     const { hosts, upToDateHosts } = this.#topology
@@ -172,11 +184,12 @@ class TopologyHistory extends RandomHistory {
       node.hasJoined() ? shownLamps : `${name} has not joined`
     const before = upToDateHosts.map(stateOf)
 
-    // Servers that have never met cannot miss each other.
+    // Skip the test unless every host has met its parent: `check()` cannot report a server that it
+    // never knew.
     if (!hosts.every(({ hasMetParent }) => hasMetParent) || new Set(before).size <= 1) return
     const disagreeingHosts = await this.#findDisagreeingHosts()
 
-    // The checks take their time, and say nothing of a change that arrives meanwhile.
+    // A check takes time, so its result can only be judged if no state changed while it ran.
     const isUnchanged = upToDateHosts.map(stateOf).join() === before.join()
     if (disagreeingHosts.length === 0 && isUnchanged) {
       this.fail(15, `all checks agree, and the servers differ: ${before.join('; ')}`)
@@ -198,7 +211,8 @@ class TopologyHistory extends RandomHistory {
     const { hosts, active, upToDateHosts } = this.#topology
     if (hosts.length > 12) return
 
-    // Without forwarding, a change takes a heartbeat for each hop. No real network is like that.
+    // Generate no load without gossip forwarding. A change would then need one heartbeat per hop,
+    // which no real network does.
     const writers = this.hub.isForwarding ? active : []
     const stopWrites = every(this.clock, 100, () => {
       for (const host of writers) if (this.chance(0.5)) host.writeLampAndMailbox()
@@ -218,7 +232,8 @@ class TopologyHistory extends RandomHistory {
 
   async #expectAlarmUntilForgotten(victim: Host, restartingHost?: Host): Promise<void> {
     const { hosts } = this.#topology
-    // Without a disk, a restarted node does not remember that the victim existed.
+    // Exclude a restarted node that has no disk, because it does not remember that the victim
+    // existed.
     const current = this.#topology.upToDateHosts.filter(
       (host) => host !== restartingHost || hasDisk(host.server.options),
     )
@@ -242,7 +257,10 @@ class TopologyHistory extends RandomHistory {
     await expectAlarm(false)
   }
 
-  /** The hosts whose check does not agree, or does not end. */
+  /**
+   * Runs `check()` on all up-to-date hosts, and returns those where it disagrees or does not
+   * finish.
+   */
   async #findDisagreeingHosts(): Promise<Host[]> {
     const { upToDateHosts } = this.#topology
     const verdicts = new Map<Host, boolean>()
@@ -254,7 +272,7 @@ class TopologyHistory extends RandomHistory {
     return upToDateHosts.filter((host) => verdicts.get(host) !== true)
   }
 
-  // Events in a cluster that has converged
+  // Events in a converged cluster
 
   async #expectQuickGossip(): Promise<void> {
     const { active, upToDateHosts, slowLink } = this.#topology
@@ -271,7 +289,10 @@ class TopologyHistory extends RandomHistory {
     )
   }
 
-  /** A pair gives no two sides of a partition a majority, also when its standby takes over. */
+  /**
+   * Checks that splitting a standby pair never gives both sides of a partition a leader, even when
+   * the standby takes over.
+   */
   async #expectOneLeaderInSplitPair(): Promise<void> {
     const { hosts, upToDateHosts, entityCount: servers } = this.#topology
     const standby = upToDateHosts.find(({ isStandby }) => isStandby)
@@ -295,7 +316,10 @@ class TopologyHistory extends RandomHistory {
     await this.#converge()
   }
 
-  /** All drop the victim, although one host stalls again and again, and another one restarts. */
+  /**
+   * Checks that all hosts drop a server that lost power, even while one host stalls repeatedly and
+   * another is restarting.
+   */
   async #expectDropAfterPowerFailure(
     victim: Host,
     stallingHost: Host,
@@ -329,7 +353,10 @@ class TopologyHistory extends RandomHistory {
     await this.#converge()
   }
 
-  /** A host that has joined has all lamps, also those of busy hosts that it cannot reach. */
+  /**
+   * Restarts a host, and checks that it has all device states as soon as it reports having joined,
+   * including recent changes on hosts that it cannot reach directly.
+   */
   async #expectCompleteJoin(host: Host): Promise<void> {
     const topology = this.#topology
     if (topology.upToDateHosts.length < topology.running.length) return

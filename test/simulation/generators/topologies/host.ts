@@ -1,4 +1,6 @@
-/** One server of a random topology, and what can happen to it. */
+/**
+ * One server in a random topology, with the operations and faults that a history can apply to it.
+ */
 import type { Node, NodeOptions } from 'lampfield'
 import type { VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
@@ -6,7 +8,7 @@ import type { RandomHistory } from '../random-history.ts'
 import { hasDisk } from '../settings.ts'
 import type { Release } from '../../../support/releases.ts'
 
-/** Ends a fault. */
+/** A function that ends an injected fault. */
 export type EndFault = () => unknown
 
 interface HostOptions {
@@ -20,22 +22,29 @@ interface HostOptions {
 export class Host {
   readonly server: VirtualServer
   readonly name: string
-  /** The entity ID is also the key of its lamp. */
+  /** The host's entity ID, which is also the name of the device (its lamp) that it publishes. */
   readonly entity: string
-  /** The WAN link of its site. The first site has none. */
+  /** The WAN link of this host's site. The first site has none. */
   readonly wanLink: VirtualLine | undefined
-  /** A host can always connect with its parent, so the graph is connected. */
+  /**
+   * A host that this one can always connect to, which guarantees that the topology is connected.
+   */
   readonly parent: Host | undefined
   readonly depth: number
-  /** Undefined for today's release. */
+  /** The earlier release that this host runs, or undefined for the current code. */
   release: Release | undefined
   partner: Host | undefined
   isStandby = false
   lamp: 'INUSE' | 'RINGING' = 'INUSE'
   state: 'running' | 'down' | 'paused' = 'down'
-  /** The keys of the lamps that have gone out here, until the history takes them. */
+  /**
+   * The devices whose state has disappeared on this host since the history last drained this list.
+   */
   readonly lostLamps: string[] = []
-  /** The alarms that a hook has seen begin and not end, over all runs, as kind and server. */
+  /**
+   * The alarms that a hook would have seen raised but not cleared, across restarts, as `<kind>
+   * <server>`.
+   */
   readonly activeAlarms = new Set<string>()
   readonly #history: RandomHistory
 
@@ -66,7 +75,7 @@ export class Host {
     return this.node.list('device_state').map(Object.values).join(' ')
   }
 
-  /** The sorted names of the members that its node takes for live. */
+  /** The sorted names of the members that this host's node considers live. */
   get liveNames(): string[] {
     const live = this.node.members().filter(({ status }) => status !== 'dead' && status !== 'left')
     return live.map(({ name }) => name).sort()
@@ -102,7 +111,10 @@ export class Host {
     this.server.kill(options)
   }
 
-  /** Its next run cannot know which alarms had begun. */
+  /**
+   * Wipes the disk. The recorded alarms go too, because the next incarnation cannot know about
+   * them.
+   */
   loseDisk(): void {
     this.server.disk.clear()
     this.activeAlarms.clear()
@@ -113,7 +125,7 @@ export class Host {
     if (this.state !== 'down') this.#history.hub.host(this.name).run(() => void this.#publishLamp())
   }
 
-  /** Changes its lamp, and a lasting value if it has the channel. */
+  /** Toggles this host's device state, and writes a mailbox if the host has the `mwi` channel. */
   writeLampAndMailbox(): void {
     this.changeLamp()
     if (this.server.options.channels?.length === 1) return
@@ -138,7 +150,9 @@ export class Host {
     }
   }
 
-  /** Blocks its event loop for 0.8 s of every 2. */
+  /**
+   * Blocks the host's event loop for 0.8 s out of every 2 s, until the returned function is called.
+   */
   stallRegularly(): EndFault {
     const { clock, hub } = this.#history
     const stall = (): void => {

@@ -1,4 +1,7 @@
-/** A random connected graph of 2 to 40 servers: sites, NAT, firewalls, pairs, earlier releases. */
+/**
+ * Generates a random connected network of 2 to 40 servers, with sites, NAT, firewalls, standby
+ * pairs and earlier releases.
+ */
 import type { NodeOptions } from 'lampfield'
 import { entityIdOf, type VirtualLine } from 'lampfield/testing'
 import type { RandomHistory } from '../random-history.ts'
@@ -6,10 +9,15 @@ import { libraryOf, type Release } from '../../../support/releases.ts'
 import { describeSettings, withLaterReleases, type Choices } from '../settings.ts'
 import { Host } from './host.ts'
 
-/** No server is further from the first one, so the graph has at most the stated diameter. */
+/**
+ * The most hops from the first server to any other, which keeps the diameter within the supported
+ * 6.
+ */
 const maxDepth = 3
 
-/** Each server has room for the lamps and mailboxes of 40 servers. */
+/**
+ * The settings that servers draw from. Even the low `entriesMax` fits the entries of 40 servers.
+ */
 const choices: Choices = {
   entriesMax: [200, 250_000],
   heartbeatMs: [700, 1000, 2000],
@@ -23,7 +31,7 @@ const choices: Choices = {
 
 export class Topology {
   readonly hosts: Host[] = []
-  /** This link keeps a delay that it gets. */
+  /** A WAN link whose added delay is permanent, instead of ending with the fault that caused it. */
   slowLink: VirtualLine | undefined
   readonly #history: RandomHistory
 
@@ -35,17 +43,22 @@ export class Topology {
     return this.hosts.filter(({ state }) => state !== 'down')
   }
 
-  /** The running hosts with today's release. */
+  /** The running hosts that use the current code rather than an earlier release. */
   get upToDateHosts(): Host[] {
     return this.running.filter(({ release }) => release === undefined)
   }
 
-  /** The hosts whose lamps are shown. A standby is one of them while its partner is down. */
+  /**
+   * The hosts whose device states take effect. A standby is included only while its partner is
+   * down.
+   */
   get active(): Host[] {
     return this.running.filter(({ isStandby, partner }) => !isStandby || partner?.state === 'down')
   }
 
-  /** The graph stays connected without these hosts. */
+  /**
+   * The hosts that are no other host's parent, so that the topology stays connected without them.
+   */
   get leaves(): Host[] {
     return this.hosts.filter((host) => this.hosts.every(({ parent }) => parent !== host))
   }
@@ -54,20 +67,22 @@ export class Topology {
     return new Set(this.hosts.map(({ entity }) => entity)).size
   }
 
-  /** Creates the hosts, and starts none. */
+  /** Creates the hosts, links and firewalls, without starting any host. */
   async generate(): Promise<void> {
     const history = this.#history
     for (const size of this.#pickSiteSizes()) this.#addSite(size)
     this.#addFirewalls()
 
-    // Earlier releases need forwarding.
+    // Earlier releases do not converge without gossip forwarding.
     if (history.hub.isForwarding && history.chance(0.2)) await this.#assignEarlierReleases()
     const isAllCurrent = this.hosts.every(({ release }) => release === undefined)
 
-    // With a small mesh, small clusters have the gaps that large ones have with the real size.
+    // Shrink the gossip mesh, so that small clusters get the gaps that large ones have at the real
+    // mesh size.
     if (isAllCurrent) history.hub.meshSize = history.pick([1, 2, 6])
 
-    // Releases before 0.4 do not connect over a slow link.
+    // Add a slow link only without earlier releases, because those before 0.4 cannot connect over
+    // one.
     if (history.chance(0.3) && isAllCurrent) {
       const nearHost = this.hosts.find(({ wanLink }) => wanLink?.roundTripMs === 3)
       this.slowLink = (nearHost ?? history.pick(this.hosts)).wanLink
@@ -113,7 +128,10 @@ export class Topology {
     }
   }
 
-  /** Different heartbeats raise an alarm, so all servers get the heartbeat of the first one. */
+  /**
+   * Draws a server's settings, but reuses the first server's heartbeat, because a mismatch raises
+   * an alarm.
+   */
   #drawSettings(): NodeOptions {
     const settings = this.#history.drawSettings(choices)
     const heartbeatMs = this.hosts[0]?.server.options.heartbeatMs
@@ -149,7 +167,11 @@ export class Topology {
     }
   }
 
-  /** Earlier releases do not relay reliably, and those before 0.4 do not know pairs. */
+  /**
+   * Makes some hosts run earlier releases. Only leaves qualify, because earlier releases do not
+   * relay reliably. Releases before 0.4 are excluded if there are standby pairs, which they do not
+   * support.
+   */
   async #assignEarlierReleases(): Promise<void> {
     const history = this.#history
     const hasPairs = this.hosts.some(({ partner }) => partner !== undefined)
