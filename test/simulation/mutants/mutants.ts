@@ -39,7 +39,7 @@ export type SimulationKind =
 export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   network: [
     {
-      name: 'of two nodes of one server the older one counts',
+      name: 'the older of two incarnations of a server becomes active',
       invariant: 3,
       find: ': incarnationDifference > 0',
       replace: ': incarnationDifference < 0',
@@ -54,7 +54,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 47,
     },
     {
-      name: 'a feed counts before it is complete',
+      name: 'a feed becomes active before it is complete',
       invariant: 4,
       find: 'isLive(member) && isUsable(member)',
       replace: 'isLive(member)',
@@ -73,14 +73,14 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: 'Infinity',
     },
     {
-      name: 'the states of a server that restarts are not held',
+      name: 'the states of a server are dropped during its planned restart',
       invariant: 10,
       find: 'isRestart ? health.lastEvidenceAt',
       replace: 'false ? health.lastEvidenceAt',
       seed: 12,
     },
     {
-      name: 'compaction forgets entries',
+      name: 'compaction loses entries',
       invariant: 8,
       find: 'copies.push(copy)',
       replace: "if (key !== 'Custom:3') copies.push(copy)",
@@ -93,7 +93,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 8,
     },
     {
-      name: 'only the last value of a message is published',
+      name: 'only the last value of each key in a commit is published',
       invariant: 8,
       find: 'previous.transaction === this.#currentTransaction',
       replace: 'false',
@@ -108,7 +108,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 29,
     },
     {
-      name: 'updates are applied without a look at their hash',
+      name: 'updates are applied without verifying their hash',
       invariant: 6,
       find: 'return length === head.length &&',
       replace: 'return true ||',
@@ -129,7 +129,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: '0',
     },
     {
-      name: 'feeds that change places are computed one after the other',
+      name: 'a switch between two feeds is not atomic',
       invariant: 10,
       find: 'this.#switchingFeeds.length === 0 ? feed.asSingletonList',
       replace: 'true ? feed.asSingletonList',
@@ -137,14 +137,14 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 8,
     },
     {
-      name: 'an acknowledged value is not on disk',
+      name: 'an acknowledged value is not persisted',
       invariant: 8,
       find: "this.#persistRecord('entry',",
       replace:
         "this.#persistedKeysOf(channel.name).entry.size % 4 !== 3 && this.#persistRecord('entry',",
     },
     {
-      name: 'names that do not exist any more count as entries',
+      name: 'withdrawn keys still count as live entries',
       invariant: 7,
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
@@ -152,14 +152,14 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 20,
     },
     {
-      name: 'the newest value of another server is not on disk',
+      name: 'the newest lasting value of another server is not persisted',
       invariant: 2,
       find: 'isOnlyOwn ? [] :',
       replace: 'true ? [] :',
       seed: 2,
     },
     {
-      name: 'a machine that was set back to a snapshot does not notice it',
+      name: 'a node does not notice that it was restored from a snapshot',
       invariant: 3,
       find: 'this.#recoverFromRollback(header)',
       replace: '',
@@ -167,7 +167,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 19,
     },
     {
-      name: 'what a machine published before it was set back counts again',
+      name: 'entries from before a snapshot restore take effect again',
       invariant: 4,
       find: '&& Buffer.compare(head.hash, announced.hash) === 0',
       replace: '',
@@ -175,7 +175,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 4,
     },
     {
-      name: 'a server can add names beyond the limit of entries',
+      name: 'a server can add keys beyond the entry limit',
       invariant: 10,
       find: '!this.fullMembers().includes(self)',
       replace: 'true',
@@ -183,50 +183,50 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 18,
     },
     {
-      name: 'a wrong clock is not named',
+      name: 'a wrong clock is not reported',
       invariant: 3,
       find: 'Math.abs(clockOffsetMs) <= maxClockOffsetMs',
       replace: 'true',
       seed: 2,
     },
     {
-      name: 'the own feed keeps the iterator of a compacted segment',
+      name: 'the local feed leaks the iterator of a compacted segment',
       invariant: 22,
       find: 'this.#uncopiedKeys = undefined',
       replace: '',
     },
     {
-      name: 'a copy keeps the old segment after a compaction',
+      name: 'a feed copy leaks the old segment after a compaction',
       invariant: 22,
       find: 'if (!isCompacting(head)) this.oldSegment = undefined',
       replace: '',
     },
     {
-      name: 'a key that is gone keeps its cell',
+      name: 'the state of a removed key is leaked',
       invariant: 22,
       find: 'this.#keyStates.delete(key)',
       replace: 'this.#keyStates.set(key, keyState)',
     },
     {
-      name: 'the summary of the members outlives a change of a description',
+      name: 'the cached member summary is not invalidated when a description changes',
       invariant: 22,
       find: 'member.description = description this.#cachedSummary = undefined',
       replace: 'member.description = description',
     },
     {
-      name: 'only the first acknowledgement raises the number of confirmed writes',
+      name: 'only the first acknowledgement raises the number of acknowledged writes',
       invariant: 22,
       find: 'Math.max(this.#maxAcknowledged, count)',
       replace: 'this.#maxAcknowledged || count',
     },
     {
-      name: 'the index of dots keeps a writer that has no value left',
+      name: 'the dot index leaks a writer that has no values left',
       invariant: 22,
       find: 'if (keys?.size === 0) this.#keysByDot.delete(writer)',
       replace: '',
     },
     {
-      name: 'adjacent ranges of retired dots are not joined',
+      name: 'adjacent ranges in the causal context are not merged',
       invariant: 22,
       find: '<= last + 1) end += 1',
       replace: '<= last) end += 1',
@@ -234,13 +234,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
   bridge: [
     {
-      name: 'the state that a starting Asterisk finds in its database is news',
+      name: 'a state that Asterisk loads from its database at startup is treated as a change',
       invariant: 11,
       find: 'observed === undefined && value === first',
       replace: 'false',
     },
     {
-      name: 'the calls that a node has missed ring again',
+      name: 'calls from while the node was down are replayed',
       invariant: 11,
       find: 'if (this.isInStep) this.#dispatchReport(key, { value, isLive: true }) else',
       replace:
@@ -248,14 +248,14 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 8,
     },
     {
-      name: 'the poll of an empty spool is news',
+      name: 'a poll of an empty voicemail spool is treated as a change',
       invariant: 11,
       find: "isFromSharedStorage: mailboxStorage !== 'separate'",
       replace: 'isFromSharedStorage: true',
       seed: 3,
     },
     {
-      name: 'the echo of a switch is news',
+      name: 'the echo of a switch from Asterisk is treated as a change',
       invariant: 11,
       find: 'unacknowledged.includes(value)',
       replace: 'false',
@@ -263,13 +263,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
   sites: [
     {
-      name: 'a far server gets no more time than a near one',
+      name: 'a far server gets the same timeout as a near one',
       invariant: 10,
       find: "if (distance.kind === 'near') return nearTimeouts",
       replace: 'if (true) return nearTimeouts',
     },
     {
-      name: 'a slow line gets no more time than a fast one',
+      name: 'a slow WAN link gets the same timeout as a fast one',
       invariant: 10,
       find: 'toleratedOutageMs + 3000 + (handshakeRoundTrips + 4) * roundTripMs',
       replace: '0',
@@ -291,27 +291,27 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 4,
     },
     {
-      name: 'a standby is not passed on',
+      name: 'the feed of a standby is not relayed',
       invariant: 14,
       find: 'isLive(member) && member.feed.canBeRelayed',
       replace: 'member.feed.isActive && member.feed.canBeRelayed',
       seed: 3,
     },
     {
-      name: 'the only link between two groups stays outside the mesh',
+      name: 'the only link between two groups is not added to the gossip mesh',
       invariant: 8,
       find: 'network.graft?.(evidence.from)',
       replace: 'void 0',
       seed: 4,
     },
     {
-      name: 'each stall of a node starts its timeouts again',
+      name: 'each stall of a node restarts its failure timeouts',
       invariant: 5,
       find: 'this.#totalStalledMs += stallMs',
       replace: 'this.#totalStalledMs += stallMs + (stallMs > 200 ? 1700 : 0)',
     },
     {
-      name: 'the restart of any neighbour holds the states of a dead server',
+      name: 'the restart of any neighbour delays dropping a dead server',
       invariant: 5,
       find: "if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
       replace:
@@ -319,7 +319,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 3,
     },
     {
-      name: 'a change that needs no forwarding is not signed, so its copy cannot be passed on',
+      name: 'a change that needs no forwarding is not signed, so it cannot be relayed later',
       invariant: 14,
       find: 'view: memberlist.viewDigest, ...message',
       replace:
@@ -336,21 +336,21 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
   lasting: [
     {
-      name: 'a forgotten deletion lets its value return',
+      name: 'a deleted value returns after its tombstone is discarded',
       invariant: 12,
       find: "loser.kind === 'deletion' || isSameWrite(loser, winner)",
       replace: 'true',
       seed: 2,
     },
     {
-      name: 'a new write can be older than a forgotten deletion',
+      name: 'a new write can be older than a discarded tombstone',
       invariant: 13,
       find: '?? 0, horizon)',
       replace: '?? 0)',
       seed: 89,
     },
     {
-      name: 'the expiry is no part of the entry',
+      name: 'the TTL is not stored with the entry',
       invariant: 12,
       find: 'this.#createWriteMetadata(channel, options)',
       replace: 'this.#createWriteMetadata(channel, { signal })',
@@ -370,7 +370,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 36,
     },
     {
-      name: 'the time of a value begins when its message arrives',
+      name: 'the TTL of a value starts when its message arrives',
       invariant: 16,
       find: 'const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)',
       replace: 'const expiresAt = clock.wallMs() + ttl.ms',
@@ -384,7 +384,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       seed: 30,
     },
     {
-      name: 'a clock that is corrected leaves the values as they were',
+      name: 'expiry is not recomputed when a clock is corrected',
       invariant: 16,
       find: 'this.#bases = bases',
       replace: '',
@@ -393,13 +393,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
   joins: [
     {
-      name: 'a value that has lost is shown during a join',
+      name: 'a superseded value is shown during a join',
       invariant: 12,
       find: 'lastingExchange.partsFor(buckets), ...winners',
       replace: 'lastingExchange.partsFor(buckets)',
     },
     {
-      name: 'a tombstone that is forgotten during a join lets its victim through',
+      name: 'a deleted value returns if its tombstone is discarded during a join',
       invariant: 12,
       find: 'registers.isDotSuperseded(metadata)',
       replace: 'false',
@@ -412,7 +412,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: "'joined'",
     },
     {
-      name: 'a new server does not tell its neighbours that it is fetching',
+      name: 'a new server does not report to its neighbours that it is still fetching',
       invariant: 19,
       find: "seeds === 'dialling' || sources.some(isSending) ? 'fetching'",
       replace: "false ? 'fetching'",
@@ -428,38 +428,38 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
   scenes: [
     {
-      name: 'a node that stood still blames the others',
+      name: 'a node that was suspended declares its peers dead',
       invariant: 9,
       find: 'Math.max(0, this.#machineMs - this.#totalStalledMs - this.#dueAt - timerSlackMs)',
       replace: '0',
     },
     {
-      name: 'twins with one incarnation are not ordered by their peer IDs',
+      name: 'equal incarnation numbers are not ordered by peer ID',
       invariant: 1,
       find: 'incarnationDifference === 0 ? a.peer > b.peer',
       replace: 'incarnationDifference === 0 ? false',
     },
     {
-      name: 'a node that was suspended at the end of a suspicion gives its verdict at once',
+      name: 'a node that was suspended during a suspicion declares the peer dead as soon as it resumes',
       invariant: 9,
       find: 'probe?.recoveredAt ?? 0',
       replace: '0',
     },
     {
-      name: 'a node that heard more of a silent server ignores the suspicion',
+      name: 'a node with a newer heartbeat from a silent server ignores the suspicion',
       invariant: 5,
       find: 'health.publishedHeartbeat > suspicion.heartbeat',
       replace: 'health.heartbeat > suspicion.heartbeat',
       seed: 4,
     },
     {
-      name: 'the answer of a relay ends the states beyond an outage',
+      name: 'a response from a relay drops the states of servers behind a WAN outage',
       invariant: 10,
       find: 'outageGraceMs: heartbeatMs + 1000',
       replace: 'outageGraceMs: 0',
     },
     {
-      name: 'a replaced run with a slow link lengthens the timeouts',
+      name: 'the slow link of a replaced incarnation lengthens the timeouts',
       invariant: 5,
       find: "feed.isActive || status === 'alive'",
       replace: 'true',
@@ -473,7 +473,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
   ],
   tests: [
     {
-      name: 'an own value of release 0.4 that has lost is not retired',
+      name: 'a losing local value from release 0.4 is not marked as superseded',
       invariant: 12,
       find: 'this.#supersedeLosingOwnEntry(key, ownEntry)',
       replace: '',
@@ -487,7 +487,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       test: { file: 'damage.slow', title: 'a changed bit does not reach' },
     },
     {
-      name: 'all values go to a node of release 0.4 in each sync',
+      name: 'every sync resends all values to a node of release 0.4',
       invariant: 7,
       find: 'record.stateAtLastSend === state ||',
       replace: '',
@@ -508,42 +508,42 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       test: { file: 'convergence.long', title: 'does not delay changes among 8' },
     },
     {
-      name: 'a link that was quick once is never dialled with patience',
+      name: 'a link that was once fast is never dialled with a long timeout',
       invariant: 1,
       find: 'isLong ? limits.maxRoundTripMs',
       replace: 'isLong && link === undefined ? limits.maxRoundTripMs',
       test: { file: 'convergence.long', title: 'reconnects after its round trip grows' },
     },
     {
-      name: 'a check agrees whatever it has found',
+      name: 'a check reports agreement regardless of its findings',
       invariant: 15,
       find: 'agreed: isHealthy &&',
       replace: 'agreed: true ||',
       test: { file: 'convergence.long', title: 'does not agree while' },
     },
     {
-      name: 'retired versions are not on disk',
+      name: 'the causal context is not persisted',
       invariant: 12,
       find: 'store.persistRangeMerge(channel, merge)',
       replace: 'void 0',
       test: { file: 'value-removal', title: 'its tombstone is forgotten' },
     },
     {
-      name: 'the end of a value deletes a later write',
+      name: 'the removal of an expired or aborted value also deletes a later write',
       invariant: 13,
       find: 'key, winner.time + 1)',
       replace: 'key, this.#nextTime(channel, key))',
       test: { file: 'value-removal', title: 'aborted behind a partition' },
     },
     {
-      name: 'a signal is lost in a restart',
+      name: 'the binding of a value to a signal is lost in a restart',
       invariant: 12,
       find: 'if (winner.isBound &&',
       replace: 'if (false &&',
       test: { file: 'deletions.slow', title: 'even without persistence' },
     },
     {
-      name: 'a server is ignored when another one has filled the limit of entries',
+      name: 'a server is ignored when another one has filled the entry limit',
       invariant: 10,
       find: 'const overdraftFactor = 2',
       replace: 'const overdraftFactor = 1',
