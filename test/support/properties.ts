@@ -46,16 +46,13 @@ const bytesAsString = (data: string | Uint8Array): string => Buffer.from(data).t
 
 const edit = fc.record({
   kind: fc.constantFrom('insert', 'overwrite', 'replace word', 'cut off'),
-  place: fc.noBias(fc.nat(9999)),
-  piece: fc
+  position: fc.noBias(fc.nat(9999)),
+  fragment: fc
     .oneof({ arbitrary: specialToken, weight: 3 }, fc.uint8Array({ maxLength: 3 }))
     .map(bytesAsString),
 })
 
-function applyEdit(
-  text: string,
-  { kind, place: position, piece: fragment }: ValueOf<typeof edit>,
-): string {
+function applyEdit(text: string, { kind, position, fragment }: ValueOf<typeof edit>): string {
   const at = position % (text.length + 1)
   const before = text.slice(0, at)
   const after = text.slice(at)

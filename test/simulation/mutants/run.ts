@@ -174,9 +174,9 @@ async function testMutant(
 
 const selectedNumbers = process.argv.slice(2).map(Number)
 const allMutants = Object.entries(mutantsByKind).flatMap(([kind, list]) =>
-  list.map((mutant) => ({ kind: kind as SimulationKind, fault: mutant })),
+  list.map((mutant) => ({ kind: kind as SimulationKind, mutant })),
 )
-for (const [index, { kind, fault: mutant }] of allMutants.entries()) {
+for (const [index, { kind, mutant }] of allMutants.entries()) {
   if (selectedNumbers.length > 0 && !selectedNumbers.includes(index + 1)) continue
 
   const { isCaught, reason } = await testMutant(kind, mutant)

@@ -36,11 +36,11 @@ export class AmiClient {
     const lines = Object.entries({ Action: name, ActionID: id, ...headers }).map(
       ([header, value]) => `${header}: ${value}\r\n`,
     )
-    const answer = new Promise<AmiMessage>((resolve) => this.#pendingActions.set(id, resolve))
+    const response = new Promise<AmiMessage>((resolve) => this.#pendingActions.set(id, resolve))
     this.#process.stdin!.write(`${lines.join('')}\r\n`)
-    const { Response, Message } = await answer
+    const { Response, Message } = await response
     if (Response === 'Error') throw new Error(`${name}: ${Message}`)
-    return answer
+    return response
   }
 
   async command(command: string): Promise<string> {
@@ -81,10 +81,10 @@ export class AmiClient {
             ? `${message[header]}\n${value}`
             : value
       }
-      const answer = this.#pendingActions.get(message['ActionID'] ?? '')
-      if (message['Response'] !== undefined && answer !== undefined) {
+      const resolve = this.#pendingActions.get(message['ActionID'] ?? '')
+      if (message['Response'] !== undefined && resolve !== undefined) {
         this.#pendingActions.delete(message['ActionID']!)
-        answer(message)
+        resolve(message)
       } else {
         this.onEvent(message)
         this.events.push(message)

@@ -100,7 +100,7 @@ class TopologyHistory extends RandomHistory {
     let convergedSince = this.now
 
     while (this.now < convergedSince + stablePeriodMs) {
-      const lost = this.#takeLostLamp()
+      const lost = this.#drainLostLamps()
       const violation =
         this.#findWrongLamps() ?? this.#findWrongMembers() ?? this.#findWrongLeaders() ?? lost
       if (violation !== undefined) {
@@ -129,7 +129,7 @@ class TopologyHistory extends RandomHistory {
     }
   }
 
-  #takeLostLamp(): Violation | undefined {
+  #drainLostLamps(): Violation | undefined {
     const [problem] = this.#topology.hosts.flatMap(({ name, lostLamps }) =>
       lostLamps.splice(0).map((key) => `${name} lost the lamp of ${key}`),
     )
