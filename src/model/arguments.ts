@@ -99,8 +99,8 @@ const emittedWarnings = new Set<string>()
 const maxWarnings = 100
 
 /**
- * Emits a process warning, once per distinct message. Use it for mistakes that do not prevent the
- * application from running.
+ * Emits a process warning, once per distinct message and for at most `maxWarnings` messages. Use it
+ * for mistakes that do not prevent the application from running.
  */
 export function warnOnce(message: string): void {
   if (emittedWarnings.has(message) || emittedWarnings.size >= maxWarnings) return

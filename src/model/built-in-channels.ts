@@ -16,14 +16,16 @@ export type BuiltInChannelName = keyof BuiltInValues
  * values.
  */
 interface BuiltInChannel<Value> {
-  /** Returns the channel definition, given the patterns in the node's `latestDevices` option. */
+  /**
+   * Returns the channel's definition. `latestDevices` has the patterns of the devices for which the
+   * last write wins, and only affects `device_state`.
+   */
   define(latestDevices: readonly string[]): Channel<Value>
   /**
    * Converts user input to a normalized key, or throws `invalid-argument`. `isKnown` reports
    * whether the cluster already has a key with exactly the given spelling.
    */
   parseKey(input: string, isKnown?: (key: string) => boolean): string
-  /** Formats a value for display. */
   format(value: Value): string
   /**
    * Whether the channel corresponds to an Asterisk event type, and can therefore be named in the

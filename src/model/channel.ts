@@ -55,8 +55,9 @@ export interface Channel<Value, Summary = Value> {
    */
   readonly lasting?: boolean | ((key: string) => boolean)
   /**
-   * @internal Whether `Node.forget` deletes the lasting values that the forgotten server wrote and
-   * that no live server publishes.
+   * @internal Whether removing a server with `Node.forget` also deletes the values that it wrote in
+   * this channel, which would otherwise outlive it. Values that a live server also publishes are
+   * not deleted.
    */
   readonly isForgottenWithServer?: boolean
   /**
@@ -129,7 +130,7 @@ export type ValueOf<Reference> =
       ? BuiltInValues[Reference]
       : unknown
 
-/** The type of a channel's cluster state, which is the result type of its reducer. */
+/** The type of a channel's combined values, which its reducer computes from all nodes' entries. */
 export type SummaryOf<Reference> =
   Reference extends Channel<any, infer Summary>
     ? Summary
@@ -266,8 +267,8 @@ export function createDeviceStateChannel(
 
 /**
  * The channel of message-waiting (MWI) counts, keyed by mailbox. The counts outlive the server that
- * reported them, because the voicemail messages do too. They are also persisted, so that a mailbox
- * that is reported again after a restart does not look newer than it is.
+ * reported them, because the voicemail messages do too. They are also saved to disk, so that
+ * unchanged counts keep their original timestamp when they are reported again after a restart.
  */
 export const mwiChannel: Channel<MailboxCounts> = {
   name: 'mwi',
@@ -300,9 +301,9 @@ export const reducerOf = <Value, Summary>(
 ): Reducer<Value, Summary> => (typeof reducer === 'function' ? reducer(key) : reducer)
 
 /**
- * Returns the reducer for a key, or throws `invalid-argument`. This catches a common mistake:
- * passing a function that combines entries as the `reducer` option, where a function is expected to
- * return a reducer.
+ * Returns the reducer for a key, or throws `invalid-argument`. If the channel's `reducer` option is
+ * a function, it must take a key and return a reducer. This catches the common mistake of passing
+ * the reduce function itself.
  */
 export function requireReducer(channel: AnyChannel, key: string): Reducer<unknown> {
   let cause: unknown
@@ -335,7 +336,8 @@ function optionAppliesTo(option: AnyChannel['lasting'], key: string): boolean {
   try {
     return option(key)
   } catch {
-    // The error can be ignored here, because `validateKey` rejects the key and reports it.
+    // The application's callback threw for this key. Ignore the error here, because `validateKey`
+    // calls the same callback, and rejects and reports the key.
     return false
   }
 }

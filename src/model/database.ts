@@ -5,8 +5,8 @@
 import { nameErrorMessage } from './name.ts'
 
 /**
- * The maximum length of a `shared_db` value. It is low enough that the value stays within the
- * 4,096-character JSON limit, whichever characters need escaping.
+ * The maximum length of a value in the `shared_db` channel. It is low enough that the value stays
+ * within the general limit of 4,096 characters of JSON, even if every character needs escaping.
  */
 export const maxDatabaseValueLength = 1000
 

@@ -6,7 +6,10 @@ import { combineDeviceStates, type DeviceState } from './device-state.ts'
 /** A parsed dialplan hint: the devices whose combined state an extension shows. */
 export interface Hint {
   readonly devices: readonly string[]
-  /** Presence providers, such as `CustomPresence:alice`. They are parsed but have no effect. */
+  /**
+   * The hint's presence providers, such as `CustomPresence:alice`. They are parsed but have no
+   * effect.
+   */
   readonly presence: readonly string[]
 }
 

@@ -23,8 +23,8 @@ export interface RejectedValue {
 export class RejectedValues {
   readonly #rejectedByValidator = new Map<string, RejectedValue>()
   /**
-   * Winning values of lasting keys that are ignored because a channel callback throws for the key,
-   * indexed by key.
+   * The newest value of each lasting (last-writer-wins) key that this node ignores because one of
+   * the application's channel callbacks throws for that key.
    */
   readonly #rejectedWinners = new Map<string, RejectedValue>()
   readonly #rejectedByReducer = new Map<string, readonly RejectedValue[]>()
@@ -49,16 +49,18 @@ export class RejectedValues {
   }
 
   /**
-   * Records that a server has an entry under an invalid key, or clears the record if `entry` is
-   * undefined. Only keys for which a channel callback threw are recorded.
+   * Called when a server publishes an entry under an invalid key. Records the rejection, or clears
+   * it if `entry` is undefined. It is only recorded if the key is invalid because one of the
+   * application's channel callbacks threw.
    */
   rejectEntry(key: string, entity: EntityId, entry: Entry | undefined, problem: KeyProblem): void {
     if (problem.wasThrown) this.#recordValidation(key, entity, entry && problem.reason)
   }
 
   /**
-   * Records that an invalid lasting key has a winning value, or clears the record if `winner` is
-   * undefined. Only keys for which a channel callback threw are recorded.
+   * Like `rejectEntry`, but for the newest value (`winner`) of a last-writer-wins key that is
+   * invalid. Records the rejection if one of the application's channel callbacks threw for the key,
+   * and clears it if `winner` is undefined.
    */
   rejectWinner(key: string, winner: Entry | undefined, { reason, wasThrown }: KeyProblem): void {
     if (winner === undefined) this.#rejectedWinners.delete(key)
@@ -116,7 +118,6 @@ export class RejectedValues {
 
 interface CallResult {
   readonly result?: unknown
-  /** The error message, if the call threw. */
   readonly error?: string
 }
 

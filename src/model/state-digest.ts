@@ -6,8 +6,8 @@ import { checksumOf } from './checksum.ts'
 import { canonicalJson } from './value.ts'
 
 /**
- * The number of checksums that the keys are spread over. A mismatching checksum narrows a
- * difference down to the keys in that slot.
+ * Keys are hashed into this many slots, each with its own checksum. When two nodes disagree, the
+ * mismatching checksum narrows the difference down to the keys in one slot.
  */
 const slotCount = 256
 

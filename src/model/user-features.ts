@@ -7,14 +7,14 @@ import type { DeviceState } from './device-state.ts'
 
 export interface UserFeature<Name extends string = UserFeatureName> {
   /**
-   * The feature's name in the `follow` setting, which is also its extension in the dialplan that
-   * Lampfield uses.
+   * The feature's name in the `follow` setting. It is also the name of the extension that applies
+   * the feature in Lampfield's Asterisk dialplan.
    */
   readonly name: Name
   /**
-   * The feature's AstDB family. For example, with `DND`, user 104 has the key `DND/104` and the BLF
-   * lamp `Custom:DND104`, and that user's phone 5104 has the lamp `Custom:DEVDND5104`. The key
-   * exists only while the feature is on.
+   * The feature's key prefix (family) in Asterisk's database. For example, with `DND`, the key
+   * `DND/104` exists while user 104 has the feature on. The prefix also names the BLF lamps:
+   * `Custom:DND104` for that user, and `Custom:DEVDND5104` for the user's phone 5104.
    */
   readonly family: string
   readonly lamp: { readonly on: DeviceState; readonly off: DeviceState }

@@ -244,7 +244,10 @@ const pathKeyOf = (from: string, to: string): string => `${from}>${to}`
 /** A simulated machine, which runs at most one node at a time. */
 class VirtualHost {
   network: NetworkEndpoint | undefined
-  /** Whether the host has had a power failure, and therefore responds to no packets. */
+  /**
+   * Whether the host has had a power failure. Across a WAN link it then responds to no packets, not
+   * even with a TCP reset.
+   */
   isPoweredOff = false
   #deferredTasks: (() => void)[] | undefined
 

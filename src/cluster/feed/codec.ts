@@ -57,8 +57,9 @@ export const list = <T>(item: Field<T>): Field<T[]> => ({
     encoding.writeVarUint(encoder, values.length)
     for (const value of values) item.write(encoder, value)
   },
-  // The array grows item by item instead of being preallocated, so a bogus length fails at the end
-  // of the data without allocating much memory.
+  // The list's length comes from the network and may be bogus. Growing the array item by item,
+  // instead of preallocating it, makes decoding fail at the end of the data before much memory is
+  // used.
   read(decoder) {
     const values: T[] = []
     for (let remaining = decoding.readVarUint(decoder); remaining > 0; remaining -= 1) {
@@ -87,12 +88,11 @@ export const codec = <T>(field: Field<T>): Codec<T> => ({
 })
 
 /**
- * Creates the codec for a message to which later releases have appended optional fields. The result
- * cannot be nested like a `Field`, because such a message ends only where the data ends.
+ * Creates the codec for a message to which later releases have appended optional fields. Such a
+ * message ends only where the data ends, so it cannot be nested inside another one.
  *
- * Appended fields have no presence marker, so a decoder would mistake the field after an omitted
- * one for the omitted field. The encoder therefore throws if a field is present while an earlier
- * one is absent.
+ * The decoder recognizes appended fields only by their position, so none may be skipped. The
+ * encoder throws if a field is present while an earlier one is absent.
  */
 export function extensibleCodec<TRequired extends Fields, TAppended extends Fields>(
   requiredFields: TRequired,

@@ -1,13 +1,15 @@
 /**
- * Tracks the keys that were withdrawn in a segment, for compatibility with release 0.2.
+ * Tracks the keys that were withdrawn (removed by their author) in a feed segment, for
+ * compatibility with release 0.2.
  *
- * That release ignores an update that gives a key the same JSON as it has in the previous segment.
- * It would therefore miss the withdrawal of a key that the previous segment also marks as
- * withdrawn. Because there is no older value to hide in that case, the author deletes the key from
- * the Yjs map instead, which release 0.2 does notice.
+ * A withdrawal is normally stored as an empty string, which hides the key's value in the previous
+ * segment. Release 0.2 ignores an update that gives a key the same string as in the previous
+ * segment, so it would miss the withdrawal of a key that is withdrawn there too. In that case there
+ * is no older value to hide, so the author deletes the key from the Yjs map instead, which release
+ * 0.2 does notice.
  */
 export class Withdrawals {
-  /** IDs of the keys that the author has marked as withdrawn in this segment. */
+  /** IDs of the keys that the feed's author has withdrawn (removed) in this segment of the feed. */
   readonly #ids = new Set<string>()
   readonly #previousSegmentIds: ReadonlySet<string>
 
@@ -16,8 +18,8 @@ export class Withdrawals {
   }
 
   /**
-   * Whether release 0.2 would miss a withdrawal marker for this key, because the previous segment
-   * has one too.
+   * Returns whether a node on release 0.2 would overlook that this key is being withdrawn
+   * (removed). That happens if the key is also marked as withdrawn in the feed's previous segment.
    */
   wouldBeOverlooked(id: string): boolean {
     return this.#previousSegmentIds.has(id)

@@ -1,11 +1,15 @@
-/** Converts entries and dot ranges to and from the JSON arrays used on the wire and on disk. */
+/**
+ * Converts entries and ranges of dots (write IDs) to and from the JSON arrays used on the wire and
+ * on disk.
+ */
 import { tombstoneWriter } from '../../model/crdt/registers.ts'
 import type { DotRange } from '../../model/crdt/causal-context.ts'
 import { maxTtlMs, type WriteMetadata, type WrittenEntry } from '../../model/crdt/version.ts'
 
 /**
- * The write metadata of a lasting entry, as the trailing elements of its JSON array. Older releases
- * ignore elements that they do not know. A `ttlMs` of 0 means no expiry, and `isBound` is 0 or 1.
+ * The trailing elements of an entry's JSON array, which hold its write ID and time to live. Only
+ * lasting entries, which outlive the server that wrote them, have these. A `ttlMs` of 0 means no
+ * expiry, and `isBound` is 0 or 1. Older releases ignore elements that they do not know.
  */
 export type WriteMetadataTuple = readonly [
   writer?: string,

@@ -1,5 +1,6 @@
 /**
- * This node's copy of another node's feed, verified against the author's signed heads.
+ * This node's copy of another node's feed (its log of updates). The copy is verified against heads,
+ * the summaries of the feed's length and hash that its author signs.
  *
  * A feed has a single writer, so its updates have a single order. The exception is a fork, caused
  * by restoring the author's machine from a snapshot:
@@ -39,16 +40,19 @@ type CopyState =
   /** A message is being applied that extends the copy to `length`. Other messages must wait. */
   | { readonly kind: 'receiving'; readonly length: number }
   /**
-   * The copy does not match a signed head, and must be fetched again. Either the copy or that head
-   * may be from an abandoned fork (the author was restored from a snapshot). The replacement must
-   * therefore have at least `minHeartbeat`, the heartbeat number that the author had announced when
-   * the mismatch was found.
+   * The copy does not match the hash that its author signed, and must be fetched again. This can
+   * happen when the author's machine is restored from a snapshot, which forks the feed. To avoid
+   * fetching the abandoned fork, the new copy must be at least as recent as `minHeartbeat`: the
+   * author's heartbeat number when the mismatch was found.
    */
   | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
 const soundState: CopyState = { kind: 'sound' }
 
-/** The segments to which the updates of a message will be appended. */
+/**
+ * The sections of the feed's log to which a received message's updates will be appended. There is
+ * an old segment only during a compaction.
+ */
 interface Segments {
   readonly oldSegment: Segment | undefined
   readonly currentSegment: Segment
@@ -57,24 +61,28 @@ interface Segments {
 export class FeedCopy extends Feed {
   entryCount = 0
   /**
-   * Whether this node discards the feed's updates, because the author exceeds the entry limit.
+   * Whether this node discards the feed's updates, because their author has published more entries
+   * than this node's limit allows.
    *
    * Invariant: an ignored copy has no head and no updates, and is not active.
    */
   isIgnored = false
   /**
-   * The feed's state according to the newest head that was accepted as evidence that the author is
-   * alive.
+   * The feed's length and hash as its author last announced them, in the newest message that
+   * counted as a sign of life. This copy may still be behind.
    */
   announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
   /**
-   * The highest heartbeat number in any copy of this feed that a third node has relayed. An author
-   * that was restored from a snapshot must continue above this number.
+   * The highest heartbeat number (the author's message counter) in any copy of this feed that a
+   * third node has relayed. If the author's machine is restored from a snapshot, its counter goes
+   * back, and it must skip past this number.
    */
   newestRelayedHeartbeat = 0
   /**
-   * Invariant: in the state `sound`, the copy has exactly the updates that `head` covers, and no
-   * updates if there is no head.
+   * Whether the copy is intact (`sound`), is being extended, or is corrupt.
+   *
+   * Invariant: a sound copy has exactly the updates that its signed `head` covers, and no updates
+   * if there is no head.
    *
    * Invariant: the state is `receiving` only during a call of `receive`.
    */
@@ -104,7 +112,10 @@ export class FeedCopy extends Feed {
     this.entryCount = entries
   }
 
-  /** Returns an empty copy that replaces this one while the author exceeds the entry limit. */
+  /**
+   * Returns an empty placeholder for this copy, which is used while the feed's author has more
+   * entries than this node's limit allows.
+   */
   toIgnored(): FeedCopy {
     const ignoredCopy = new FeedCopy(this.peer)
     ignoredCopy.isIgnored = true
@@ -129,8 +140,9 @@ export class FeedCopy extends Feed {
     const isWholeFeed = first === head.oldStart
     const isReplaced =
       isWholeFeed && (state.kind === 'corrupt' || this.currentSegment.length < first)
-    // Only a sync may replace the whole copy. A feed can contain lasting entries that were
-    // superseded long ago, and unlike gossip, a sync delivers the newer versions first.
+    // Only a sync may replace the whole copy. A whole feed can contain old values that other nodes
+    // have long since overwritten. A sync delivers the newer values first, whereas gossip would let
+    // the old ones reappear.
     if (isReplaced && via === 'gossip') return 'skipped'
 
     const base: Segments = isReplaced
@@ -179,10 +191,10 @@ export class FeedCopy extends Feed {
     newUpdates: readonly Uint8Array[],
     { isBacklog }: { readonly isBacklog: boolean },
   ): Steps<boolean> {
-    // If the head's segments start at or after the end of this copy, its hash verifies none of our
-    // existing entries. They may be from an abandoned fork (the author was restored from a
-    // snapshot), which the author neither copies nor withdraws. Remember their keys, in order to
-    // report the ones that disappear.
+    // If the author has already dropped every update that this copy has, the signed hash says
+    // nothing about our existing entries. They could even be unknown to the author, if its machine
+    // was restored from a snapshot, and then no update will ever remove them. Remember their keys,
+    // so that we can report those that disappear with the old segment.
     const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
     const backlog = new Map<string, ChannelKey>()
@@ -216,9 +228,9 @@ export class FeedCopy extends Feed {
       return applied?.keys
     }
 
-    // During a compaction the author copies unchanged entries into the new segment, and these
-    // copies must not be reported as changes. A key that really changes back to its old value is
-    // still reported: it already exists in the new segment, so it takes the return above.
+    // During a compaction the author copies unchanged entries from the old segment into the new
+    // one. Filter out those copies, because they are not changes. A key that really changes back to
+    // its old value is already in the new segment, so the early return above reports it.
     return applied.keys.filter(
       ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )
@@ -278,7 +290,8 @@ export class FeedCopy extends Feed {
 const isCompacting = (head: Head): boolean => head.start !== head.oldStart
 
 /**
- * Whether, according to the head, the given segment is full and the next update starts a new one.
+ * Returns whether the author started a new segment of its feed right after the given one. The
+ * signed head lists the update numbers at which segments start.
  */
 const isSegmentBoundary = (
   head: Head,

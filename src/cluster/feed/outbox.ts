@@ -2,8 +2,9 @@
 import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 
 /**
- * The longest backlog whose intermediate values are preserved. With more overwrites in the outbox,
- * or more updates in a sync, readers see only the latest value of each key.
+ * Readers normally see every value of a key that changes quickly. Once more than this many
+ * overwrites are queued for sending, or more than this many updates arrive in one sync, they see
+ * only the latest value of each key.
  */
 export const maxBacklog = 64
 

@@ -1,5 +1,6 @@
 /**
- * The feed that this node writes. It commits local changes, compacts itself, and signs its heads.
+ * The feed (log of updates) that this node writes. It commits local changes, compacts itself, and
+ * signs its length and hash, so that other nodes can verify their copies.
  */
 import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
@@ -17,8 +18,8 @@ import {
 } from './segment.ts'
 
 /**
- * The fields of a head that concern failure detection and forwarding, rather than the feed's
- * content.
+ * The fields of a signed feed summary (`Head`) that concern failure detection and forwarding,
+ * rather than the feed's content.
  */
 export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
 
@@ -30,12 +31,16 @@ export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 
 export const commitLimits = { changes: 2000, characters: 64 * 1024 }
 
 /**
- * How many entries a commit copies from the old segment during a compaction. A commit with changes
- * copies `busy` entries plus one per change, and a commit without changes copies `idle` entries.
+ * A compaction copies the live entries to a new segment of the feed, a few with each commit. A
+ * commit with changes copies `busy` entries plus one per change, and a commit without changes
+ * copies `idle` entries.
  */
 const copiesPerCommit = { busy: 32, idle: 1000 }
 
-/** Liveness fields for the commits that a node makes before it has started its network. */
+/**
+ * Placeholder failure-detection fields for the commits that a node makes before it has started its
+ * network.
+ */
 const notJoinedLiveness: LivenessFields = {
   nextMs: 0,
   connections: 0,
@@ -53,10 +58,12 @@ export class OwnFeed extends Feed {
    */
   entryCount = 0
   /**
-   * The heartbeat number that other nodes had seen when this node noticed that its machine was
-   * restored from a snapshot, or 0 if that never happened.
+   * When this machine is restored from a snapshot, its heartbeat number (message counter) goes
+   * back, and the node skips past the number that other nodes have already seen. This field holds
+   * that number, or 0 if there was no restore.
    *
-   * Invariant: `head.heartbeat` is not lower, because other nodes would skip the next message.
+   * Invariant: `head.heartbeat` is not lower, or other nodes would discard the next message as
+   * outdated.
    */
   continuedAfterHeartbeat = 0
   /**
@@ -121,9 +128,10 @@ export class OwnFeed extends Feed {
       this.entryCount += countDelta
     }
 
-    // Publish only the latest version of the node's first description. Other nodes announce a
-    // member as soon as they read a description, so it must include everything that the application
-    // set before the start.
+    // A node updates its description of itself several times before its first commit. Publish only
+    // the last version, because other nodes announce the new member as soon as they read a
+    // description. That description must include everything that the application set before the
+    // start.
     const isFirstDescription = channel === descriptionKey.channel && this.length === 0
     if (isFirstDescription) this.#outbox.replace(channel, key, json)
     else this.#outbox.add(channel, key, json)
@@ -151,8 +159,9 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Signs a new head, and returns it as a message without updates (a heartbeat). Every head is
-   * signed, so that other nodes can relay their copy of this feed at any time.
+   * Signs a new head (the feed's current length and hash), and returns it as a heartbeat message,
+   * which has no updates. Every head is signed, so that other nodes can relay their copy of this
+   * feed at any time.
    */
   signHead({ nextMs, connections, suspects, goodbye }: LivenessFields): Message {
     const { start, length } = this.currentSegment
@@ -177,9 +186,10 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Recovers after this machine was restored from a snapshot, when other nodes have seen a later
-   * state of this feed. The heartbeat number skips past theirs. If their copy is also longer, all
-   * entries are rewritten into a new segment that starts beyond its end, and so replaces it.
+   * Recovers after this machine was restored from a snapshot. Other nodes have then seen a later
+   * state of this feed, with the given heartbeat number and length, so this node skips past both.
+   * If their copy is longer, it rewrites all entries into a new segment that starts beyond the end
+   * of that copy, which makes them replace it.
    */
   continueAfter(heartbeat: number, length: number): void {
     this.continuedAfterHeartbeat = heartbeat
@@ -247,8 +257,9 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Reads up to `count` more entries from the old segment, and returns those that the current
-   * segment does not have yet. Drops the old segment after its last entry.
+   * Performs one step of a compaction. Reads up to `count` more entries from the old segment, and
+   * returns those that still need copying to the current segment. Drops the old segment after its
+   * last entry.
    */
   #takeEntriesToCopy(count: number): KeyChange[] {
     const { oldSegment } = this
@@ -274,12 +285,13 @@ export class OwnFeed extends Feed {
 }
 
 /**
- * Whether an entry's JSON is a value, rather than a withdrawal or a tombstone. Tombstones do not
- * count towards the entry limit, because a deletion must never exceed the limit.
+ * Returns whether an entry's JSON holds a value, rather than marking the key as removed (withdrawn,
+ * or deleted by a tombstone). Only values count towards the limit on entries, so that deleting a
+ * key can never exceed it.
  */
 function isLiveValue(json: string): boolean {
-  // A tombstone is the value null with write metadata. The metadata's writer ID is the only string
-  // that can follow a null value, so finding a quote is enough and avoids parsing.
+  // Detect a tombstone without parsing. It looks like `[null,time,"writer",serial]`, whereas an
+  // ordinary null value is `[null,time]` and contains no quote.
   const isTombstone = json.startsWith('[null,') && json.includes('"')
   return json !== withdrawnMarker && !isTombstone
 }

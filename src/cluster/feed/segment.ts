@@ -1,6 +1,7 @@
 /**
- * A segment is one stretch of a feed: a Yjs document with a map for each channel, together with the
- * updates that built it. This is the only file that uses Yjs.
+ * A segment is one section of a feed (a node's log of updates). It consists of a Yjs document with
+ * a map for each channel, and the updates that built that document. This is the only file that uses
+ * Yjs.
  */
 import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
@@ -15,14 +16,17 @@ export interface ChannelKey {
 
 export const channelKeyIdOf = ({ channel, key }: ChannelKey): string => `${channel}\0${key}`
 
-/** A write to one key: the new entry as JSON, or `withdrawnMarker`. */
+/**
+ * A write to one key. `json` is the new entry, or `withdrawnMarker` if the key is being removed.
+ */
 export interface KeyChange extends ChannelKey {
   readonly json: string
 }
 
 /**
- * Stored in place of the JSON of a withdrawn key. Deleting the key instead would expose a value
- * that the old segment may still hold.
+ * Stored in place of an entry's JSON when its author withdraws (removes) the key. Deleting the key
+ * from the map would not be enough: during a compaction, lookups fall back to the previous segment,
+ * which may still have a value.
  */
 export const withdrawnMarker = ''
 
@@ -61,8 +65,8 @@ export class Segment {
   readonly #document = new Y.Doc({ guid: 'segment' })
   readonly #maps = new Map<string, Y.Map<string>>()
   /**
-   * The encoded updates, except for those still in `#newestUpdates`. `end` is the length of the
-   * feed after the block's last update.
+   * The encoded updates, packed into blocks. The most recent ones stay in `#newestUpdates` until
+   * they fill a block. `end` is the total number of updates in the feed up to the end of the block.
    */
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
   #newestUpdates = encoding.createEncoder()
@@ -94,15 +98,16 @@ export class Segment {
   }
 
   /**
-   * Creates the empty segment that follows this one, into which the author copies the live entries.
+   * Starts a compaction by creating the empty segment that follows this one. The feed's author then
+   * copies the live entries into it.
    */
   createNext(): Segment {
     return new Segment(this.length, new Withdrawals(this.withdrawals))
   }
 
   /**
-   * Returns the JSON stored for a key, `withdrawnMarker` if the key was withdrawn, or undefined if
-   * this segment does not have the key.
+   * Returns the JSON stored for a key, `withdrawnMarker` if the author has removed the key, or
+   * undefined if this segment does not have the key.
    */
   jsonOf(channel: string, key: string): string | undefined {
     return this.#mapOf(channel).get(key)

@@ -17,12 +17,15 @@ const descriptorDirectory = '/dev/fd'
 
 export class StoreClaim {
   /**
-   * Descriptor of the open CLAIM file. Undefined after `release`, or if the disk was too full to
-   * create the file.
+   * Descriptor of the CLAIM file, which this node holds open to mark the store as in use. Undefined
+   * after `release`, or if the disk was too full to create the file.
    */
   #descriptor: number | undefined
 
-  /** Claims the store. Throws `data-directory-in-use` if this process has already claimed it. */
+  /**
+   * Marks the store as in use. Throws `data-directory-in-use` if another node in this process is
+   * already using it.
+   */
   constructor(directory: string) {
     try {
       this.#descriptor = openSync(join(directory, 'CLAIM'), 'a')
@@ -48,8 +51,9 @@ function isOpenTwice(ownDescriptor: number): boolean {
 }
 
 /**
- * Returns this process's open file descriptors, or an empty list on Windows or in a sandbox that
- * hides them. In that case it is left to LevelDB to refuse a second node.
+ * Returns this process's open file descriptors, to find out whether another node in the process has
+ * the store open. Returns an empty list on Windows or in a sandbox that hides them, and then only
+ * LevelDB's own lock stops a second node.
  */
 function listOpenDescriptors(): number[] {
   try {
@@ -66,9 +70,9 @@ function fileIdOf(descriptor: number): string | undefined {
     const { dev, ino } = fstatSync(descriptor, { bigint: true })
     return `${dev}:${ino}`
   } catch (error) {
-    // The descriptor has been closed since it was listed (the one used for the listing always has),
-    // or belongs to another file system that is failing. Either way, it is not the CLAIM file that
-    // was just opened.
+    // `fstat` fails if the descriptor was closed after `/dev/fd` was listed, as the listing's own
+    // descriptor always is, or if it belongs to another, failing file system. In neither case is it
+    // the CLAIM file that we are looking for.
     if ((error as NodeJS.ErrnoException).syscall === 'fstat') return undefined
     throw error
   }

@@ -14,10 +14,11 @@ import type { Storage } from './storage.ts'
  * store.
  */
 const writeCounterFile = 'ACKNOWLEDGED'
-/** Length of the checksum that precedes each value in a 0.1 store. */
+/** Length of the checksum that precedes each value in a store written by release 0.1. */
 const checksumBytes = 4
 /**
- * Divisor that converts a 0.1 timestamp to milliseconds. The timestamp's low 11 bits are a counter.
+ * Divisor that converts a timestamp written by release 0.1 to milliseconds. The timestamp's low 11
+ * bits are a counter.
  */
 const counterTicksPerMs = 2048
 

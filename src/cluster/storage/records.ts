@@ -69,7 +69,8 @@ export interface StoreContent {
    */
   readonly damaged: readonly Buffer[]
   /**
-   * Whether the total checksum shows that a record is missing or has reverted to an older version.
+   * Whether a record is missing or has reverted to an older version. This is detected by comparing
+   * the XOR of all record checksums with the total that was stored.
    */
   readonly isIncomplete: boolean
 }
@@ -94,8 +95,9 @@ export function decodeStoreContent(
     else if (name !== totalChecksumKey) total ^= record.checksum
   }
 
-  // Skip this check if any record lacks a checksum. An earlier release has then written to the
-  // store without updating the total.
+  // Compare the XOR of all checksums with the stored total, to detect lost records. A record
+  // without a checksum means that an earlier release has written to the store without updating the
+  // total, so the comparison is skipped then.
   const isIncomplete = unchecked.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
   values.delete(totalChecksumKey)
   return { values, total, unchecked, damaged, isIncomplete }

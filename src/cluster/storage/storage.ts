@@ -6,7 +6,7 @@
  * `storage` option.
  */
 export interface Storage {
-  /** Returns all stored values by name. The node calls this once, when it starts. */
+  /** Returns all stored values by name. The node calls this when it starts. */
   read(): Promise<ReadonlyMap<string, unknown>>
   /**
    * Stores a value, or deletes it if `value` is undefined. Resolves when the change is on disk. If

@@ -54,7 +54,7 @@ type ReadTestResult =
  */
 export async function checkTables(directory: string, log: Log): Promise<void> {
   const copyDirectory = `${directory}-trial`
-  // Remove any copy left behind by a crash during an earlier test.
+  // A damaged store is tested on a temporary copy. Remove any copy that a crash has left behind.
   await rm(copyDirectory, { recursive: true, force: true })
 
   const table = await findDamagedTable(directory)
@@ -75,7 +75,8 @@ export async function checkTables(directory: string, log: Log): Promise<void> {
 async function findDamagedTable(directory: string): Promise<string | undefined> {
   const tables = (await readdir(directory)).filter((file) => file.endsWith('.ldb'))
   for (const table of tables) {
-    // The file can disappear if another node is using the store and has just removed this table.
+    // The file may have disappeared since the directory was listed, if another node is using the
+    // store and has just removed this table.
     const bytes = await readFile(join(directory, table)).catch(fallbackIfMissing(Buffer.alloc(0)))
     if (hasFooter(bytes) && !hasValidBlocks(bytes)) return table
   }
@@ -102,7 +103,8 @@ function hasValidBlocks(table: Buffer): boolean {
     crc = (crc >>> 8) ^ crcTable[(crc ^ table[offset]!) & 0xff]!
     offset += 1
 
-    // A block can end only after a byte that is 0 or 1, which is its compression flag.
+    // Check whether a block ends here. Its last byte is a compression flag (0 or 1), and the next
+    // four bytes are its CRC.
     if (table[offset - 1]! > 1 || table.readInt32LE(offset) !== maskCrc(~crc)) continue
     offset += checksumBytes
     blockStart = offset

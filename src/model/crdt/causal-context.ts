@@ -1,18 +1,25 @@
 /**
- * The causal context of the registers: a grow-only set of the dots (write IDs) that have been
- * superseded. The set is stored as ranges, so a million consecutive dots take a single record.
+ * The causal context: a grow-only set of the dots (write IDs) of all writes that have been
+ * superseded, meaning overwritten or deleted. It stops an old write from taking effect again. The
+ * set is stored as ranges, so a million consecutive dots take a single record.
  */
 
-/** A range of one writer's serial numbers, from `first` to `last` inclusive. */
+/**
+ * A range of dots (write IDs): the writes of one writer with serial numbers from `first` to `last`
+ * inclusive.
+ */
 export interface DotRange {
   readonly writer: string
   readonly first: number
   readonly last: number
 }
 
-/** Describes how adding a range changed the causal context. */
+/**
+ * The result of adding a range of write IDs to the set, where it is merged with the ranges that it
+ * overlaps or adjoins.
+ */
 export interface RangeMerge {
-  /** The resulting range, which contains the added range. */
+  /** The range that resulted from the merge. It covers the added range and all absorbed ones. */
   readonly merged: DotRange
   /**
    * The existing ranges that overlapped or adjoined the added range, and that `merged` replaces.
@@ -22,11 +29,11 @@ export interface RangeMerge {
 
 export class CausalContext {
   /**
-   * The ranges of superseded serial numbers, by writer.
+   * The serial numbers of the writes that have been overwritten or deleted, as ranges for each
+   * writer.
    *
-   * Invariant: a writer's ranges are non-empty, sorted, and separated by at least one serial
-   * number. Every set of dots therefore has exactly one representation, and equal sets have equal
-   * checksums.
+   * Invariant: a writer's ranges are non-empty, sorted, and neither overlap nor adjoin. Every set
+   * therefore has exactly one representation, so equal sets have equal checksums.
    */
   readonly #ranges = new Map<string, DotRange[]>()
 
@@ -71,7 +78,10 @@ export class CausalContext {
     return [...this.#ranges.values()].flat()
   }
 
-  /** Yields a message for each field invariant that is violated. Only used by tests. */
+  /**
+   * Checks that each writer's ranges are non-empty, sorted and separated by a gap, and yields a
+   * message for each violation. Only tests call this.
+   */
   *invariantViolations(): Generator<string> {
     for (const [writer, ranges] of this.#ranges) {
       let previousLast = Number.NEGATIVE_INFINITY

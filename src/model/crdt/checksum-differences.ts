@@ -5,15 +5,16 @@
 
 export class ChecksumDifferences {
   /**
-   * For each index that has differed in every sample, the XOR of the local and remote checksums in
-   * each sample. A write that has reached both nodes leaves that XOR unchanged. Undefined before
-   * the first sample.
+   * The history of each checksum that has differed between the two nodes in every sample so far:
+   * for its index, the XOR of the local and remote checksum in each sample. A write that has
+   * reached both nodes leaves that XOR unchanged, so a repeated XOR points to real divergence.
+   * Undefined before the first sample.
    */
   #differencesByIndex: Map<number, readonly number[]> | undefined
 
   /**
-   * The indexes whose checksums differed in every sample. Those whose difference repeated most
-   * often come first.
+   * The indexes of the checksums that have differed between the two nodes in every sample. The
+   * steadiest differences, which repeated exactly in the most samples, come first.
    */
   get differingIndexes(): number[] {
     return [...(this.#differencesByIndex?.keys() ?? [])].sort(
@@ -22,8 +23,8 @@ export class ChecksumDifferences {
   }
 
   /**
-   * Returns whether the checksums at an index showed the same difference in most samples, and in at
-   * least two.
+   * Returns whether the local and remote checksums at an index differed in exactly the same way in
+   * most samples, and in at least two. That suggests real divergence rather than writes in flight.
    */
   isSteady(index: number): boolean {
     return (
@@ -45,7 +46,10 @@ export class ChecksumDifferences {
     this.#differencesByIndex = stillDiffering
   }
 
-  /** Returns the number of samples that showed the most frequent difference at an index. */
+  /**
+   * Returns how often the most common difference (the XOR of the local and remote checksum) at an
+   * index occurred in the samples.
+   */
   #maxRepeatCount(index: number): number {
     const differences = this.#differencesByIndex?.get(index) ?? []
     return Math.max(

@@ -1,7 +1,8 @@
 /**
- * A three-level Merkle tree that stores one channel's lasting versions and superseded dot ranges in
- * 64 groups of 64 buckets. The root, each group and each bucket have a checksum, so two nodes can
- * locate their differences by comparing from the root down.
+ * A three-level Merkle tree over one channel's last-writer-wins state: the newest versions of each
+ * key, and the ranges of IDs of overwritten writes. These are hashed into 64 groups of 64 buckets.
+ * The root, each group and each bucket have a checksum, so two nodes can locate their differences
+ * by comparing from the root down.
  */
 import { checksumOf } from '../checksum.ts'
 import type { DotRange } from './causal-context.ts'
@@ -12,8 +13,9 @@ export const fanOut = 64
 export type KeyVersions = readonly [key: string, versions: readonly Version[]]
 
 /**
- * The contents of some buckets, to be sent to another node. The receiver must merge `versions`
- * before `ranges`, so that no key loses its old version before the replacement is in place.
+ * The contents of some buckets, to be sent to another node: the newest `versions` of keys, and the
+ * `ranges` of IDs of overwritten writes. The receiver must merge `versions` first, because merging
+ * `ranges` removes old values, and a key would briefly have none.
  */
 export interface Delta {
   readonly versions: readonly KeyVersions[]
@@ -61,11 +63,12 @@ export class MerkleTree {
   }
 
   /**
-   * Returns the contents of the buckets that a peer may be missing. For the groups in
-   * `remoteChecksumsByGroup`, these are the buckets whose checksums differ from the peer's. All
-   * other groups matched the peer's at `sinceChangeNumber`, so only their buckets that changed
-   * since then are included. Including those ensures that a superseded version is always
-   * accompanied by its replacement.
+   * Returns the contents of the buckets that a peer may be missing:
+   *
+   * - In the groups for which the peer sent checksums, the buckets whose checksums differ.
+   * - In all other groups, the buckets that changed after `sinceChangeNumber`, when those groups
+   *   still matched the peer's. Without these, the peer could learn that a value was overwritten
+   *   without receiving the new value.
    */
   delta(
     remoteChecksumsByGroup: ReadonlyMap<number, readonly number[]>,
