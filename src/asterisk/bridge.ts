@@ -24,9 +24,9 @@ import { systemFiles, type Files } from './storage/files.ts'
 import { BridgeStore } from './storage/store.ts'
 
 /**
- * How long a starting bridge waits for its node to join the cluster. Until then the bridge turns
- * off no lamps, because a server that has not been found yet may still need them. The upper limit
- * allows for a slow join across a WAN.
+ * How long a starting bridge waits for its node to join the cluster. Until then, the bridge leaves
+ * on the lamps that were lit before it started, because they may belong to a server that has not
+ * been found yet. The upper limit allows for a slow join across a WAN.
  */
 const joinWaitTiming = { minMs: 5000, maxMs: 2 * wanTimeoutRangeMs.max, pollMs: 500 }
 /** Interval between retries of failed disk writes. */
@@ -211,8 +211,9 @@ export class Bridge {
   }
 
   /**
-   * Returns the member metadata that informs other servers about the local Asterisk. The `booting`
-   * flag means that Asterisk is not responding, but that this is not an alarm yet.
+   * Returns the metadata that tells other servers whether the local Asterisk responds. The
+   * `booting` flag is set while Asterisk is silent but no alarm has been raised yet, as after a
+   * reboot.
    */
   memberMetadata(): Readonly<Record<string, string>> {
     if (this.#connection.isConnected) return { asterisk: 'connected' }

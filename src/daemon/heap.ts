@@ -1,5 +1,6 @@
 /**
- * Limits the daemon's memory use, since it often shares a machine with 1 GB of RAM with Asterisk.
+ * Limits the daemon's memory use, since it often runs next to Asterisk on a machine with only 1 GB
+ * of RAM.
  */
 import { setFlagsFromString } from 'node:v8'
 

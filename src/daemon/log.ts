@@ -26,8 +26,8 @@ interface LogRecord {
 function openOutput(): DestinationStream {
   const openStream = () => {
     const stream = destination({ dest: 1, sync: false, maxLength: maxBufferedBytes })
-    // Destroy the stream, because a pino stream that holds unwritable lines prevents the process
-    // from exiting. The next line opens a new stream.
+    // After a write error, destroy the stream, because a pino stream that holds unwritable lines
+    // prevents the process from exiting. The next log line opens a new stream.
     stream.on('error', () => {
       stream.destroy()
       output = undefined

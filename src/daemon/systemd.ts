@@ -45,7 +45,8 @@ const restartDelayMs = 10_000
  */
 export async function delayRestart(): Promise<void> {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
-  // The node has already stopped, so let these signals terminate the process during the wait.
+  // The node has already stopped, so remove its signal handlers. A stop or restart by systemd then
+  // ends the process at once, instead of after the delay.
   for (const signal of ['SIGTERM', 'SIGUSR2']) process.removeAllListeners(signal)
   await setTimeout(restartDelayMs)
 }

@@ -29,9 +29,9 @@ export function createDaemonNode(
   return createNode({
     cluster: general.cluster,
     name: general.name,
-    // With the default data directory, derive the entity ID from the network interfaces, as
-    // Asterisk does. Additional nodes on this machine use other directories and need distinct IDs,
-    // and a store from version 0.1 already contains an ID.
+    // Unless an entity ID is configured, derive it from the MAC address, as Asterisk does. There
+    // are two exceptions. A node with a custom data directory may be one of several on this
+    // machine, so it generates an ID. A store from version 0.1 already contains an ID.
     entityId:
       general.entityId ??
       (usesDefaultDirectory && !hasPersistedEntityId ? entityIdFromInterfaces() : undefined),

@@ -16,8 +16,8 @@ export type Output = NodeJS.WritableStream & { readonly isTTY?: boolean }
 type Colour = 'red' | 'green' | 'yellow' | 'cyan' | 'gray'
 
 /**
- * The colour of each device state and member status. Colour only reinforces the word, so no
- * information is lost without it.
+ * The colour of each status word: device states, member statuses and results of comparing servers.
+ * Colour only reinforces the word, so no information is lost without it.
  */
 const colourByState: Readonly<Record<string, Colour>> = {
   NOT_INUSE: 'green',
@@ -35,11 +35,13 @@ const colourByState: Readonly<Record<string, Colour>> = {
   unreachable: 'yellow',
 }
 
-/** Returns the colour for a device state or member status, or undefined for any other word. */
+/**
+ * Returns the colour for a status word, such as `INUSE` or `alive`, or undefined if it has none.
+ */
 export const colourOf = (word: string): Colour | undefined => colourByState[word]
 
 /**
- * Colours `text` if the output is a terminal. By default, a device state or member status gets its
+ * Colours `text` if the output is a terminal. By default, a status word such as `INUSE` gets its
  * usual colour, and other text stays plain.
  */
 export function colourize(
@@ -72,7 +74,10 @@ export function formatTable<Row>(
   return cells.map((line) => line.map(alignCell).join('  ').trimEnd()).join('\n')
 }
 
-/** Formats a timestamp in local time as `YYYY-MM-DD HH:MM:SS`, which is the Swedish format. */
+/**
+ * Formats a timestamp in local time as `YYYY-MM-DD HH:MM:SS`. The Swedish locale (`sv`) happens to
+ * use this format.
+ */
 export const formatDateTime = (time: number): string => new Date(time).toLocaleString('sv')
 
 /** Returns an EXPIRES column for `formatTable`, or no column if none of the rows expires. */
@@ -133,7 +138,8 @@ export async function withPrompt<Result>(
 ): Promise<Result> {
   const reader = createInterface({ input })
   const lines = reader[Symbol.asyncIterator]()
-  // If the input has already ended, close the reader, or it would wait forever for that event.
+  // If the input has already ended, close the reader. It would otherwise wait forever for an `end`
+  // event.
   if (!input.readable) reader.close()
 
   try {

@@ -158,8 +158,8 @@ export function decodeText(bytes: Uint8Array): TextFile {
   const legacyLines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)
   if (text.includes('\0')) throw new Error('it is not a text file: check the path')
-  // The file is not valid UTF-8. Decode each line separately, because text pasted into an old file
-  // may have a different encoding from the rest.
+  // A replacement character suggests that the file is not valid UTF-8. Decode each line separately,
+  // because text pasted into an old file may have a different encoding from the rest.
   if (encoding === 'utf-8' && text.includes('\ufffd')) {
     const lines = Buffer.from(bytes).toString('latin1').replaceAll(/\r\n?/g, '\n').split('\n')
     text = lines

@@ -1,7 +1,7 @@
 /**
- * The reconciler for Asterisk's internal database (AstDB), which FreePBX consults to route calls.
- * It covers night mode and user features such as call forwarding, which share one request queue and
- * one polling timer.
+ * Keeps selected keys of Asterisk's internal database (AstDB) the same on all servers, because
+ * FreePBX routes calls by them. The keys hold night mode and user features such as call forwarding.
+ * Both kinds share one request queue and one polling timer.
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -32,7 +32,10 @@ export interface AstDbReconcilerOptions {
   readonly settings: AsteriskSettings
   /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
   readonly isLatest: (device: string) => boolean
-  /** The link for device states, over which Asterisk reports the BLF lamps of AstDB keys. */
+  /**
+   * The link that carries device states. Each replicated AstDB key has a BLF lamp, which Asterisk
+   * reports as a device state.
+   */
   readonly link: Link
   readonly dialplan: DialplanClient
   readonly ledger: Ledger

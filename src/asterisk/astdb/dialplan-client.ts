@@ -25,8 +25,8 @@ export interface DialplanCall {
 
 export class DialplanClient {
   /**
-   * Callbacks waiting for a reply, by request ID. The ID is random and is sent only to Asterisk, so
-   * no other program can forge a reply.
+   * Callbacks waiting for the dialplan's reply, by request ID. The ID is random and is sent only to
+   * Asterisk, so no other program can forge a reply.
    */
   readonly #replyHandlers = new Map<string, (result: string) => void>()
 

@@ -55,8 +55,9 @@ ${formatReplySteps(settings)}`
 }
 
 /**
- * Returns the dialplan steps that send the reply to the node. They first clear the To address left
- * over from the incoming message, because MessageSend would log a warning about it.
+ * Returns the dialplan steps that send an extension's result back to the node as a SIP MESSAGE.
+ * They first clear the To address left over from the incoming message, because MessageSend would
+ * log a warning about it.
  */
 const formatReplySteps = ({
   name,
@@ -66,8 +67,9 @@ const formatReplySteps = ({
 `
 
 /**
- * Returns the extension that performs a compare-and-set on a user's AstDB key for one feature,
- * updates the user's BLF lamps to match, and replies with the resulting value.
+ * Returns the dialplan extension that performs a compare-and-set on a user's AstDB key for one
+ * feature, and replies with the resulting value. After a write, or on request, the extension also
+ * sets the user's BLF lamps to match the key.
  */
 function formatCompareAndSetExtension(feature: UserFeature, settings: AsteriskSettings): string {
   const { name, family, lamp } = feature

@@ -9,8 +9,8 @@ import {
 import type { AsteriskSettings } from '../settings.ts'
 
 /**
- * How FreePBX represents a day/night switch. The names of its AstDB key and of its BLF lamp are the
- * respective prefix followed by the switch number.
+ * How FreePBX represents a day/night switch. For example, switch 1 has the AstDB key `DAYNIGHT/C1`
+ * and the BLF lamp `Custom:DAYNIGHT1`.
  */
 export const nightSwitch = {
   keyPrefix: 'DAYNIGHT/C',
@@ -21,7 +21,7 @@ export const nightSwitch = {
   ]),
 } as const
 
-/** The AstDB key and BLF lamp for one feature of one user, such as do not disturb for 104. */
+/** The AstDB key and BLF lamp for one feature of one user, such as do not disturb for user 104. */
 export interface UserKey {
   readonly feature: UserFeature
   readonly user: string
@@ -42,9 +42,9 @@ const safeValuePattern = new RegExp(`^[${safeCharacters}]{0,40}$`)
 export const isSafeValue = (value: string): boolean => safeValuePattern.test(value)
 
 /**
- * Returns the user features to include in the generated dialplan. A feature with a call target
- * (call forwarding) requires a SIP password, because otherwise any local program could run its
- * extension and redirect calls.
+ * Returns the user features to include in the generated dialplan. Call forwarding is included only
+ * if a SIP password is set, because otherwise any local program could run that part of the dialplan
+ * and redirect calls.
  */
 export const dialplanFeaturesOf = ({ follow, credentials }: AsteriskSettings): UserFeature[] =>
   findFeaturesByName(follow).filter(

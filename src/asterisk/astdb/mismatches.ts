@@ -6,8 +6,8 @@ import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'
 
 /**
- * Bounds of the backoff between rechecks. The minimum allows for FreePBX, which can write a key up
- * to 20 ms after setting its lamp.
+ * Bounds of the backoff for rereading an AstDB key that has an unexpected value. The minimum allows
+ * for FreePBX, which can write a key up to 20 ms after setting the key's BLF lamp.
  */
 const recheckDelayMs = { min: 25, max: 60_000 }
 const problemAfterMs = 10_000
@@ -35,13 +35,14 @@ export class MismatchTracker {
   }
 
   /**
-   * Records that a check found a mismatch for `key`, and schedules `recheck`. Pass no `problem` for
-   * a harmless mismatch, which is rechecked but never reported.
+   * Records that an AstDB key disagrees with its BLF lamp or with the cluster, and schedules
+   * `recheck`. Pass no `problem` for a harmless mismatch, which is rechecked but never reported.
    */
   record(key: string, problem: Problem | undefined, recheck: () => void): void {
     const ageMs = this.ageMs(key)
     const isPersistent = ageMs >= problemAfterMs
-    // Cap the delay so that a recheck happens just when the mismatch is old enough to report.
+    // A mismatch is reported by the first recheck after `problemAfterMs`. Cap the backoff so that a
+    // recheck happens at exactly that age.
     const maxMs = isPersistent ? recheckDelayMs.max : problemAfterMs - ageMs
     const delayMs = Math.max(Math.min(ageMs, maxMs), recheckDelayMs.min)
 

@@ -44,14 +44,17 @@ export class NightMode {
     }
   }
 
-  /** Writes the mode of every switch again, to repair keys that were changed without their lamp. */
+  /**
+   * Writes the mode of every day/night switch to AstDB again. This repairs a key that was changed
+   * without updating its BLF lamp, which Asterisk would not report.
+   */
   rewriteAll(): void {
     for (const number of this.#desiredModes.keys()) this.#enqueueWrite(number)
   }
 
   /**
-   * Queues an urgent write of a switch's mode. It must overtake the requests for user keys, because
-   * each of those blocks the queue until it times out if its dialplan is missing.
+   * Queues a write of a day/night switch's mode, ahead of the requests for user features. If their
+   * dialplan is missing, each of those requests blocks the queue until it times out.
    */
   #enqueueWrite(number: string): void {
     this.options.queue.add({
@@ -79,15 +82,16 @@ export class NightMode {
   }
 
   /**
-   * Handles Asterisk's refusal to write a switch, which means that the dialplan is missing. On
-   * FreePBX this is a problem, and the write is retried. A plain Asterisk does not need that
-   * dialplan, so it only gets a single warning.
+   * Handles Asterisk's refusal to write a day/night switch, which means that Lampfield's dialplan
+   * is not installed. On FreePBX, the write is retried and eventually raises an alarm. A plain
+   * Asterisk does not need that dialplan, so the node only logs one warning.
    */
   #onRefused(number: string): void {
     const { settings, mismatches, log } = this.options
     const symptom = 'on this server do not follow the shared day/night switch'
     const setupCommand = '"lampfield asterisk setup"'
-    // Recognise FreePBX by its settings: only the FreePBX setup marks these lamps as local.
+    // Detect FreePBX from the settings: only the setup for FreePBX adds the day/night lamps to
+    // `devices_local`.
     const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true
 
     if (isFreepbx) {

@@ -8,7 +8,7 @@ import type { DialplanClient } from './dialplan-client.ts'
 import { maxUsersPerRead } from './dialplan.ts'
 import { dialplanFeaturesOf } from './keys.ts'
 
-/** Number of keys that one poll reads from the round-robin rotation over all known keys. */
+/** Polls cycle through all known AstDB keys, and each poll advances by this many keys. */
 const rotatedKeysPerPoll = 20
 
 /**

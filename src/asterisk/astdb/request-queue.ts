@@ -1,9 +1,11 @@
 /**
- * Serialises AstDB requests, because Asterisk may run the dialplan for concurrent messages out of
- * order. Each key is queued at most once, and requests are sent only while the link is `in step`
- * (fully synchronised).
+ * Sends AstDB requests one at a time, because Asterisk may run the dialplan for concurrent messages
+ * out of order. Each key is queued at most once. Nothing is sent until the node has caught up with
+ * Asterisk's reports (the link is `in step`).
  *
- *     idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
+ * ```text
+ * idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
+ * ```
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Link } from '../link/link.ts'
@@ -49,7 +51,10 @@ export class RequestQueue {
     this.resume()
   }
 
-  /** Sends the next queued request, provided that none is in flight and the link is in step. */
+  /**
+   * Sends the next queued request, unless one is in flight or the node has not caught up with
+   * Asterisk's reports.
+   */
   resume(): void {
     while (this.#state.kind === 'idle' && this.link.isInStep) {
       const queued = [...this.#queued.values()]

@@ -54,7 +54,10 @@ export class AsteriskConnection {
     return this.#watchdog.isConnected
   }
 
-  /** The state of whichever link, devices or mailboxes, is further from being in step. */
+  /**
+   * The overall state of the connection. Devices and mailboxes each have a link to Asterisk, and
+   * this is the state of whichever is further from being synchronised.
+   */
   get state(): LinkState {
     if (!this.isConnected) return 'absent'
     const states = Object.values(this.links).map(({ state }) => state)
@@ -108,9 +111,9 @@ export class AsteriskConnection {
   }
 
   /**
-   * Handles a PUBLISH request from Asterisk. It avoids error responses, because Asterisk discards a
-   * state that is refused. Any SIP entity tag is accepted, since each request carries a complete
-   * state.
+   * Handles a PUBLISH request from Asterisk. It avoids error responses, because Asterisk never
+   * resends a state that was refused. The SIP-If-Match header is not verified, since each request
+   * carries a complete state.
    */
   #onPublish(request: SipRequest): SipReply {
     const expires = headerOf(request, 'expires') ?? String(defaultExpiresSeconds)
@@ -141,8 +144,9 @@ export class AsteriskConnection {
   }
 
   /**
-   * Records the entity ID found in a message from Asterisk. If device states were being withheld
-   * because that ID was still uncertain, sends them now.
+   * Records Asterisk's entity ID (its server ID), as found in one of its messages. The device
+   * states of other servers may have been held back until that ID was known, in which case they are
+   * sent now.
    */
   #identifySender(entity: string): void {
     const link = this.links['asterisk-devicestate']

@@ -42,17 +42,18 @@ export class EntityIdentity {
   }
 
   /**
-   * Whether it is still unsafe to assume Asterisk's entity ID. In a container, Asterisk may have
-   * the same ID as any other node, and only its first report reveals which.
+   * Whether the node must wait for a report from Asterisk to know Asterisk's entity ID. This is the
+   * case in Docker, where containers on different hosts can have the same MAC address. Asterisk
+   * derives its ID from that address, so the ID may equal that of any other node.
    */
   get isUncertain(): boolean {
     return this.reportedId === undefined && this.#ambiguousIds.length > 0
   }
 
   /**
-   * Returns the entity ID under which a server's states are sent to Asterisk. If this node and its
-   * Asterisk have different IDs, the two are swapped, because another node may be using Asterisk's
-   * ID and its states must not be mistaken for local ones.
+   * Returns the entity ID to use when sending a server's states to Asterisk. This is normally the
+   * server's ID. In Docker, however, Asterisk's ID can differ from this node's and equal another
+   * node's. The two IDs are then swapped, so that Asterisk treats only this node's states as local.
    */
   translateForAsterisk(entity: EntityId): EntityId {
     const { node } = this.options
@@ -61,9 +62,9 @@ export class EntityIdentity {
   }
 
   /**
-   * Restores the entity ID that the node last adopted. A standby server depends on this, because it
-   * has no running Asterisk to learn the ID from. The adopted ID is stored under the node's default
-   * ID, so a copy of the disk on another machine does not inherit it.
+   * Restores the entity ID that the node last adopted from Asterisk. A standby server depends on
+   * this, because it has no running Asterisk to learn the ID from. The adopted ID is stored under
+   * the node's default ID, so a copy of the disk on another machine does not inherit it.
    */
   async restore(): Promise<void> {
     const { node, isEntityFixed, store } = this.options

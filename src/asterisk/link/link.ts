@@ -1,11 +1,14 @@
 /**
- * State machine for the link to Asterisk, with one instance per event package (device states and
- * mailboxes). It separates live reports from replayed old ones, and passes both to the reconcilers.
- * A marker (see `marker.ts`) shows where the old reports end.
+ * State machine for the link to Asterisk, with one instance for device states and one for
+ * mailboxes. After a start or an outage, Asterisk first reports old values, which must not be
+ * mistaken for new changes. To find where they end, the link sends a marker: a dummy state that
+ * Asterisk reports back after everything that it has already queued (see `marker.ts`).
  *
- *     any state ── an initial PUBLISH ───────► starting ───┐
- *     absent, refused ── Asterisk responds ──► catching up ┴── the marker returns ──► in step
- *     any state ── silence ──► absent          any state ── an error response ──► refused
+ * ```text
+ * any state ── an initial PUBLISH ───────► starting ───┐
+ * absent, refused ── Asterisk responds ──► catching up ┴── the marker returns ──► in step
+ * any state ── silence ──► absent          any state ── an error response ──► refused
+ * ```
  */
 import type { Cancel, Clock, Log } from '../../cluster/environment.ts'
 import { nameErrorMessage } from '../../model/name.ts'
@@ -54,8 +57,8 @@ export const handshakeRetryDelayMs = 5000
 const refusedStateRetryDelayMs = 1000
 
 /**
- * Minimum interval between authenticated probes. Asterisk writes every authenticated request to its
- * security log, so the probes in between are unauthenticated pings.
+ * Minimum interval between liveness probes that use the SIP password. Asterisk writes every
+ * authenticated request to its security log, so the probes in between are unauthenticated pings.
  */
 const authenticatedProbeIntervalMs = 60_000
 
@@ -66,13 +69,18 @@ export interface LinkOptions extends PublicationOptions {
   readonly log: Log
   /** Called when Asterisk accepts the handshake. */
   readonly onAccepted: () => void
-  /** Called when Asterisk refuses the handshake or a marker. */
+  /**
+   * Called when Asterisk responds with an error to the handshake or to a marker (a dummy state).
+   */
   readonly onRefused: (response: SipResponse) => void
 }
 
 export class Link {
   readonly publisher: StatePublisher
-  /** Whether Asterisk echoed the last marker (a test state), proving that states flow both ways. */
+  /**
+   * Whether Asterisk reported back the last marker (dummy state) that the node sent, which proves
+   * that states flow both ways.
+   */
   hasRoundTrip = false
   reportCount = 0
   /** The reconcilers that receive this link's events. Empty before `start` and after `stop`. */
@@ -83,20 +91,23 @@ export class Link {
    * missed. A freshly started Asterisk reports everything without being asked.
    */
   #needsRefresh = true
-  /** Reports held back until the link is in step, merged into one report per key. */
+  /**
+   * Reports that arrive while the node is still catching up with Asterisk. They are merged into one
+   * report per key, and are processed when the catch-up is complete.
+   */
   readonly #backlog = new Map<string, Report>()
 
   /**
-   * The SIP publication for handshakes, markers and probes. They share one publication so that
-   * Asterisk processes them in order.
+   * The SIP publication for control traffic: handshakes, liveness probes and markers (dummy
+   * states). They share one publication so that Asterisk processes them in order.
    */
   #controlPublication: Publication
   #cancelRetry: Cancel | undefined
   #lastRefreshProbeAt = Number.NEGATIVE_INFINITY
 
   /**
-   * ID carried by the current markers, which distinguishes them from stale markers that are still
-   * in Asterisk's queue.
+   * The ID in the markers (dummy states) that the node currently sends through Asterisk. A marker
+   * that comes back with another ID is left over from an earlier attempt, and is ignored.
    */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
@@ -115,9 +126,12 @@ export class Link {
     return this.#state === 'in step'
   }
 
-  // State transitions
+  // The methods below move the link from one state to another.
 
-  /** Attaches the reconcilers and sends the handshake. Earlier reports wait in the backlog. */
+  /**
+   * Starts the link by sending the handshake. Any reports that Asterisk has already sent are passed
+   * to `reconcilers` later, when the catch-up is complete.
+   */
   start(reconcilers: readonly Reconciler[]): void {
     this.#reconcilers = reconcilers
     if (this.#state === 'starting') {
@@ -132,8 +146,8 @@ export class Link {
   }
 
   /**
-   * Handles an initial PUBLISH as a restart of Asterisk. Such a request means that no node has
-   * responded to this Asterisk process before.
+   * Handles a PUBLISH that starts a new SIP publication. Asterisk sends such a request only until
+   * it gets its first response, so this means that Asterisk has restarted.
    */
   onInitialPublish(): void {
     if (this.#state !== 'starting') {
@@ -154,15 +168,18 @@ export class Link {
   }
 
   /**
-   * Marks Asterisk as absent, and leaves one request retransmitting. Any response to that request
-   * shows that Asterisk is back, and starts a catch-up.
+   * Marks Asterisk as absent, and starts one request that is retransmitted until Asterisk responds.
+   * The response shows that Asterisk is back, and the node then requests all states again.
    */
   disconnect(): void {
     this.#enterDownState('absent')
     this.#controlPublication.refresh(() => this.catchUp())
   }
 
-  /** Stops exchanging states and retrying the handshake until Asterisk restarts. */
+  /**
+   * Stops exchanging states until Asterisk restarts, without retrying the handshake. This is used
+   * when the node and Asterisk have conflicting entity IDs.
+   */
   suspend(): void {
     if (this.#state === 'refused') this.#cancelRetry?.()
     else this.#enterDownState('refused')
@@ -187,7 +204,7 @@ export class Link {
     for (const reconciler of this.#reconcilers) reconciler.onCaughtUp(keys)
   }
 
-  /** Enters a new state, and cancels every request, timer and marker of the previous state. */
+  /** Enters a new state, and cancels every request, timer and callback of the previous state. */
   #resetToState(state: LinkState): void {
     this.#setState(state)
     this.publisher.close()
@@ -205,7 +222,7 @@ export class Link {
     this.#state = state
   }
 
-  // Reports from Asterisk
+  // The methods below handle the states that Asterisk reports.
 
   onMessage(message: StateMessage): void {
     if (this.#state === 'absent') this.catchUp()
@@ -261,7 +278,7 @@ export class Link {
     for (const reconciler of this.#reconcilers) reconciler.onReport(key, report)
   }
 
-  // Handshakes and probes
+  // The methods below send handshakes and liveness probes to Asterisk.
 
   /**
    * Sends a request to test whether Asterisk is still responding. If Asterisk refuses it, for
@@ -286,8 +303,8 @@ export class Link {
   }
 
   /**
-   * Sends the handshake, and opens the publisher once Asterisk accepts it. Asterisk drops all
-   * requests while it boots, so a response proves that it is ready for states.
+   * Sends the first request of a connection, and starts sending states once Asterisk accepts it.
+   * Asterisk drops all requests while it boots, so a response proves that it is ready.
    */
   #sendHandshake(): void {
     if (this.#reconcilers.length === 0) return
@@ -312,7 +329,8 @@ export class Link {
     })
   }
 
-  // Markers, which act as barriers in Asterisk's report queue
+  // The methods below handle markers. A marker is a dummy state that Asterisk reports back after
+  // all the reports that it has already queued.
 
   /**
    * Calls `callback` once Asterisk has reported every state that it has accepted so far. The
@@ -323,7 +341,10 @@ export class Link {
     this.#sendMarkerIfAwaited()
   }
 
-  /** Stops waiting for the pending marker if Asterisk appears to have dropped it. */
+  /**
+   * Called periodically. Stops waiting for Asterisk to report back a marker (dummy state) if
+   * Asterisk appears to have dropped it.
+   */
   onTick(asterisk: { readonly isResponsive: boolean }): void {
     if (this.#pendingMarker === undefined) return
     this.#pendingMarker.onTick(asterisk)
@@ -347,13 +368,15 @@ export class Link {
     const { callbacks } = this.#pendingMarker
     this.#pendingMarker = undefined
     this.hasRoundTrip = result === 'returned'
-    // Switch to a new ID, because a marker that was presumed lost may still arrive.
+    // A marker (dummy state) that was presumed lost may still come back. Switch to a new ID, so
+    // that it is not mistaken for the next marker.
     if (result === 'lost') this.#markerId = newMarkerId()
 
     for (const callback of callbacks) callback()
 
-    // Asterisk caches the mailbox marker, and would report it to a node of an older release as a
-    // real mailbox. Overwrite it with a marker that Asterisk never reports.
+    // Asterisk caches the dummy mailbox that serves as the marker. After a downgrade, an older
+    // release would replicate it as a real mailbox, so overwrite it with a value that Asterisk
+    // never reports.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendMarkerIfAwaited()

@@ -1,7 +1,7 @@
 /**
- * A marker is a barrier in Asterisk's queue of outgoing reports. Asterisk does not signal where its
- * old reports end, so the node publishes a harmless dummy state under Asterisk's entity ID.
- * Asterisk reports it back like any local state, after all the reports that were already queued.
+ * Markers are dummy states that show when Asterisk has finished sending its queued reports, which
+ * Asterisk itself does not signal. The node publishes a marker under Asterisk's entity ID. Asterisk
+ * then reports it back like any local state, after all the reports that were already queued.
  */
 import { randomInt } from 'node:crypto'
 import type { Clock } from '../../cluster/environment.ts'
@@ -9,26 +9,29 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 
 /**
- * Names of the dummy device and mailbox used for markers. No phone subscribes to them, and typical
- * filters in pjsip.conf let them through.
+ * Names of the dummy device and mailbox that the node sends through Asterisk as markers. No phone
+ * subscribes to them, and typical filters in pjsip.conf let them through.
  */
 const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
 
 /**
- * When to give up on a marker, which a filter in pjsip.conf may have dropped. Asterisk's queue is
- * assumed to be empty once Asterisk has been responsive for `durationMs`, with at most `maxReports`
- * reports and none for a new key. The duration exceeds Asterisk's longest retransmission interval
- * (timer T2 of RFC 3261).
+ * When to stop waiting for Asterisk to report back a marker (dummy state), since a filter in
+ * pjsip.conf may have dropped it. The node gives up once Asterisk has been responsive but quiet for
+ * `durationMs`. Quiet means at most `maxReports` reports, and none for a new device or mailbox. The
+ * duration exceeds Asterisk's longest retransmission interval (timer T2 of RFC 3261).
  */
 const quietPeriod = { durationMs: 6000, maxReports: 300 }
 
-/** A marker (barrier message) that was sent to Asterisk and has not been reported back yet. */
+/** A marker (dummy state) that was sent to Asterisk and has not been reported back yet. */
 export class PendingMarker {
   #quietSince: number
   #reportCount = 0
 
   constructor(
-    /** The entity ID in the marker. Asterisk reports the marker back only if this is its ID. */
+    /**
+     * The entity ID under which the marker was sent. Asterisk reports back only states with its own
+     * ID, so a marker with any other ID never returns.
+     */
     readonly entity: EntityId,
     readonly callbacks: readonly (() => void)[],
     readonly clock: Clock,
@@ -36,7 +39,10 @@ export class PendingMarker {
     this.#quietSince = clock.now()
   }
 
-  /** Whether Asterisk has been quiet for so long that the marker must have been dropped. */
+  /**
+   * Whether to stop waiting for this marker (dummy state). If Asterisk has been quiet for this
+   * long, its queue is empty and it must have dropped the marker.
+   */
   get isLost(): boolean {
     return this.clock.now() - this.#quietSince >= quietPeriod.durationMs
   }
@@ -59,8 +65,9 @@ export class PendingMarker {
 export const newMarkerId = (): number => randomInt(1, 2 ** 31)
 
 /**
- * Builds a marker message that lights no lamp: the device state is flagged as not cachable, and the
- * mailbox has no new messages and carries the marker ID as its count of old ones.
+ * Builds a marker, a dummy state that Asterisk reports back but that lights no lamp. A device
+ * marker has the ID in its name, and is flagged as not cachable. A mailbox marker has no new
+ * messages, and carries the ID as its count of old messages.
  */
 export function createMarkerMessage(event: EventPackage, id: number, eid: EntityId): StateMessage {
   if (event === 'asterisk-mwi') {
@@ -70,11 +77,16 @@ export function createMarkerMessage(event: EventPackage, id: number, eid: Entity
   return { type: 'devicestate', device, state: 'NOT_INUSE', cachable: 0, eid }
 }
 
-/** Builds a marker that Asterisk accepts but never reports back. */
+/**
+ * Builds a dummy state that Asterisk accepts but never reports back, because it has a foreign
+ * entity ID.
+ */
 export const createSilentMarker = (event: EventPackage): StateMessage =>
   createMarkerMessage(event, 0, unreportedEntityId)
 
-/** Returns the ID of a marker message, or undefined if the message is not a marker. */
+/**
+ * Returns the ID of a marker (a dummy state sent by the node), or undefined for any other message.
+ */
 export function markerIdOf(message: StateMessage): number | undefined {
   if (message.type === 'mailboxstate' && message.uniqueid === markerNames.mailbox) {
     return message.old

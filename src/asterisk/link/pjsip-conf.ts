@@ -3,8 +3,8 @@ import { isIP } from 'node:net'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'
 
 /**
- * Lifetime of Asterisk's publications. Asterisk refreshes a publication after this long without a
- * change.
+ * Lifetime of the SIP publications that Asterisk sends to the node. If no state changes for this
+ * long, Asterisk sends an empty PUBLISH to refresh the publication.
  */
 const expirationSeconds = 60
 
@@ -109,9 +109,9 @@ ${authConf}`
 }
 
 /**
- * Returns the `match` value by which Asterisk recognises the node's requests. It includes the port,
- * because other local programs may send from the same address, unless the node has a dedicated
- * loopback address (any but 127.0.0.1).
+ * Returns the `match` value by which Asterisk recognises the node's requests. It normally includes
+ * the port, because other local programs may send from the same IP address. A loopback address
+ * other than 127.0.0.1 is dedicated to the node, and needs no port.
  */
 const identifyMatchOf = ({ sipListen }: AsteriskSettings): string =>
   sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1'

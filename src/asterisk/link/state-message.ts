@@ -89,8 +89,9 @@ const parseMessageCount = (value: unknown): number =>
   Number.isInteger(value) ? Math.min(Math.max(value as number, 0), maxMessageCount) : 0
 
 /**
- * An entity ID for states that Asterisk should accept without reporting them back. It can never be
- * Asterisk's ID, because no network interface has a MAC address that starts with 03.
+ * An entity ID for states that Asterisk should accept without reporting them back. Asterisk reports
+ * only states with its own ID, which is normally a MAC address. No network interface has a MAC
+ * address that starts with 03.
  */
 export const unreportedEntityId: EntityId = '03:00:00:00:00:00'
 

@@ -1,4 +1,7 @@
-/** Failure detector for the local Asterisk. Puts the node on standby while Asterisk is down. */
+/**
+ * Failure detector for the local Asterisk. While Asterisk is down, the node is put on standby, so
+ * that the other server of a failover pair can take over.
+ */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { ProblemTracker } from '../problems.ts'
@@ -19,13 +22,14 @@ const closedPortTimeoutMs = 3000
 const hungTimeoutMs = 30_000
 const tickIntervalMs = 500
 /**
- * A gap between two ticks longer than this means that this process was stalled. Silence during such
- * a gap says nothing about Asterisk.
+ * If two timer ticks are further apart than this, the node's process was stalled. It could not
+ * receive anything during that time, so the silence does not mean that Asterisk is down.
  */
 const stallThresholdMs = 2000
 /**
- * Asterisk refreshes each publication once per lifetime. After this many lifetimes without a
- * PUBLISH, the node assumes that Asterisk has lost its publications, and requests all states again.
+ * Even when idle, Asterisk sends a PUBLISH once per publication lifetime (the SIP Expires time).
+ * After this many lifetimes without one, the node assumes that reports were lost, and requests all
+ * states again.
  */
 const maxMissedLifetimes = 2.5
 
@@ -125,8 +129,9 @@ export class Watchdog {
   }
 
   /**
-   * Probes Asterisk over the first link that it has not refused. Refused links are skipped, because
-   * an Asterisk that lacks the Lampfield configuration would log every probe.
+   * Sends Asterisk a liveness probe over the device link or the mailbox link. A link whose requests
+   * Asterisk rejects is skipped, because an Asterisk that is not configured for Lampfield would log
+   * every probe.
    */
   #probe(): void {
     if (this.options.socket.hasPendingRequests) return
@@ -140,7 +145,8 @@ export class Watchdog {
     if (silentMs < timeoutMs) return
 
     const lastSeenAt = this.#lastSeenAt
-    // During an entity ID conflict the links send no probes, so silence does not indicate a hang.
+    // If the node and Asterisk have conflicting entity IDs, the node sends no probes. Silence is
+    // then expected, and does not mean that Asterisk hangs.
     const isHung = silentMs >= hungTimeoutMs && !identity.hasConflict
     const isGone = this.#asteriskState === 'unknown' || isHung || (await socket.isPeerPortClosed())
 

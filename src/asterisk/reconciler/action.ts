@@ -1,6 +1,6 @@
 /**
- * A pure function that decides what the bridge must do to reconcile one key. The row numbers refer
- * to the table "What to send" in `src/asterisk/README.md`.
+ * A pure function that compares the cluster's value for a key with Asterisk's, and decides what the
+ * bridge must do. The row numbers refer to the table "What to send" in `src/asterisk/README.md`.
  */
 
 export interface ActionInputs<Value extends string> {
@@ -15,8 +15,8 @@ export interface ActionInputs<Value extends string> {
   /** Whether Asterisk's value may be published as the cluster's initial value for the key. */
   readonly canSeed?: boolean
   /**
-   * Whether sending the desired value would turn off a lamp, which a server that has not been
-   * discovered yet may still need to be on.
+   * Whether sending the desired value would turn off a voicemail lamp. This must wait until the
+   * node has joined the cluster, because a server that it has not found yet may have new messages.
    */
   readonly clearsLamp?: boolean
 }
@@ -27,7 +27,8 @@ export type Action<Value extends string> =
   /** Do nothing, and leave Asterisk's value unchanged. */
   | { readonly kind: 'leave' }
   /**
-   * Record that Asterisk has the desired value, so any later change is newer than the cluster's.
+   * Asterisk already has the desired value. Record this, so that Asterisk's next change is known to
+   * be newer than the cluster's entry.
    */
   | { readonly kind: 'confirm' }
   /** Wait for Asterisk to acknowledge the desired value, which has already been sent. */
@@ -43,17 +44,17 @@ export function decideAction<Value extends string>(inputs: ActionInputs<Value>):
   const { canSeed = false, clearsLamp = false } = inputs
 
   if (desired === undefined) {
-    // Row 1: the cluster has no value even after joining, so Asterisk's value becomes the first.
+    // Row 1: no server has a value for this key, so Asterisk's value becomes the initial one.
     if (observed !== undefined && canSeed && hasJoined) return { kind: 'seed', value: observed }
     // Row 2: the cluster has no value, so there is nothing to send.
     return { kind: 'leave' }
   }
-  // Row 3: Asterisk has the desired value, and nothing in flight can overwrite it.
+  // Row 3: Asterisk has the desired value, and no earlier write is still in flight.
   if (desired === observed && unacknowledged.length === 0) return { kind: 'confirm' }
   // Row 4: the desired value is the last one sent, so sending it again would be redundant.
   if (desired === unacknowledged.at(-1)) return { kind: 'await' }
   // Row 5: do not turn off a lamp before the node has received the other servers' values.
   if (clearsLamp && !hasJoined) return { kind: 'leave' }
-  // Row 6: Asterisk has a different value, or is about to get one.
+  // Row 6: Asterisk has a different value, or a write of a different value is in flight.
   return { kind: 'send', value: desired }
 }

@@ -1,7 +1,7 @@
 /**
- * A reconciler's view of one channel of the node, from which it reads desired values and to which
- * it publishes Asterisk's changes. Reads return nothing, instead of throwing, if the node does not
- * publish or subscribe to the channel.
+ * Wraps one of the node's channels, such as `device_state`, for use by the bridge. The bridge reads
+ * the cluster's values from it, and publishes Asterisk's changes to it. Reads return nothing,
+ * instead of throwing, if the node does not publish or subscribe to the channel.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node, SetOptions } from '../../cluster/node.ts'
@@ -89,8 +89,8 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   /**
-   * Returns the timestamp of the winning value or tombstone of a lasting key (a key whose value
-   * outlives the server that wrote it).
+   * Returns the timestamp of the write or deletion that determines a key's current value. This
+   * applies to lasting values, which outlive the server that wrote them.
    */
   timeOfWinner(key: string): number | undefined {
     return this.#hasRole('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
@@ -103,9 +103,9 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   /**
-   * Publishes a value, or withdraws this node's entry if `value` is undefined. A write backdated
-   * with `options.time` is skipped if this node already has an entry and any entry for the key is
-   * newer.
+   * Publishes a value, or withdraws this node's entry if `value` is undefined. A write can be
+   * backdated with `options.time`. Such a write does not replace this node's existing entry if any
+   * server has written the key since that time.
    */
   publish(key: string, value: Value | undefined, options: SetOptions = {}): void {
     if (options.time !== undefined && this.#isOutdated(key, options.time)) return
@@ -116,7 +116,8 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
         : this.node.set(this.name, key, value as ValueOf<Name>, options)
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
-      // A debug line is enough, because the node raises alarms for a full cluster or a full disk.
+      // A debug line is enough for a failed write, because the node already raises an alarm when
+      // the disk is full or the cluster has reached its entry limit.
       this.log.debug(`asterisk: cannot publish ${key}: ${error.message}`)
     })
   }

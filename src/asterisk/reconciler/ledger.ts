@@ -9,21 +9,24 @@ export interface KeyRecord<Value extends string = string> {
   /** The value that Asterisk last reported for the key. */
   readonly observed?: Value | undefined
   /**
-   * Values that Asterisk may still report even though no phone or program has just set them,
-   * usually as echoes of what the node sent. Oldest first.
+   * Values whose report by Asterisk must not be treated as a new change, oldest first. Most of them
+   * were sent by this node, and Asterisk may still echo them back.
    */
   readonly unacknowledged: readonly Value[]
-  /** Recent values of an AstDB key, any of which may return if Asterisk crashes before flushing. */
+  /**
+   * Recent values of an AstDB key. If Asterisk crashes before it has written AstDB to disk, the key
+   * may revert to any of them.
+   */
   readonly unsaved?: readonly Value[] | undefined
   /**
-   * Timestamp of the cluster's newest entry at the last moment when Asterisk agreed with the
-   * cluster. A change that is discovered late is dated after this time.
+   * Timestamp of the cluster's newest entry when Asterisk last agreed with the cluster. Any later
+   * change in Asterisk must be newer than this, even if the node does not know its exact time.
    */
   readonly syncedTime?: number | undefined
 }
 
 /**
- * The on-disk form of a `KeyRecord`. All releases read these field names, so do not rename them.
+ * The on-disk form of a `KeyRecord`. Older releases read these field names, so do not rename them.
  */
 interface StoredRecord<Value> {
   readonly held: Value | undefined
@@ -44,7 +47,7 @@ export class Ledger<Value extends string = string> {
 
   /**
    * Loads the records from the journal, which must already be loaded. A damaged record is skipped,
-   * so the next report of its key is treated as a value of unknown age.
+   * as if Asterisk had never reported that key.
    */
   restore(log: Log): void {
     for (const [key, json] of this.journal.entries()) {
@@ -79,8 +82,8 @@ export class Ledger<Value extends string = string> {
   }
 
   /**
-   * Records that Asterisk may echo `value`. Returns the key's new list of unacknowledged values, to
-   * be passed to `acknowledge` later.
+   * Records that Asterisk may report `value` back, so that the report is not mistaken for a change.
+   * Returns the key's new list of expected values, to be passed to `acknowledge` later.
    */
   expectEcho(key: string, value: Value): readonly Value[] {
     const otherValues = this.get(key).unacknowledged.filter(
@@ -92,8 +95,9 @@ export class Ledger<Value extends string = string> {
   }
 
   /**
-   * Clears a key's unacknowledged values, unless the list has changed since `expectEcho` returned
-   * it as `expected`. Returns whether the values were cleared.
+   * Stops expecting Asterisk to echo earlier values of a key. `expected` is the list that
+   * `expectEcho` returned. If the key's list has changed since, nothing is cleared and the result
+   * is false.
    */
   acknowledge(key: string, expected: readonly Value[]): boolean {
     if (this.get(key).unacknowledged !== expected) return false

@@ -1,4 +1,7 @@
-/** The lifecycle and event interface shared by the device, mailbox and AstDB reconcilers. */
+/**
+ * The interface of a reconciler, which keeps one kind of data the same in Asterisk and in the
+ * cluster. There is one each for devices, mailboxes and AstDB.
+ */
 import type { Report } from './report.ts'
 
 export interface Reconciler {
@@ -10,12 +13,15 @@ export interface Reconciler {
 
   /** Called when Asterisk has restarted, and has therefore lost the states that it was sent. */
   onAsteriskRestart(): void
-  /** Called when Asterisk is ready to accept states and may be missing any of them. */
+  /**
+   * Called when the node should send all states to Asterisk again, for example after reconnecting.
+   */
   onAsteriskReady?(): void
   onReport(key: string, report: Report): void
   /**
-   * Called when the link has caught up with Asterisk. `keys` lists the keys that Asterisk reported
-   * during the catch-up, and no echoes of earlier sends are outstanding.
+   * Called after connecting, once Asterisk has sent all of its queued reports and current values.
+   * `keys` lists the keys that it reported. No echo of a value that the node sent earlier can
+   * arrive after this.
    */
   onCaughtUp(keys: ReadonlySet<string>): void
   /** Called when Asterisk stops responding, or starts refusing this node's requests. */

@@ -9,12 +9,19 @@ import type { KeyRecord } from './ledger.ts'
 /** Asterisk's report of the value that it has for one key. */
 export interface Report {
   readonly value: string
-  /** True if the value was set just now, and false if the node is learning of it late. */
+  /**
+   * True if Asterisk set the value just now. False if the value may be older, for example because
+   * it was set while the node was down.
+   */
   readonly isLive: boolean
-  /** The first value reported for the key, if its late reports were merged into this one. */
+  /**
+   * While the node is catching up with Asterisk, all reports of a key are merged into one. This is
+   * the value in the earliest of them, and `value` is that in the latest.
+   */
   readonly first?: string
   /**
-   * The last wall-clock time at which a read still found the old value. Only set for AstDB keys.
+   * The earliest wall-clock time at which the change can have happened, which is when the node last
+   * read the old value. Only set for AstDB keys.
    */
   readonly notBeforeMs?: number | undefined
   /** Whether Asterisk read the value from voicemail storage that other servers also modify. */
@@ -39,16 +46,17 @@ export function classifyReport(
 
   // Row 1: Asterisk is reporting back a value that this node expects it to echo.
   if (unacknowledged.includes(value)) return { kind: 'echo', rule: 'unacknowledged' }
-  // Row 2: a live report of a different value is an ordinary change.
+  // Row 2: Asterisk has just set a different value, which is an ordinary change.
   if (isLive && value !== observed) return { kind: 'change', rule: 'differs' }
-  // Row 3: with shared storage, another server may have changed the count in between, so even a
-  // live report of the same count is a change.
+  // Row 3: if servers share their voicemail storage, another server may have changed the count
+  // since this Asterisk last reported it. A fresh report is then a change even if it has the same
+  // count.
   if (isLive && isFromSharedStorage) return { kind: 'change', rule: 'shared-storage' }
   // Row 4: Asterisk repeats old values when it starts, reloads or polls.
   if (value === observed) return { kind: 'repetition', rule: 'unchanged' }
-  // Row 5: a late report of a key that was never seen could be arbitrarily old.
+  // Row 5: the node has no earlier value to compare with, and the report may be arbitrarily old.
   if (observed === undefined && value === first) return { kind: 'repetition', rule: 'unknown-age' }
-  // Row 6: the value changed while the node was not receiving live reports.
+  // Row 6: the value changed unnoticed, for example while the node was down.
   return { kind: 'change', rule: 'missed' }
 }
 

@@ -1,6 +1,7 @@
 /**
  * The client side of one SIP event publication (RFC 3903). Only one request can be in flight at a
- * time, because each response carries the entity tag that the next request must present.
+ * time, because each response carries a new entity tag (SIP-ETag) that the next request must
+ * present.
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
@@ -91,8 +92,8 @@ export class Publication {
     this.#sendRequest(
       { method: 'PUBLISH', uri, headers: this.#createNextHeaders(), body },
       (response) => {
-        // Asterisk no longer knows the entity tag, because it restarted or the publication expired.
-        // Send the state again as a new publication.
+        // Status 412 means that Asterisk no longer knows this publication, because Asterisk
+        // restarted or the publication expired. Send the state again as a new publication.
         if (response.status === 412 && this.#entityTag !== undefined && body !== '') {
           this.#entityTag = undefined
           this.#callId = randomUUID()

@@ -14,10 +14,10 @@ import { ServerTransactions, type Datagram } from './server-transactions.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
 /**
- * How often, and for how long, to resend the response to Asterisk's initial PUBLISH. Asterisk
- * publishes while it boots but drops everything it receives, and retransmits only after 0.5, 1, 2
- * and 4 s. Resending avoids that wait, and stops once Asterisk reads its socket or its transaction
- * times out (timer F).
+ * How often, and for how long, to resend the response to Asterisk's first PUBLISH. A booting
+ * Asterisk sends that request but drops everything it receives, and retries only after 0.5, 1, 2
+ * and 4 s. Resending the response avoids that wait. The timeout matches that of Asterisk's SIP
+ * transaction (timer F).
  */
 const bootRetransmission = { intervalMs: 50, timeoutMs: 32_000 }
 
@@ -48,7 +48,10 @@ export class SipSocket {
   readonly #serverTransactions = new ServerTransactions()
   #socket: UdpSocket | undefined
   #peer: Address
-  /** The responses that are being resent while Asterisk boots. Undefined at all other times. */
+  /**
+   * A booting Asterisk drops everything it receives, so the node resends its responses on a timer.
+   * Holds those responses and the timer, and is undefined once Asterisk has booted.
+   */
   #boot: { readonly responses: readonly Datagram[]; readonly cancelRepeat: Cancel } | undefined
 
   constructor(private readonly options: SipSocketOptions) {
@@ -115,8 +118,9 @@ export class SipSocket {
 
   #onDatagram(data: Buffer, from: Address, handler: SipHandler): void {
     const { listen, peer } = this.options
-    // Also accept this node's listen address as the source. When Asterisk is bound to all
-    // addresses, its local datagrams have the destination address as their source.
+    // Accept datagrams only from Asterisk's host or from this node's listen address. If Asterisk is
+    // bound to all addresses, the kernel gives its local datagrams the destination address as their
+    // source.
     if (from.host !== peer.host && from.host !== listen.host) {
       this.dropped.foreign += 1
       return
@@ -169,8 +173,8 @@ export class SipSocket {
   }
 
   /**
-   * Leaves the boot phase, normally because Asterisk has started reading its socket. Immediately
-   * resends the responses and pending requests that Asterisk dropped while booting.
+   * Stops treating Asterisk as booting, normally because it has started reading its socket.
+   * Immediately resends the responses and pending requests that Asterisk dropped while booting.
    */
   #endBoot(): void {
     if (this.#boot === undefined) return

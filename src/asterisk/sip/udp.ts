@@ -1,4 +1,7 @@
-/** An injectable interface to UDP. Tests replace it, so that whole servers run in virtual time. */
+/**
+ * An injectable interface to UDP. Tests replace it with a simulated network that runs on a fake
+ * clock.
+ */
 import { createSocket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
 import type { Address } from '../settings.ts'
@@ -55,8 +58,9 @@ export const systemUdp: Udp = {
         socket.close()
         resolve(isClosed)
       }
-      // Only a connected UDP socket receives ECONNREFUSED for a closed port. The other codes occur
-      // when connecting from loopback to a floating IP address that has moved to another server.
+      // ECONNREFUSED means that the port is closed, and only a connected UDP socket receives it.
+      // The other codes occur when Asterisk's address is a floating IP that has moved to another
+      // server, and so cannot be reached from loopback.
       socket.once('error', ({ code = '' }: NodeJS.ErrnoException) =>
         finish(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)),
       )

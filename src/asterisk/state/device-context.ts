@@ -8,8 +8,9 @@ import type { AsteriskSettings } from '../settings.ts'
 import { slotKey, type DeviceSlot, type SentStates } from '../storage/sent-states.ts'
 
 /**
- * The state that is sent to withdraw an earlier one. UNKNOWN makes Asterisk query the device's
- * driver again, whereas INVALID would be cached and used as the answer.
+ * The device state that withdraws a state sent earlier, since Asterisk has no way to delete one.
+ * UNKNOWN makes Asterisk ask the device's driver again, whereas INVALID would be cached and used as
+ * the answer.
  */
 export const noState = 'UNKNOWN'
 

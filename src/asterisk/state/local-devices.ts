@@ -1,7 +1,8 @@
 /**
- * Reconciles the device states that Asterisk stores under its local entity ID. Asterisk reports
- * these states even when this node has set them. The owner of each device (see `ownership.ts`)
- * determines whether its state flows from Asterisk to the cluster or the other way.
+ * Keeps this server's device states the same in Asterisk and in the cluster. A state normally flows
+ * from Asterisk to the cluster. It flows the other way if a program set it through the node, or if
+ * all servers share it, as with night mode (see `ownership.ts`). Asterisk reports these states even
+ * when this node has set them.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -29,7 +30,10 @@ export interface LocalDevicesOptions extends DeviceContext {
 export class LocalDevices {
   readonly #ownership: DeviceOwnership
   readonly #ledger: Ledger<DeviceState>
-  /** The devices that Asterisk has reported since the node last sent it a state for them. */
+  /**
+   * The devices that Asterisk has reported while a state that the node sent for them was still
+   * unacknowledged.
+   */
   readonly #reportedSinceSent = new Set<string>()
 
   constructor(private readonly options: LocalDevicesOptions) {
@@ -50,8 +54,8 @@ export class LocalDevices {
   }
 
   /**
-   * Restores the ledger and republishes the states saved before a planned restart. Any stale state
-   * is corrected as soon as the link has caught up with Asterisk.
+   * Loads what the node knew about Asterisk's devices, and republishes the states saved before a
+   * planned restart. Any stale state is corrected once Asterisk has reported its current states.
    */
   restore(snapshot: DeviceStates): void {
     const { filter, log } = this.options
@@ -64,7 +68,7 @@ export class LocalDevices {
     }
   }
 
-  // From Asterisk to the cluster
+  // The methods below copy device states from Asterisk to the cluster.
 
   onReport(device: string, report: Report): void {
     const { cluster, filter, log } = this.options
@@ -93,8 +97,8 @@ export class LocalDevices {
     ) {
       this.#ownership.releaseClaim(device)
       this.#ownership.copyToCluster(device, state)
-      // A state that this node sent a moment ago may still overwrite the newer state in Asterisk,
-      // so send the newer state after it.
+      // This change may have raced with a state that the node has just sent, which would then
+      // overwrite it in Asterisk. Send the newer state too, so that Asterisk ends up with it.
       if (report.isLive && previousRecord.unacknowledged.length > 0) {
         this.#ensureState(device, state)
       }
@@ -103,8 +107,9 @@ export class LocalDevices {
   }
 
   /**
-   * Forgets the observed states after Asterisk restarts. Asterisk persists a `Custom:` state only
-   * when it sets that state itself, so it may come back with an arbitrarily old one.
+   * Forgets Asterisk's last reported states after it restarts, so that its first reports are not
+   * mistaken for changes. They can be arbitrarily old, because Asterisk does not persist the
+   * `Custom:` states that it receives from the node.
    */
   onAsteriskRestart(): void {
     for (const device of this.#ledger.keys()) {
@@ -114,8 +119,8 @@ export class LocalDevices {
   }
 
   /**
-   * Withdraws the devices that Asterisk did not report while catching up, because they no longer
-   * exist, and then reconciles all devices.
+   * Called once Asterisk has reported all of its current states. Withdraws the devices that it left
+   * out, because they no longer exist, and then sends Asterisk any states that it lacks.
    */
   onCaughtUp(reportedDevices: ReadonlySet<string>): void {
     this.#reportedSinceSent.clear()
@@ -149,7 +154,7 @@ export class LocalDevices {
     this.#ledger.update(device, { observed: state === noState ? undefined : state })
   }
 
-  // From the cluster to Asterisk
+  // The methods below send device states from the cluster to Asterisk.
 
   onOwnEntry(device: string): void {
     this.#ownership.onOwnEntry(device)
@@ -157,24 +162,25 @@ export class LocalDevices {
   }
 
   /**
-   * Reconciles the shared switches after joining the cluster. If no server has set a switch,
-   * Asterisk's state can now be published as its initial value.
+   * Reconciles the switches that all servers share, such as night mode, after joining the cluster.
+   * If no server has set a switch, Asterisk's state can now be published as its initial value.
    */
   onJoined(): void {
     for (const device of this.#knownSwitches()) this.reconcile(device)
   }
 
   /**
-   * Records that this node is withdrawing a device's state as it stops, so that the next
-   * incarnation does not mistake Asterisk's echo for a change.
+   * Records that the stopping node is about to clear a device's state in Asterisk. Asterisk may
+   * report that back after the node's next start, and the report must not be mistaken for a change.
    */
   expectWithdrawal(device: string): void {
     this.#ledger.expectEcho(device, noState)
   }
 
   /**
-   * Brings Asterisk in line with the cluster for a shared switch or a device set by a program. Does
-   * nothing until the link is in step, because Asterisk may have a newer state to report.
+   * Sends Asterisk the cluster's state of a device, if a program set it or if all servers share it
+   * (as with night mode). Does nothing while the node is catching up, because Asterisk may have a
+   * newer state to report.
    */
   reconcile(device: string): void {
     const { link, cluster } = this.options
@@ -240,8 +246,9 @@ export class LocalDevices {
   }
 
   /**
-   * Sends a device state to Asterisk, followed by a marker (barrier message). The marker's return
-   * serves as the acknowledgement, because Asterisk does not always echo the state itself.
+   * Sends a device state to Asterisk. Asterisk does not always echo the state, so the node follows
+   * it with a marker, a dummy state that Asterisk does report back. Once the marker returns, no
+   * echo is outstanding.
    */
   #send(device: string, state: DeviceState): void {
     const { node, link } = this.options
@@ -250,8 +257,9 @@ export class LocalDevices {
 
     const onMarker = (): void => {
       if (!this.#ledger.acknowledge(device, expectedEchoes)) return
-      // Reconcile again only if Asterisk reported the device. If Asterisk ignores the device, this
-      // would otherwise resend its state forever.
+      // Compare Asterisk's state with the cluster's again only if Asterisk reported the device in
+      // the meantime. Otherwise, the state of a device that Asterisk ignores would be resent
+      // forever.
       const wasReported = this.#reportedSinceSent.delete(device)
       if (wasReported) this.reconcile(device)
     }

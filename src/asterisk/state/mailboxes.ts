@@ -1,8 +1,8 @@
 /**
- * The reconciler for voicemail counts. Asterisk caches one count per mailbox, whichever server it
- * came from, and the MWI lamp shows that cached count. Each mailbox therefore has two observed
- * values: what Asterisk last counted in its voicemail storage (recorded in the ledger), and what it
- * has in its cache.
+ * Keeps voicemail counts the same in Asterisk and in the cluster. Asterisk caches one count per
+ * mailbox, whichever server it came from, and the MWI lamp shows that cached count. The node
+ * therefore tracks two values per mailbox: what Asterisk last counted in its voicemail storage (in
+ * the ledger), and what Asterisk has in its cache.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -24,8 +24,8 @@ import type { AsteriskSettings } from '../settings.ts'
 import { SharedStorageDetector } from './shared-storage-detector.ts'
 
 /**
- * For this long after Asterisk accepts a count from the node, a report from Asterisk may have
- * crossed it in transit and be the older of the two.
+ * A voicemail count sent by the node can race with a report from Asterisk. For this long after
+ * Asterisk accepts the count, the node cannot tell whether an incoming report is older or newer.
  */
 const crossingWindowMs = 5000
 
@@ -85,7 +85,7 @@ export class MailboxReconciler implements Reconciler {
     this.#storageDetector.discardAll()
   }
 
-  // From Asterisk to the cluster
+  // The methods below copy voicemail counts from Asterisk to the cluster.
 
   onAsteriskRestart(): void {
     this.#asteriskCache.clear()
@@ -99,8 +99,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Reconciles all mailboxes after a catch-up. Unreported mailboxes are not withdrawn, because
-   * Asterisk omits any mailbox whose last update came from another server.
+   * Called once Asterisk has reported all of its current counts. A mailbox that it left out may
+   * still exist and is not withdrawn, because Asterisk omits any mailbox whose last update came
+   * from another server.
    */
   onCaughtUp(): void {
     for (const mailbox of this.#ledger.keys()) this.#ledger.update(mailbox, { unacknowledged: [] })
@@ -108,8 +109,8 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Discards delayed reports, but withdraws no mailbox: voicemail still exists while its server is
-   * down.
+   * Drops the reports that are still waiting to be processed when Asterisk goes down. The published
+   * counts stay in the cluster, because the voicemail messages still exist.
    */
   onAsteriskLost(): void {
     this.#storageDetector.discardAll()
@@ -139,8 +140,8 @@ export class MailboxReconciler implements Reconciler {
     const verdict = classifyReport(report, previousRecord)
     logReport(this.options.log, mailbox, value, verdict)
 
-    // If this report crossed a count sent by the node, Asterisk's cache could hold either value.
-    // Mark the cache as unknown, so that the cluster's count is sent again.
+    // If this report raced with a count that the node sent, Asterisk's cache could hold either
+    // value. Mark the cache as unknown, so that the cluster's count is sent again.
     const mayHaveCrossed = isLive
       ? this.#wasJustSent(mailbox)
       : verdict.kind === 'change' && previousRecord.syncedTime !== undefined
@@ -162,8 +163,9 @@ export class MailboxReconciler implements Reconciler {
     const counts = parseCounts(value)
 
     if (verdict.kind === 'change') {
-      // New messages that exist only on this server must light the MWI lamp however old they are,
-      // so publish them with the current time even if the report is late.
+      // A change that is discovered late is normally backdated, and may lose to another server's
+      // count. New messages that exist only on this server must light the MWI lamp however old they
+      // are, so they are published with the current time.
       const hasLocalNewMessages =
         counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
       if (isLive || hasLocalNewMessages) {
@@ -185,9 +187,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Returns the ledger record to compare a report against. A new or withdrawn mailbox is treated as
-   * empty. If the ledger has no count, as after upgrading from a release without a ledger, this
-   * node's published entry is used instead.
+   * Returns what the node knows about a mailbox, for comparing with a new report from Asterisk. A
+   * new or withdrawn mailbox is treated as empty. If no count was saved, as after upgrading from an
+   * older release, the count that this node publishes is used instead.
    */
   #effectiveRecordOf(mailbox: string): KeyRecord {
     const record = this.#ledger.get(mailbox)
@@ -213,16 +215,16 @@ export class MailboxReconciler implements Reconciler {
     return cached?.kind === 'sent'
   }
 
-  // From the cluster to Asterisk
+  // The methods below send voicemail counts from the cluster to Asterisk.
 
   #reconcileAll(): void {
     for (const mailbox of this.#cluster.keys()) this.#reconcile(mailbox)
   }
 
   /**
-   * Sends the cluster's count for a mailbox to Asterisk if its cache differs. `isReplaced` means
-   * that the cluster has just replaced or withdrawn an earlier count, which allows turning the lamp
-   * off.
+   * Sends the cluster's count for a mailbox to Asterisk, if Asterisk has a different one.
+   * `isReplaced` means that the cluster's previous count was just changed or withdrawn. Only then
+   * may the MWI lamp be turned off before the node has joined the cluster.
    */
   #reconcile(mailbox: string, { isReplaced = false } = {}): void {
     const { settings, link } = this.options
@@ -269,15 +271,16 @@ export class MailboxReconciler implements Reconciler {
     const { link, settings } = this.options
     if (!link.isInStep) return
 
-    // With shared storage, this Asterisk would count the same messages as the cluster's entry.
+    // If all servers share one voicemail storage, this Asterisk would find the same messages there
+    // as the server that reported last. Treat the cluster's count as Asterisk's count.
     const previous = this.#ledger.get(mailbox).observed
     const isShared = settings.mailboxStorage === 'shared'
     const observed = isShared ? (this.#clusterValue(mailbox) ?? previous) : previous
     if (observed === undefined) return
     this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.newestTimeOf(mailbox) })
 
-    // A report of the previous count may still be in Asterisk's queue. Treat it as an echo until
-    // that queue has drained.
+    // Asterisk may still have a report of the previous count in its queue. Until that queue has
+    // drained, such a report must not be treated as a change.
     if (previous === undefined || previous === observed) return
     const expectedEchoes = this.#ledger.expectEcho(mailbox, previous)
     link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expectedEchoes))

@@ -8,8 +8,8 @@ import { noState, type DeviceContext } from './device-context.ts'
  *
  * - `asterisk`: this node's entry mirrors Asterisk's state, and is withdrawn along with it.
  * - `program`: a program has set or unset this node's entry, and Asterisk must follow.
- * - `cluster`: the device is a shared switch, so Asterisk must follow the newest entry of any
- *   server.
+ * - `cluster`: all servers share one state, as with night mode, so Asterisk must follow the newest
+ *   entry of any server.
  *
  * Between Asterisk and a program, whichever changed the state last owns the device.
  */
@@ -61,8 +61,8 @@ export class DeviceOwnership {
   }
 
   /**
-   * Marks a device as owned by a program. The claim outlasts the program's entry, so that the node
-   * goes on to withdraw the state from Asterisk after the entry has been unset.
+   * Records that a program, rather than Asterisk, controls a device's state. The record remains
+   * after the program unsets the state, so that the node knows to clear the state in Asterisk too.
    */
   addClaim(device: string): void {
     this.context.sentStates.add(this.#slotOf(device))

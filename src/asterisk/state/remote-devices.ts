@@ -7,10 +7,10 @@ import { slotKey, type DeviceSlot } from '../storage/sent-states.ts'
 import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
 
 /**
- * Matches phones, whose remote states are withdrawn as INVALID instead of UNKNOWN. Since Asterisk
- * 20.21, 22.11 and 23.5, a hint shows UNKNOWN as idle without querying the device. INVALID is what
- * the local channel driver would answer for another server's phone, and any local state of the same
- * device outranks it.
+ * Matches the device names of phones. To clear another server's phone in Asterisk, the node sends
+ * INVALID instead of UNKNOWN, because since Asterisk 20.21, 22.11 and 23.5 a hint shows UNKNOWN as
+ * idle. INVALID is also what Asterisk's channel driver answers for a phone that it does not have,
+ * and any local state of the same device outranks it.
  */
 const phonePattern = /^(PJSIP|SIP|IAX2)\//i
 
@@ -41,8 +41,8 @@ export class RemoteDevices {
   }
 
   /**
-   * Withdraws the states that this or an earlier incarnation sent to Asterisk, and that no live
-   * server publishes any more. Does nothing until the node has joined the cluster.
+   * Clears the states in Asterisk that no live server publishes any more, including those sent
+   * before the node last restarted. Does nothing until the node has joined the cluster.
    */
   withdrawStale(): void {
     const { node, cluster, sentStates } = this.context
@@ -63,9 +63,10 @@ export class RemoteDevices {
   }
 
   /**
-   * Whether remote states can be sent. They are withheld while Asterisk's entity ID is uncertain,
-   * because Asterisk would treat a state with its ID as local. Once the link is in step they are
-   * sent anyway, since an Asterisk that has reported nothing by then will never reveal its ID.
+   * Whether the states of other servers can be sent to Asterisk. In Docker, another server may have
+   * the same entity ID as Asterisk, which would treat that server's states as its own. Sending
+   * therefore waits until a report reveals Asterisk's ID, or until the catch-up ends without any
+   * report.
    */
   get #canSend(): boolean {
     const { link, identity } = this.context

@@ -1,14 +1,17 @@
 /**
- * Guesses why Asterisk reported an unchanged voicemail count when `mailbox_storage` is `auto`. A
- * report for a single mailbox suggests shared storage: another server reported a new message, which
- * was then deleted here. Reports for several mailboxes at once come from `voicemail reload`.
+ * Guesses whether servers share their voicemail storage, when `mailbox_storage` is `auto`. The clue
+ * is that Asterisk reports the same count twice in a row:
+ *
+ * - For a single mailbox, this suggests shared storage. For example, a message was left on another
+ *   server and then deleted on this one.
+ * - For several mailboxes at once, it is just the effect of `voicemail reload`.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import type { Report } from '../reconciler/report.ts'
 
 /**
- * How long to collect reports before guessing. Asterisk's `voicemail reload` command reports all
- * mailboxes within this time.
+ * How long to collect reports of unchanged voicemail counts, to see whether they cover one mailbox
+ * or many. Asterisk's `voicemail reload` command reports all mailboxes within this time.
  */
 const reloadWindowMs = 250
 
@@ -18,8 +21,8 @@ export class SharedStorageDetector {
   constructor(readonly clock: Clock) {}
 
   /**
-   * Holds a report until the current window closes, and then passes it to `accept` with
-   * `isFromSharedStorage` set to the guess.
+   * Holds the report of an unchanged voicemail count for up to `reloadWindowMs`, and then passes it
+   * to `accept`. `isFromSharedStorage` is set if no other mailbox was reported in that time.
    */
   delay(mailbox: string, report: Report, accept: (mailbox: string, report: Report) => void): void {
     this.#delayedReports.set(mailbox, report)
@@ -29,8 +32,8 @@ export class SharedStorageDetector {
       const reports = [...this.#delayedReports]
       this.#delayedReports.clear()
 
-      // Ignore the context when counting mailboxes, because one mailbox can have several names,
-      // such as `100@default` and `100@device`.
+      // Ignore the part after `@` when counting mailboxes, because one mailbox can have several
+      // names, such as `100@default` and `100@device`.
       const distinctReports = new Set(
         reports.map(([name, { value }]) => `${name.split('@')[0]} ${value}`),
       )

@@ -1,8 +1,10 @@
 /**
  * Publishes synthetic devices that summarise a FreePBX user. A hint on another server knows only
- * the user's number, not the user's phones or queues. The user's home node therefore publishes
- * `User:200` for phones that are not named after the number, and `Pause:200` while the user is
- * paused in a queue.
+ * the user's number, not the user's phones or queues. For user 200, the server that has the phones
+ * therefore publishes:
+ *
+ * - `User:200`, the combined state of the phones whose device names do not follow from the number.
+ * - `Pause:200`, while the user is paused in a queue.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -30,7 +32,9 @@ export const pauseDeviceOf = (number: string): string => `Pause:${number}`
  */
 const queuePausePattern = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
 
-/** The phones that are not named after their user's number, by that number. */
+/**
+ * Maps a user's number to the phones whose device names do not follow from it, such as `DAHDI/1`.
+ */
 type UserPhones = ReadonlyMap<string, readonly string[]>
 
 /**
@@ -71,8 +75,9 @@ class UserDevices {
         new Set(this.#pauseDevicesByAgent.get(agent)).add(device),
       )
     }
-    // Also update the pause when a phone changes, because Asterisk may report an agent's phone
-    // after the agent's pause.
+    // An agent's `Pause:` device is published only by the server that has the agent's phone.
+    // Asterisk may report that phone after the pause, so update the device when a phone changes
+    // too.
     this.#updatePause(agent ?? device.slice(device.indexOf('/') + 1))
   }
 
@@ -88,8 +93,8 @@ class UserDevices {
     const pauseDevices = this.#pauseDevicesByAgent.get(agent)
     if (pauseDevices === undefined) return
 
-    // Only the agent's home server publishes the pause. On a server that merely lists the agent in
-    // a queue, a pause applies to that queue alone.
+    // Only the server that has the agent's phone publishes the pause to the cluster. On a server
+    // that merely lists the agent in a queue, a pause applies to that queue alone.
     const hasStandardPhone = this.#ownStatesOf(standardDevicesOf(agent)).some(
       (state) => state !== 'INVALID',
     )

@@ -8,8 +8,8 @@ import type { Files } from './files.ts'
 import { RestartFile } from './restart-file.ts'
 
 /**
- * Maximum age of saved states that are still restored. By this time, the other servers have dropped
- * the states of a node that announced a restart.
+ * Maximum age at which saved device states are still restored. The other servers wait at most this
+ * long for a restarting node, and then drop its states.
  */
 const maxAgeMs = 60_000
 

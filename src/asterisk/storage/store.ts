@@ -18,7 +18,10 @@ export interface BridgeStoreOptions {
 export class BridgeStore {
   readonly sentStates: SentStates
   readonly savedStates: SavedStates
-  /** Persists the last known Asterisk states of devices that a program or the cluster controls. */
+  /**
+   * Persists Asterisk's last known state of each device that the node sets in Asterisk: those set
+   * by a program, and switches that all servers share.
+   */
   readonly deviceJournal: Journal
   /** Persists the voicemail counts that Asterisk last reported. */
   readonly mailboxJournal: Journal
