@@ -116,8 +116,9 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 }
 
 /**
- * Calls `callback` when `signal` is aborted, or immediately if it already is. Aborting `settled`
- * removes the listener, which would otherwise leak on a signal that outlives the wait.
+ * Calls `callback` when `signal` is aborted, or immediately if it already is. The caller aborts the
+ * second signal, `settled`, once it no longer needs the callback. That removes the listener, which
+ * would otherwise leak on a long-lived `signal`.
  */
 export function onAbort(
   signal: AbortSignal | undefined,

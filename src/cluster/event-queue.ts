@@ -109,8 +109,9 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 
   /**
-   * Schedules a flush in a microtask. The engine flushes explicitly after each of its inputs, so
-   * this matters for events and jobs that come from a component's own timers and promises.
+   * Schedules a `flush` in a microtask. The engine calls `flush` itself after it has handled a
+   * network message or an API call. This fallback covers the events and jobs that a component adds
+   * from its own timers and promises.
    */
   #flushSoon(): void {
     if (this.#state !== 'idle' || this.#isFlushQueued) return

@@ -45,9 +45,9 @@ export interface MemberView {
   /** `far` if the member is across a WAN link, and `near` otherwise. */
   readonly distance: 'near' | 'far'
   /**
-   * The failure timeout in milliseconds. If the member is silent for this long, and other nodes
-   * cannot reach it either, its entries are discarded. A node that is cut off from all members
-   * takes longer, because it pings only two of them at a time.
+   * The failure timeout in milliseconds. If no node hears from the member for this long, its
+   * entries are discarded. A node that is cut off from all members takes longer to notice, because
+   * it pings only two at a time.
    */
   readonly silenceMaxMs: number
   /** Whether this node has received all of the member's updates. */
@@ -67,11 +67,11 @@ export interface ChannelView extends ChannelRole {
   /** The number of keys that have a cluster state. */
   readonly keys: number
   /**
-   * The number of lasting values that this node stores. Absent if the node stores neither lasting
-   * values nor deletions for the channel.
+   * The number of lasting values, which outlive their writer, that this node stores. Absent if it
+   * stores no such values or deletions.
    */
   readonly lastingValues?: number
-  /** The number of deleted lasting keys (tombstones) that this node remembers. */
+  /** The number of deleted keys (tombstones) that this node remembers. */
   readonly deletions?: number
   /** The number of entries that this node publishes. */
   readonly ownEntries: number
@@ -105,7 +105,7 @@ export interface EntryView<Value = unknown> {
    */
   readonly time: number
   readonly status: MemberStatus
-  /** Whether the reducer uses this entry to compute the cluster state. */
+  /** Whether this entry contributes to the key's combined value, the cluster state. */
   readonly counted: boolean
   /**
    * When the entry expires, in milliseconds since 1970 on the queried node's clock. Absent if that
@@ -119,14 +119,17 @@ export interface Explanation {
   readonly channel: string
   readonly key: string
   /**
-   * The cluster state of the key. Undefined if no live server publishes the key and it has no
-   * lasting value.
+   * The cluster state of the key: the combined value of all servers. Undefined if the key has no
+   * value.
    */
   readonly value: unknown
   readonly entries: readonly EntryView[]
   /** A human-readable description of the rule that determined the value. */
   readonly rule: string
-  /** The entity ID of the server that last wrote the key. Only present for lasting keys. */
+  /**
+   * The entity ID of the key's last writer. Only present for lasting keys, whose values outlive
+   * their writer.
+   */
   readonly setBy?: EntityId
   /**
    * When the value expires, in milliseconds since 1970 on the queried node's clock. Absent if that
@@ -148,7 +151,7 @@ export interface CheckedMember {
 export interface CheckReport {
   /**
    * True if this node has joined, all compared members agree, and there are no alarms. Members that
-   * have left, are restarting, or are reachable only through relays are not compared.
+   * have left, are restarting, or are reachable only indirectly are not compared.
    */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]
@@ -159,9 +162,7 @@ export interface CheckReport {
 export interface TimedMember {
   readonly entity: EntityId
   readonly name: string
-  /**
-   * Baseline round-trip times in milliseconds, measured with sync requests that involve no change.
-   */
+  /** Baseline round-trip times in milliseconds, measured with requests that change nothing. */
   readonly questionMs: readonly number[]
   /**
    * The time from each change until the member acknowledged it, in milliseconds. Changes that were

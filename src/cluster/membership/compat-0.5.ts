@@ -5,8 +5,9 @@
 import { toMemberMetadata } from './description.ts'
 
 /**
- * Converts the metadata values (`facts`) in a received description to strings. Without this, one
- * non-string value would make the whole description invalid, and its node would be ignored.
+ * Converts the application metadata (`facts`) in the description that another node has published
+ * about itself to strings. Old releases can send other types. One such value would fail validation,
+ * and the whole node would be ignored.
  */
 export function withStringMetadata(description: unknown): unknown {
   if (typeof description !== 'object' || description === null) return description

@@ -1,6 +1,6 @@
 /**
- * Removes members from the memberlist when a newer incarnation replaces them, when they have been
- * gone for a long time, or when an administrator forgets them.
+ * Removes members from the memberlist: when their server has restarted as a new member, when they
+ * have been gone for a long time, or when an administrator removes them with `forget`.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { invalidArgument } from '../../model/error.ts'
@@ -12,12 +12,15 @@ import type { Memberlist } from './memberlist.ts'
 
 /**
  * How long a member that is no longer live stays listed. A stopped server stays for a day, so that
- * an administrator can see what is missing. A temporary node cannot return, and a member that never
- * sent a heartbeat only wastes memory, so both are removed sooner.
+ * an administrator can see what is missing. The shorter time applies to a node without saved state,
+ * which cannot return, and to a peer that never sent a heartbeat.
  */
 const retentionMs = { stopped: 86_400_000, transient: 60_000 }
 
-/** Maximum number of forgotten peer IDs that this node publishes in its description. */
+/**
+ * Maximum number of peer IDs that this node publishes to make the other nodes drop servers that an
+ * administrator removed with `forget`.
+ */
 const maxForgottenPeers = 100
 
 /** Identifies one incarnation (process lifetime) of a server. */
@@ -29,8 +32,8 @@ interface IncarnationRef {
 
 export class Departures {
   /**
-   * Peer IDs that an administrator has forgotten on this node. An ID is removed if its member comes
-   * back.
+   * Peer IDs of the servers that an administrator has removed by calling `forget` on this node. An
+   * ID is deleted from the set if its member comes back.
    */
   readonly #locallyForgotten = new Set<string>()
 
@@ -41,22 +44,25 @@ export class Departures {
   ) {}
 
   /**
-   * The most recently forgotten peer IDs. This node publishes them in its description, so that
-   * other nodes forget them too.
+   * Peer IDs of the servers most recently removed by calling `forget` on this node. This node
+   * publishes them, so that the other nodes remove those servers too.
    */
   get locallyForgottenPeers(): string[] {
     return [...this.#locallyForgotten].slice(-maxForgottenPeers)
   }
 
-  /** Returns the peer IDs that an administrator has forgotten on any live node. */
+  /**
+   * Returns the peer IDs of the servers that an administrator has removed by calling `forget` on
+   * any live node.
+   */
   forgottenPeers(): Set<string> {
     return new Set(this.memberlist.live().flatMap(({ description }) => description?.forgets ?? []))
   }
 
   /**
-   * Forgets the stopped servers that have this name or entity ID. Returns their entity IDs, except
-   * for any that a live node still uses, or undefined if no server matches. Throws if every
-   * matching server is still running.
+   * Marks the stopped servers that have this name or entity ID for removal from the cluster.
+   * Returns those of their entity IDs that no live node uses, or undefined if no server matches.
+   * Throws if every matching server is still running.
    */
   forget(server: string, knownServers: readonly IncarnationRef[]): EntityId[] | undefined {
     const described = this.memberlist.all().filter(isDescribed)
@@ -85,7 +91,10 @@ export class Departures {
     for (const member of this.memberlist.findReplacedBy(winners)) this.#remove(member)
   }
 
-  /** Removes the members whose retention period has expired, or that were forgotten on any node. */
+  /**
+   * Removes the members that have been gone for long enough, and those that an administrator has
+   * removed with `forget` on any node.
+   */
   sweep(): void {
     const now = this.clock.now()
     const forgottenPeers = this.forgottenPeers()

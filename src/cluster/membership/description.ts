@@ -1,6 +1,6 @@
 /**
- * The description that each node publishes about itself, as an entry in its own feed, and its
- * validation.
+ * The description that each node publishes about itself (name, addresses, channels and so on), and
+ * its validation. It is replicated like the node's other entries.
  */
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -23,12 +23,13 @@ export interface Description {
   readonly channels: readonly DescribedChannel[]
   readonly addresses: readonly string[]
   /**
-   * True if the node persists nothing, so that it will have a different entity ID after a restart.
+   * True if the node has no storage and no configured entity ID. After a restart, it will look like
+   * a different server.
    */
   readonly isTemporary?: boolean
   /**
-   * True if the node is a standby, whose entries are used only while no other node with its entity
-   * ID is active.
+   * True if the node is the standby server of a failover pair. Its entries are used only while its
+   * partner, which has the same entity ID, is down or is also a standby.
    */
   readonly isStandby?: boolean
   readonly partner?: Partner
@@ -43,7 +44,8 @@ export interface Description {
    */
   readonly site?: string
   /**
-   * Failure-detection timeout of the node's slowest WAN link. Set only in a cluster with WAN links.
+   * The longest failure-detection timeout among the node's direct WAN links, or 0 if it has none.
+   * Set only in a cluster with WAN links.
    */
   readonly lineMs?: number
 }
@@ -53,10 +55,10 @@ export interface DescribedChannel extends ChannelRole {
   readonly rule: string
 }
 
-/** The other server of a standby pair. */
+/** The other server of a failover pair: an active server and a standby that share one entity ID. */
 export interface Partner {
   readonly name: string
-  /** Peer ID of the partner's most recent known incarnation. */
+  /** The partner's last known peer ID. A peer ID changes with every restart. */
   readonly peer: string
   readonly hasLeft?: boolean
 }

@@ -4,8 +4,8 @@ import type { Member } from './member.ts'
 export type MembershipEvent =
   | { readonly type: 'status-changed'; readonly member: Member }
   /**
-   * This node has started to suspect a member. The suspicion must be published, so that the member
-   * can refute it.
+   * This node's own connection to a member has gone silent or closed, so it suspects that the
+   * member is dead. The suspicion must be published, so that a member that is alive can refute it.
    */
   | { readonly type: 'accused'; readonly member: Member }
   /**
@@ -22,7 +22,8 @@ export type MembershipEvent =
    */
   | { readonly type: 'port-refused'; readonly peer: string }
   /**
-   * A member's heartbeat is overdue, and a sync with the neighbour `peer` may deliver it. If `peer`
-   * is undefined, the next neighbour in the rotation is used.
+   * The heartbeat of a member that is not directly connected is overdue. The engine should sync
+   * with the connected node `peer`, which may have a newer one. If `peer` is undefined, it picks
+   * the next connected node in round-robin order.
    */
   | { readonly type: 'evidence-wanted'; readonly peer: string | undefined }

@@ -46,8 +46,8 @@ export class KnownServers {
   }
 
   /**
-   * Returns the known servers that are expected to be running, but are not in the memberlist.
-   * Temporary nodes and servers that have left are not expected.
+   * Returns the saved servers that should be running, but are not in the memberlist. Servers that
+   * shut down cleanly, and temporary nodes (which save no state), are not counted as missing.
    */
   missing(): KnownServer[] {
     const listed = this.memberlist.servers().map(({ description }) => description)
@@ -60,15 +60,16 @@ export class KnownServers {
   }
 
   /**
-   * Returns the servers that left with a goodbye and may return, which excludes temporary nodes.
+   * Returns the servers that shut down cleanly and may return. Temporary nodes are excluded,
+   * because they get a new entity ID at every start.
    */
   departed(): KnownServer[] {
     return this.#servers.filter((server) => hasLeft(server) && server.isTemporary === false)
   }
 
   /**
-   * Updates the servers and the partner from the memberlist, and persists any change. Returns
-   * whether the list of servers changed.
+   * Updates the saved list of servers, and this node's failover partner, from the current members.
+   * Writes any change to disk, and returns whether the list of servers changed.
    */
   update(forgottenPeers: ReadonlySet<string>): boolean {
     const hasChanged = this.#updateServers(forgottenPeers)
@@ -149,9 +150,9 @@ export class KnownServers {
   }
 
   /**
-   * Returns whether the recorded partner now runs under a different entity ID, so that it is not a
-   * partner after all. A cloned server whose Asterisk starts late looks like a standby until it
-   * gets its own entity ID.
+   * Returns whether the server saved as this node's failover partner now runs under a different
+   * entity ID, which means that it is not a partner after all. This happens with a cloned server
+   * whose Asterisk starts late: it looks like a standby until it gets its own entity ID.
    */
   #hasDistinctEntityId({ name, peer }: Partner): boolean {
     const { entity } = this.memberlist.self.feed
@@ -179,9 +180,9 @@ function findAbsentServers(
 
   return known.filter((server) => {
     if (liveIds.has(knownServerIdOf(server)) || livePeers.has(server.peer)) return false
-    // Different sites can use the same private address, so a matching address normally proves
-    // nothing. Only a nameless record, which is just an address, is replaced by the live server
-    // that has that address.
+    // Do not match a saved server to a live one by address, because different sites can use the
+    // same private address. The exception is a saved record without a name, which has nothing but
+    // its address to match on.
     return server.name !== '' || !server.addresses.some((address) => liveAddresses.has(address))
   })
 }
@@ -189,9 +190,9 @@ function findAbsentServers(
 const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
 
 /**
- * Returns whether a description belongs to a known server. A renamed server still has its entity
- * ID, and a reinstalled server still has its name. The name is not compared if several servers have
- * used it at the same time.
+ * Returns whether a current member is the same server as a saved one. Either the entity ID or the
+ * name must match, because a renamed server keeps its ID and a reinstalled server keeps its name. A
+ * name that several servers have used at the same time does not count.
  */
 function isSameServer(listed: Description, known: KnownServer): boolean {
   if (listed.entity === known.entity) return true

@@ -12,8 +12,8 @@ import { invalidArgument } from '../../model/error.ts'
 const defaultPort = 4001
 const maxAddressLength = 400
 /**
- * Range of the port that is derived from a data directory's path. It lies below Linux's ephemeral
- * port range, so outgoing connections never occupy it.
+ * A node can derive a stable listening port from its data directory's path. These ports lie below
+ * Linux's ephemeral port range, so outgoing connections never occupy them.
  */
 const dataDirectoryPortRange = { first: 24_000, count: 8000 }
 
@@ -141,8 +141,8 @@ export function listenCandidates({
     wildcardAddresses(directoryPort),
     wildcardAddresses(0),
   ]
-  // Release 0.2 listened only on the data directory's port, so existing firewall rules may allow
-  // only that port.
+  // Optionally listen on the port derived from the data directory as well as on the default port.
+  // Release 0.2 used only the derived port, so existing firewall rules may allow no other.
   return hasSecondPort === true
     ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
     : candidates

@@ -12,7 +12,10 @@ import { resolveName } from './resolver.ts'
  * name server.
  */
 const lookupCacheMs = 5000
-/** Each refused host is logged at most once in this interval. */
+/**
+ * A host whose connections are refused by the address filter is logged at most once in this
+ * interval.
+ */
 const refusalLogIntervalMs = 3_600_000
 const maxLoggedHosts = 100
 
@@ -43,7 +46,7 @@ export const isPrivateAddress = (address: string): boolean =>
 export class Admission {
   readonly #loggedHosts = new Set<string>()
   #logPeriodStartedAt = Number.NEGATIVE_INFINITY
-  /** IP addresses from the latest DNS lookup of the host names among the known addresses. */
+  /** The IP addresses that the host names of known peers resolved to in the latest DNS lookup. */
   #resolvedHosts = Promise.resolve<string[]>([])
   /**
    * When `#resolvedHosts` expires. Infinity while a lookup is running, so that no second one
@@ -110,8 +113,8 @@ export class Admission {
 }
 
 /**
- * Returns whether `hosts` contains an IP address. Uses `BlockList` instead of comparing strings,
- * because an IPv6 address can be written in several ways.
+ * Returns whether the IP address `host` is among `hosts`. Uses `BlockList` instead of comparing
+ * strings, because an IPv6 address can be written in several ways.
  */
 function includesHost(hosts: readonly string[], host: string): boolean {
   const list = new BlockList()

@@ -83,11 +83,12 @@ export class Connections {
   }
 
   /**
-   * Closes all connections to a peer if one of several has stalled.
+   * Handles a connection on which a request has timed out. If the peer has other connections too,
+   * closes all of them, so that the peer is redialled.
    *
-   * Workaround: simultaneous dials create two connections, but the engine sees a single link. The
-   * engine closes a silent link, but heartbeats on the second connection would hide that the first
-   * has stalled.
+   * Workaround: simultaneous dials create two connections to one peer. The failure detector
+   * normally closes a stalled connection, but heartbeats on the second connection would hide the
+   * stall from it.
    */
   closeStalled(stalled: Connection): void {
     const connections = this.node.getConnections(stalled.remotePeer)
@@ -115,12 +116,13 @@ export class Connections {
   }
 
   /**
-   * Closes a peer's remaining connections after its first one has closed, unless they carry gossip.
+   * When a peer's first connection closes, closes its other connections too, so that it is
+   * redialled.
    *
    * Workaround: gossipsub opens one stream per peer, on the first connection, and does not move it
-   * when that connection closes. The check for gossip streams is needed because two handshakes can
-   * finish in either order, so the first connection may be the unused one, which TCP closes after
-   * two minutes.
+   * when that connection closes. The others are spared if they do carry the gossip streams. That
+   * happens when two handshakes finish out of order: the first connection is then unused, and times
+   * out after two minutes.
    */
   #closeUnusableSiblings(closed: Connection): void {
     const siblings = this.node
@@ -136,8 +138,10 @@ export class Connections {
   }
 
   /**
-   * Workaround: libp2p's peer store remembers every peer, and each restart of a node creates a new
-   * peer ID. The deletion is delayed because libp2p's services still need the record at the moment
+   * Deletes a disconnected peer from libp2p's peer store after a delay.
+   *
+   * Workaround: the store remembers every peer, and would keep growing because each restart of a
+   * node creates a new peer ID. The delay is needed because libp2p's services still use the record
    * when a connection closes.
    */
   #schedulePeerRecordDeletion(peerId: PeerId): void {

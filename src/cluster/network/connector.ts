@@ -82,8 +82,8 @@ export class Connector {
 
     const timeout = new AbortController()
     const abortIfSilent = async (): Promise<void> => {
-      // After a stall, Node.js runs timers before it reads sockets. Yield once, so that a response
-      // that has already arrived is noticed.
+      // If this process was stalled, the response may be waiting in the socket, because Node.js
+      // runs timers before it reads sockets. Yield once before giving up on the dial.
       await setImmediate()
       if (respondedAt === undefined) timeout.abort()
     }
@@ -108,8 +108,8 @@ export class Connector {
   }
 
   /**
-   * Closes a connection that has gone quiet without its peer ever becoming a gossip neighbour.
-   * Either the connection is dead, or gossipsub is not using it.
+   * Closes a connection that has gone quiet before its peer subscribed to the cluster's gossip
+   * topic. Either the connection is dead, or gossipsub is not using it.
    */
   #closeIfUnused(connection: Connection): void {
     const { connections, pendingConnections, topic, handlers } = this.options
@@ -122,10 +122,10 @@ export class Connector {
   }
 
   /**
-   * Finds out why the remote side closed the connection during the handshake, by connecting again
-   * and sending nothing. A node with a different cluster key leaves that connection open, because
-   * it hangs up only after reading the first bytes. If the port closes it anyway, no node is behind
-   * the port.
+   * Finds out why the remote side closed a connection during the handshake, by connecting again and
+   * sending nothing. A Lampfield node waits for the first bytes, so if this connection stays open,
+   * the cause was a different cluster key. If it is closed too, no Lampfield node is behind the
+   * port.
    */
   async #diagnoseHandshakeClose(
     address: string,

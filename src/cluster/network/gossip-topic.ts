@@ -17,7 +17,10 @@ export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
   /** Each neighbour's remote address (a multiaddress without the port), by peer ID. */
   readonly #hostsByNeighbour = new Map<string, string>()
-  /** Gossipsub scores for the neighbours that `graft` has asked to add to the mesh. */
+  /**
+   * Artificially high gossipsub scores, by peer ID. `graft` sets them to make gossipsub add a peer
+   * to its mesh, the set of peers to which it forwards messages.
+   */
   readonly #graftScores = new Map<string, number>()
 
   constructor(
@@ -39,25 +42,26 @@ export class GossipTopic {
       batchPublish: true,
       allowPublishToZeroTopicPeers: true,
       fallbackToFloodsub: false,
-      // Without this list, gossipsub remembers up to 1,000 topics for each peer that subscribes to
-      // them.
+      // Accept subscriptions only to the cluster's topic. By default, gossipsub stores up to 1,000
+      // arbitrary topic names for each peer.
       allowedTopics: [this.name],
       // Workaround: the send buffer is unbounded by default.
       maxOutboundBufferSize: 4 * maxPublishBytes,
       maxInboundDataLength: 2 * maxPublishBytes,
 
-      // A short gossipsub heartbeat, because a call to `graft` takes effect only on the next one.
+      // Run gossipsub's periodic mesh maintenance often, because a peer that `graft` adds to the
+      // mesh only joins it on the next run.
       heartbeatInterval: 250,
-      // Mesh degree. Forwarding needs few links, and `graft` adds any link that turns out to be
-      // essential.
+      // The number of peers to which gossipsub forwards each message (the mesh degree). A few are
+      // enough, and `graft` adds any further peer that turns out to be needed.
       D: 6,
       Dlo: 6,
       Dhi: 1000,
       Dout: 1,
       Dscore: 1,
       pruneBackoff: 5000,
-      // With tagging, each new mesh link rewrites the peer's record in the peer store, which
-      // Lampfield never reads.
+      // Do not tag the peers in the gossipsub mesh. Each tag rewrites the peer's record in libp2p's
+      // peer store, and Lampfield never reads the tags.
       tagMeshPeers: false,
 
       // Disable IHAVE gossip, because anti-entropy syncs already recover lost messages.
@@ -72,14 +76,15 @@ export class GossipTopic {
         // gossipsub stops sending to them.
         IPColocationFactorWeight: 0,
         behaviourPenaltyWeight: 0,
-        // None of the score components in use decays, so the decay timer need not wake an idle
-        // process every second.
+        // Decay gossipsub's peer scores less often than the default of once a second, which would
+        // needlessly wake an idle process. None of the score components in use decays.
         decayInterval: 5000,
         appSpecificScore: (peer) => this.#graftScores.get(peer) ?? 0,
       },
-      // Workaround: `directPeers` cannot be changed after startup, so `graft` raises a peer's score
-      // instead. These settings make every gossipsub heartbeat graft the peers that score above the
-      // mesh's median.
+      // Workaround: `graft` must add a specific peer to the mesh, but gossipsub's `directPeers`
+      // option cannot be changed after startup. So `graft` raises the peer's score instead. With
+      // these settings, every gossipsub heartbeat adds the peers that score above the mesh's
+      // median.
       opportunisticGraftTicks: 1,
       scoreThresholds: { opportunisticGraftThreshold: Number.MAX_VALUE },
     })
@@ -103,8 +108,9 @@ export class GossipTopic {
     pubsub.addEventListener('subscription-change', ({ detail }) => {
       const peer = detail.peerId.toString()
       const [connection] = node.getConnections(detail.peerId)
-      // Workaround: this event also fires for a node of another cluster, with an empty list of
-      // subscriptions. If it became a neighbour, this node would wait forever for its state.
+      // Workaround: the subscription event also fires for a node of another cluster, with an empty
+      // list of topics. Do not treat that node as connected, or this node would wait forever for
+      // its state.
       const isSameCluster = detail.subscriptions.length > 0
       if (connection === undefined || this.#hostsByNeighbour.has(peer) || !isSameCluster) return
 

@@ -90,8 +90,8 @@ function extractPublicKey(peerId: string): KeyObject {
 }
 
 /**
- * Returns the first unique MAC address among the network interfaces, which is how Asterisk chooses
- * its entity ID. Returns undefined if there is none.
+ * Returns the first MAC address among the network interfaces that identifies this machine, or
+ * undefined if there is none. Asterisk chooses its default entity ID (server ID) in the same way.
  */
 export function entityIdFromInterfaces(interfaces = readInterfaceTable()): string | undefined {
   const nonUniqueMacs = new Set([

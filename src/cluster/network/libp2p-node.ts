@@ -118,8 +118,9 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
 function createProtector(privateNetwork: Libp2pNodeOptions['privateNetwork']): ConnectionProtector {
   return {
     async protect(connection, options) {
-      // Workaround: emit our own progress event as soon as TCP connects. libp2p's first event comes
-      // a round trip later, after the cluster key exchange.
+      // Workaround: the dialler needs to know as soon as TCP connects, so emit a progress event for
+      // that here. libp2p's own first event comes a round trip later, after the cluster key
+      // exchange.
       const { onProgress } = (options ?? {}) as { onProgress?: (event: Event) => void }
       onProgress?.(new Event(respondedEvent))
 

@@ -34,7 +34,10 @@ export class PendingConnections {
     if (pending !== undefined) pending.peer = peer
   }
 
-  /** Stops tracking a peer's connections. Call this once the peer's messages can arrive. */
+  /**
+   * Stops tracking a peer's connections as pending. Call this once their setup is complete and they
+   * can carry messages.
+   */
   markEstablished(peer: string): void {
     for (const [socket, pending] of this.#bySocket) {
       if (pending.peer === peer) this.#bySocket.delete(socket)

@@ -9,7 +9,7 @@ export interface Protocols {
   readonly topic: string
   readonly sync: string
   readonly ping: string
-  /** The mDNS service name. */
+  /** The mDNS service name that identifies this cluster. */
   readonly serviceTag: string
 }
 

@@ -16,8 +16,8 @@ import { promisify } from 'node:util'
 const notFoundExitCode = 2
 
 /**
- * Resolves in the event loop turn in which the most recent lookup spawns `getent`. Each new lookup
- * waits for the turn after that.
+ * A promise chain that spaces out the `getent` child processes, so that at most one is spawned per
+ * turn of the event loop. Each lookup appends a one-turn delay and waits for it.
  */
 let lastSpawnTurn = Promise.resolve()
 

@@ -14,14 +14,14 @@ import { maxPartBytes } from './network.ts'
 export const maxSyncStreams = 256
 
 /**
- * A response up to this size is handled in one go, as a single packet. Longer responses yield to
- * the event loop between parts.
+ * A response up to this size is sent or read without a pause. For a longer response, the code
+ * yields to the event loop between parts, so that other events are not held up.
  */
 const shortResponseBytes = 16 * 1024
 
 /**
- * Longest time spent producing parts before yielding to the event loop. The size limit alone is not
- * enough, because small parts can be slow to produce.
+ * While sending a response, yield to the event loop at least this often. Yielding only for large
+ * responses is not enough, because small parts can be slow to produce too.
  */
 const maxTurnMs = 8
 
@@ -55,8 +55,8 @@ export async function* sendSyncRequest(
   // slow link.
   const idleTimer = setTimeout(() => stream.abort(new ResponseTimeoutError()), limits.stepTimeoutMs)
 
-  // Workaround: a stream also ends without an error when its connection is lost. Only this event
-  // proves that the peer sent the whole response.
+  // Workaround: reading a stream also ends without an error when its connection is lost. Only the
+  // `remoteCloseWrite` event proves that the peer sent the whole response.
   let isComplete = false
   stream.addEventListener('remoteCloseWrite', () => {
     isComplete = true
@@ -108,8 +108,8 @@ const decodeFrames = (stream: Stream): AsyncIterable<Part> =>
 
 /**
  * Returns a sink that writes parts to a stream and then closes its write side. It applies
- * back-pressure: the next part is pulled only when all but one 256 KiB window has reached the
- * peer's process.
+ * back-pressure: it takes the next part only when at most 256 KiB (the stream's flow-control
+ * window) has yet to reach the peer.
  */
 function createStreamSink(stream: Stream) {
   return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {

@@ -19,8 +19,8 @@ export interface DiscoveryPeriod {
 
 export class Contact {
   /**
-   * Addresses at which discovery or a dial found the member, newest first. Addresses that also
-   * belong to this host come last.
+   * Addresses at which discovery or a dial found the member, newest first. Addresses that this host
+   * has too, such as Docker's bridge address, come last.
    */
   addresses: readonly string[] = []
   /** When discovery or a dial last found the member. */
@@ -33,9 +33,15 @@ export class Contact {
   disconnectedAt: number
   /** Remote address of the connection that closed last, as a multiaddress without the port. */
   host: string | undefined
-  /** Number of connections opened with the member since the last completed sync with it. */
+  /**
+   * Number of connections opened with the member since this node last completed a sync (an exchange
+   * of state) with it. A growing count means that the connections open, but do not work.
+   */
   connectionsWithoutSync = 0
-  /** Retry state, which is reset whenever `lostAt` advances. */
+  /**
+   * Retry state for dialling the member. It starts afresh when a connection closes, or when
+   * discovery finds the member again after a gap.
+   */
   attempts: DialAttempts = { nextAt: undefined, failures: 0 }
 
   constructor(listedAt: number) {

@@ -16,14 +16,17 @@ import type { Dialler } from './dialler.ts'
 const isolationDelayMs = 6000
 
 /**
- * A connect failure is no longer reported if it has not recurred for this long. The dial backoff is
- * never longer, so a persistent failure does not expire.
+ * A connect failure is no longer reported if it has not recurred for this long. Dials are retried
+ * more often than this, so a persistent failure keeps being reported.
  */
 const failureExpiryMs = 60_000
 
 const maxRecordedFailures = 20
 
-/** A member is stalled after this many connections in a row close before their first sync. */
+/**
+ * A member is reported as stalled when this many connections to it in a row have closed before the
+ * two nodes could finish exchanging their state.
+ */
 const stalledConnectionThreshold = 2
 
 /** A reason why this node has no live peers. */
@@ -50,8 +53,9 @@ export interface ConnectivityDiagnosisOptions {
   /** Whether this node searches for other nodes on the local network. */
   readonly isSearching: boolean
   /**
-   * Extra time after startup before isolation is reported, for the far (WAN) servers known from
-   * before the restart. A saturated link can drop the first dials.
+   * Extra time after startup before this node reports that it is isolated. It applies if the node
+   * had peers across a WAN link before it restarted, because a saturated link can drop the first
+   * dials to them.
    */
   readonly farTimeoutMs: number
 }
@@ -65,8 +69,8 @@ export class ConnectivityDiagnosis {
   /** Recent connect failures, keyed by kind and host. */
   readonly #recordedFailures = new Map<string, RecordedFailure>()
   /**
-   * When any other member was last live. Starts `farTimeoutMs` in the future, to delay the first
-   * report.
+   * When this node last had a live peer. The initial value lies `farTimeoutMs` in the future, so
+   * that peers across a slow link can connect before this node reports that it is isolated.
    */
   #lastPeerLiveAt: number
 
@@ -79,8 +83,8 @@ export class ConnectivityDiagnosis {
     const previous = this.#recordedFailures.get(id)?.failure
     if (previous === undefined && this.#recordedFailures.size >= maxRecordedFailures) return
 
-    // Only some of a server's mDNS packets carry its cluster name. Do not let a report without the
-    // name overwrite a report that has it.
+    // A server of another cluster was found, but only some of its mDNS packets say which cluster
+    // that is. Do not let a report without the cluster name overwrite a report that has it.
     const lacksClusterName = failure.kind === 'cluster-name' && failure.cluster === undefined
     const mostDetailed = lacksClusterName ? (previous ?? failure) : failure
     this.#recordedFailures.set(id, { failure: mostDetailed, recordedAt: this.options.clock.now() })
@@ -126,8 +130,8 @@ export class ConnectivityDiagnosis {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
     }
 
-    // Being alone is not worth a report if this node has known other members, which may just have
-    // stopped, or if it is still connecting to a configured peer.
+    // This node is alone and has found no cause. Do not report that if it has known other members,
+    // which may simply have stopped, or if it is still connecting to a configured peer.
     const isExplained = memberlist.others().length > 0 || dialler.seeds.isConnecting
     return isSearching && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
@@ -143,8 +147,8 @@ export class ConnectivityDiagnosis {
       .filter((addresses) => !addresses.some(isExplained))
       .flatMap((addresses) => firewallCauseOf(addresses, ownAddresses))
 
-    // If a member has left with a goodbye, an unanswered seed address is expected and is not
-    // reported.
+    // Configured peer addresses that do not respond are normally reported. Skip them if a member
+    // has shut down cleanly, because its address is then expected to be silent.
     const hasGoodbye = memberlist.others().some(({ status }) => status === 'left')
     const unanswered = (hasGoodbye ? [] : dialler.seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
@@ -154,10 +158,11 @@ export class ConnectivityDiagnosis {
   }
 
   /**
-   * Returns the recent connect failures that could explain why this node is alone. Once members are
-   * known, failures with other hosts are skipped, because an unrelated cluster does not explain why
-   * our own servers are gone. Failures with a member's host are included, because that server may
-   * have been reinstalled with a different key.
+   * Returns the recent connect failures that could explain why this node is alone.
+   *
+   * If this node already knows some members, only failures with their hosts count: such a server
+   * may have been reinstalled with a different key. A failure with an unrelated host does not
+   * explain why the members are gone.
    */
   #relevantFailures(now: number): ConnectFailure[] {
     const others = this.options.memberlist.others()
@@ -180,8 +185,9 @@ export class ConnectivityDiagnosis {
 }
 
 /**
- * Returns a `firewall` cause for one of a server's addresses. The addresses are sorted first,
- * because discovery reports them in varying order and the reported cause must be stable.
+ * Builds the diagnosis that a firewall blocks a server, and picks one of the server's addresses to
+ * show in it. Discovery lists the addresses in varying order, so they are sorted to pick the same
+ * one every time.
  */
 function firewallCauseOf(
   addresses: readonly string[],

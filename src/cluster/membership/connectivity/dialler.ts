@@ -27,8 +27,8 @@ const dialDelayMs = 100
 const secondDiallerDelayMs = 400
 
 /**
- * How long a member still counts as discovered after mDNS last found it. An isolated node is found
- * at least every 10 s, so this tolerates one lost packet.
+ * How long a member still counts as discovered after mDNS last found it. A node without connections
+ * announces itself at least every 10 s, so this tolerates one lost packet.
  */
 const discoveryExpiryMs = 25_000
 
@@ -76,7 +76,8 @@ export class Dialler {
   }
 
   /**
-   * Returns the members that discovery has been finding for a while, but that cannot be dialled.
+   * Returns the members that keep announcing themselves by mDNS, but to which every dial fails.
+   * That usually points to a firewall.
    */
   unreachableMembers(): Member[] {
     const now = this.clock.now()
@@ -88,9 +89,12 @@ export class Dialler {
     })
   }
 
-  // Inputs
+  // Notifications from the engine
 
-  /** Schedules a check for due dials. Call this whenever a member may have new addresses. */
+  /**
+   * Schedules a pass that starts all dials that are due. Call this whenever a member may have new
+   * addresses.
+   */
   scheduleTick(): void {
     this.#timer.wakeBy(this.clock.now() + dialDelayMs)
   }
@@ -178,8 +182,8 @@ export class Dialler {
       if (this.#dials.hasRoomFor(seed.kind)) void this.#dialSeed(seed, now)
     }
 
-    // Attempts that are due but could not start need no timer. They are waiting for another dial,
-    // and its completion schedules the next tick.
+    // Set the timer for the next dial that lies in the future. Overdue dials need no timer: they
+    // are waiting for a running dial, which triggers another pass when it finishes.
     const attemptTimes = [
       ...unconnected.map((member) => this.#nextAttemptAt(member)),
       ...this.seeds.all.map(({ nextAt }) => nextAt),
@@ -232,9 +236,9 @@ export class Dialler {
     ])
     if (isRecentlyDiscovered(member, now)) return [...uniqueAddresses]
 
-    // Leave addresses that are configured seeds to the seed dial. A seed dial accepts any peer ID,
-    // so it also finds the server after a restart, and dialling the old peer ID here would block
-    // it.
+    // Skip the member's addresses that are listed in the `peers` option, because `#dialSeed` dials
+    // those and accepts any peer ID. If the server has restarted with a new ID, only that dial can
+    // succeed, and a dial for the old ID would hold it up.
     for (const { kind, peer, address } of this.seeds.all) {
       if (kind === 'configured' && peer === member.peer) uniqueAddresses.delete(address)
     }
@@ -253,8 +257,8 @@ export class Dialler {
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
     if (this.#dials.isInProgress(dial)) return
 
-    // A remembered address that belongs to a known member is normally dialled by peer ID in
-    // `#dialMember`. Still try it as a seed at the longest interval, because the server may have
+    // An address saved from earlier connections may belong to a current member, which `#dialMember`
+    // already dials by its peer ID. Dial the bare address too, but rarely, in case the server has
     // restarted with a new peer ID.
     const belongsToMember = kind === 'remembered' && owners.length > 0
     const backoffMs = belongsToMember ? retryDelayMs.max : retryDelayMs.min * 1.2 ** seed.failures
@@ -284,17 +288,18 @@ export class Dialler {
   }
 
   #recordSeedResponse(seed: Seed, peer: string, dialledAt: number): void {
-    // Estimate when the first sync with a new peer should be done. The dial accounts for about a
-    // third of the round trips that this takes.
+    // A new peer has responded at this bootstrap address. Estimate when its state will have
+    // arrived, so that startup can wait until then. Connecting and fetching the state takes about
+    // three times as long as the dial alone.
     if (peer !== seed.peer) seed.connectingUntil = dialledAt + 3 * (this.clock.now() - dialledAt)
     seed.peer = peer
     seed.failures = 0
   }
 
   /**
-   * Returns whether this node should connect to a member. Above the full-mesh limit, each node
-   * connects to a pseudo-random subset. The choice is symmetric in the two peer IDs, so both nodes
-   * agree on it.
+   * Returns whether this node should connect to a member. Normally every node connects to every
+   * other, but in a very large cluster each connects to a pseudo-random subset. The choice depends
+   * only on the pair of peer IDs, so both nodes agree on it.
    */
   #isInMesh({ peerHash }: Member): boolean {
     const count = this.memberlist.live().length

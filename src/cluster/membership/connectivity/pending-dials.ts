@@ -10,8 +10,9 @@ import type { DialAttempts } from './contact.ts'
 export const retryDelayMs = { min: 1000, max: 30_000 } as const
 
 /**
- * Every Nth dial attempt uses a timeout long enough for the slowest supported link. N depends on
- * whether the target is known to be near (LAN) or far (WAN).
+ * Most dial attempts time out quickly, but every Nth one waits long enough for the slowest
+ * supported link. These are the values of N for a target at an unknown distance, across a WAN
+ * (far), and on the LAN (near).
  */
 export const longAttemptPeriod = { unknown: 2, far: 4, near: 8 } as const
 
@@ -28,9 +29,9 @@ const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 
 export interface Dial {
   /**
-   * Where the addresses came from. Each kind has its own concurrency limit, so that unreachable
-   * addresses cannot crowd out the configured ones, which may be the only ones that work behind
-   * NAT.
+   * Where the addresses came from: a current member, the `peers` option, or the saved list of
+   * servers. Each kind has its own limit on concurrent dials, so that dead addresses cannot crowd
+   * out the configured ones, which may be the only ones that work behind NAT.
    */
   readonly kind: 'member' | 'configured' | 'remembered'
   readonly addresses: readonly string[]
@@ -82,8 +83,9 @@ export class PendingDials {
   }
 
   /**
-   * Returns whether a dial to this seed address has outlived its response timeout, which means that
-   * the address responded and the handshake is still running.
+   * Returns whether a dial to this bootstrap address has got as far as the handshake. A dial to a
+   * silent address is aborted after its response timeout, so one that is still running well after
+   * that must have had a response.
    */
   isInHandshake(seedAddress: string): boolean {
     return this.#dialsOfSeed(seedAddress).some(
@@ -93,9 +95,9 @@ export class PendingDials {
   }
 
   /**
-   * Returns whether a seed has responded to a dial and the handshake can still be expected to
-   * complete. A handshake is given at least `minMs` from the start of the dial, and more on a slow
-   * link.
+   * Returns whether a bootstrap address has responded to a dial and the handshake can still be
+   * expected to complete. A handshake is given at least `minMs` from the start of the dial, and
+   * more on a slow link.
    */
   expectsHandshake(seedAddress: string, minMs: number): boolean {
     return this.#dialsOfSeed(seedAddress).some(
@@ -132,9 +134,9 @@ export class PendingDials {
 }
 
 /**
- * Returns the response timeout for the next dial attempt. Most attempts get a short timeout,
- * because a long attempt delays the next one. Every few attempts, the timeout allows for the
- * slowest supported link.
+ * Returns how long the next dial attempt waits for the address to respond. Most attempts get a
+ * short timeout, because a long attempt delays the next one. Every few attempts, the timeout allows
+ * for the slowest supported link.
  */
 export function responseTimeoutMsOf(link: Link | undefined, { failures }: DialAttempts): number {
   let period: number = longAttemptPeriod.unknown

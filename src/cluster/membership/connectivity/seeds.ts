@@ -32,16 +32,16 @@ export interface Seed extends DialAttempts {
   readonly address: string
   readonly addedAt: number
   /**
-   * `configured` if the user supplied the address or a name that resolves to it; `remembered` if it
-   * comes from the known servers.
+   * `configured` if the user supplied the address or a name that resolves to it. `remembered` if it
+   * comes from the saved list of servers that this node has met before.
    */
   kind: 'configured' | 'remembered'
   nextAt: number
   /** ID of the peer that last responded at this address. */
   peer: string | undefined
   /**
-   * Until this time, the seed's peer counts as still connecting, because its first messages may be
-   * in flight.
+   * After a peer has responded at this address, its state still has to arrive. Until this time,
+   * this node treats the peer as still connecting.
    */
   connectingUntil: number
 }
@@ -90,8 +90,8 @@ export class Seeds {
   }
 
   /**
-   * Whether a configured server may still turn out to be reachable, allowing for a slow link or
-   * slow DNS.
+   * Whether this node is still trying to reach a server from the `peers` option, and it is too
+   * early to give up. This allows for a slow link or slow DNS.
    */
   get isConnecting(): boolean {
     const isSeedConnecting = (seed: Seed): boolean =>
@@ -100,9 +100,12 @@ export class Seeds {
   }
 
   /**
-   * Returns whether startup should still wait for a configured server: either its first dial is in
-   * progress, or a dial has reached it and it is not in `neighbours` yet. Unlike `isConnecting`,
-   * this soon becomes false for a dead address, a frozen node or an unresponsive name server.
+   * Returns whether startup should keep waiting for a server from the `peers` option. It waits
+   * while the first dial is in progress, and then until the server appears in `neighbours`, the
+   * list of connected peers.
+   *
+   * Unlike `isConnecting`, this soon becomes false for a dead address, a frozen node or an
+   * unresponsive name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
     const isSeedConnecting = ({
@@ -116,8 +119,9 @@ export class Seeds {
         return !neighbours.includes(peer) && this.clock.now() < connectingUntil
       if (failures > 0) return this.dials.expectsHandshake(address, handshakeTimeoutMs)
 
-      // A first dial may be queued behind others. Measure its timeout from when the seed was added,
-      // or a frozen server at the end of a long list would delay startup by the queueing time too.
+      // Startup waits a limited time for the first dial to each address. Count that time from when
+      // the address was added, not from when its dial began. Dials are queued, so a frozen server
+      // at the end of a long list would otherwise delay startup even longer.
       return (
         this.clock.now() < addedAt + handshakeTimeoutMs || this.dials.expectsHandshake(address, 0)
       )
@@ -147,8 +151,8 @@ export class Seeds {
   }
 
   /**
-   * Starts the DNS lookups that are due. Each promise resolves once the seeds reflect that lookup's
-   * result.
+   * Starts the DNS lookups that are due. Each promise resolves once that lookup's addresses have
+   * been added to the list of addresses to dial.
    */
   startDueLookups(now: number, isAlone: boolean): Promise<void>[] {
     const due = [...this.#dnsNames].filter(
@@ -184,7 +188,10 @@ export class Seeds {
     this.#rebuildSeeds()
   }
 
-  /** Recomputes the list of seeds. An address that was already a seed retains its retry state. */
+  /**
+   * Recomputes the list of bootstrap addresses (seeds). An address that was already listed keeps
+   * its retry state.
+   */
   #rebuildSeeds(): void {
     const configured = new Set(
       this.#configured.flatMap((configuredAddress) => this.#addressesOf(configuredAddress) ?? []),
@@ -224,8 +231,9 @@ export class Seeds {
   }
 
   /**
-   * Returns whether a seed has failed often enough to include an attempt with the long timeout for
-   * slow links, and is not in a handshake now.
+   * Returns whether a bootstrap address can be reported as not responding. A slow link must be
+   * ruled out first: enough dials must have failed to include one with the long timeout, and no
+   * handshake may be in progress.
    */
   #isUnanswered({ address, failures }: Seed): boolean {
     return failures >= longAttemptPeriod.unknown && !this.dials.isInHandshake(address)

@@ -1,24 +1,27 @@
 /**
- * Detects servers that run at the same time with the same entity ID, without being a standby pair.
+ * Detects servers that run at the same time with the same entity ID, such as cloned machines. A
+ * failover pair, in which one of the two is a standby, shares its ID on purpose and is not a
+ * conflict.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isStandby, type Member } from '../member.ts'
 import { outranks } from './election.ts'
 
 /**
- * Two incarnations are considered concurrent if the older one still shows signs of life this long
- * after the newer one appeared. A shorter overlap can be an ordinary restart.
+ * Two processes with the same entity ID count as running concurrently if the older one still shows
+ * signs of life this long after the newer one appeared. A shorter overlap can be an ordinary
+ * restart.
  */
 export const minOverlapMs = 1000
 
 /**
- * After one node of a standby pair takes over, its partner gets this long to become the standby
- * before a conflict is reported.
+ * During a failover, both servers of a pair can briefly be active. The one that was replaced gets
+ * this long to become the standby before their shared entity ID is reported as a conflict.
  */
 const takeoverGraceMs = 6000
 
 export interface EntityConflict {
-  /** The member whose entries are used for the disputed entity ID. */
+  /** Of the members that claim the same entity ID, the one whose entries the cluster uses. */
   readonly winner: Member
   readonly losers: readonly Member[]
 }
@@ -41,9 +44,9 @@ export function findEntityConflicts(
     if (winner === undefined || runnerUp === undefined) return []
 
     const takeoverEndsAt = Math.max(winner.lastStandbyAt, runnerUp.lastStandbyAt) + takeoverGraceMs
-    // The last messages of a stopped incarnation can sit in a buffer and arrive after its successor
-    // has appeared. To avoid a false conflict, measure the overlap from when this node first knew
-    // both to be alive.
+    // An ordinary restart must not look like two servers with one entity ID. The old process's last
+    // messages can sit in a buffer and arrive after the new process has appeared. So measure the
+    // overlap only from when this node first knew both to be alive.
     const bothAliveAt = Math.max(winner.health.statusChangedAt, runnerUp.health.statusChangedAt)
     const conflictAt = Math.max(bothAliveAt + minOverlapMs, takeoverEndsAt)
     const runnerUpLastSeenAt = runnerUp === self ? now : runnerUp.health.lastSeenAt

@@ -1,8 +1,10 @@
 /**
- * Elects the active incarnation of each server: the node whose entries are used for that entity ID.
+ * Several processes (incarnations) can have the same entity ID, for example after a restart or in a
+ * failover pair. This module elects the active one, whose entries the cluster uses.
+ *
  * The live incarnation that started last wins, and a standby wins only if all candidates are
- * standbys. The start time and the standby flag are part of the signed feed, so all nodes elect the
- * same winner.
+ * standbys. Each node publishes its start time and standby flag, so all nodes elect the same
+ * winner.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isLive } from '../liveness/health.ts'
@@ -18,16 +20,17 @@ export function electActiveIncarnations(
     status !== 'unheard' && (wasElected || feed.isComplete)
   const newest = bestPerEntity(candidates.filter(isEstablished))
 
-  // An incarnation that has been silent since before its successor appeared has stopped. It must
-  // not become active again, even if the successor stops too.
+  // If a server's old process has been silent since before its new process appeared, the server has
+  // restarted. The old process's entries must not be used again, even if the new process stops too.
   const isSuperseded = (member: Member): boolean => {
     const successor = newest.get(member.feed.entity) ?? member
     if (successor === member || member === self) return false
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
-  // A feed that is already active stays usable while it misses updates, as in a partition. Any
-  // other feed must be complete first, so that outdated values do not reappear.
+  // A member can win only if this node has its whole feed (its log of updates), so that outdated
+  // values do not reappear. The exception is a feed that is already in use, which may miss updates
+  // for a while, as in a partition.
   const isUsable = ({ feed }: Member): boolean => feed.isActive || feed.isComplete
 
   return bestPerEntity(
@@ -36,7 +39,8 @@ export function electActiveIncarnations(
 }
 
 /**
- * Returns whether `a` beats `b` in the election between two incarnations with the same entity ID.
+ * Returns whether `a` is preferred over `b` when both have the same entity ID and only one's
+ * entries can be used. A non-standby beats a standby, and otherwise the later start wins.
  */
 export function outranks(a: Member, b: Member): boolean {
   if (isStandby(a) !== isStandby(b)) return isStandby(b)

@@ -6,8 +6,8 @@ import type { EntityId } from '../../../model/entity-id.ts'
 import type { DescribedMember } from '../member.ts'
 
 /**
- * Shifts a tiny share of a standby pair's vote from one of its nodes to the other, so that a
- * partition between the two cannot produce a tie.
+ * The two servers of a failover pair each hold half of one vote. This tiny share is moved from one
+ * to the other, so that a partition between the two cannot produce a tie.
  */
 const tieBreakVote = 1 / 1024
 
@@ -27,8 +27,9 @@ export function leaderOf(
   const voters = publishers.filter(({ status }) => status === 'alive')
   if (serverCount > 1 && 2 * countVotes(voters) <= serverCount) return undefined
 
-  // Every voting server must also be a candidate. After a partition heals, a server is alive before
-  // its feed becomes active again, so include those returning servers too.
+  // The candidates are the servers whose entries are in use. After a partition heals, a server is
+  // alive and can vote before its entries are used again. Include those returning servers too,
+  // because every voter must also be a candidate.
   const active = publishers.filter(({ feed }) => feed.isActive)
   const activeEntities = new Set(servers.flatMap(({ feed }) => (feed.isActive ? feed.entity : [])))
   const returning = voters.filter(({ feed }) => !activeEntities.has(feed.entity))
@@ -46,8 +47,8 @@ function countVotes(alive: readonly DescribedMember[]): number {
 }
 
 /**
- * Returns a member's share of its server's vote. The two nodes of a standby pair get about half
- * each, regardless of which one is the standby.
+ * Returns a member's weight in the majority that a leader needs. A single server has one vote. The
+ * two servers of a failover pair get about half each, regardless of which one is the standby.
  */
 function voteShareOf({ description: { name, partner } }: DescribedMember): number {
   if (partner === undefined) return 1

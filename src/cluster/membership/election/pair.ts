@@ -1,7 +1,7 @@
 /**
- * Recognises standby pairs. Two servers with the same entity ID become a pair once they have run
- * concurrently while one of them was a standby. Each persists its partner and publishes it in its
- * description, so that all nodes know about the pair, even during a partition or after a restart.
+ * Recognises failover (standby) pairs. Two servers with the same entity ID become a pair once they
+ * have run concurrently while one of them was a standby. Each then saves and publishes who its
+ * partner is, so that all nodes know about the pair, even during a partition or after a restart.
  */
 import type { Partner } from '../description.ts'
 import { isLive } from '../liveness/health.ts'
@@ -9,8 +9,8 @@ import { isDescribed, isStandby, type Member } from '../member.ts'
 import { minOverlapMs } from './conflicts.ts'
 
 /**
- * Returns this node's partner in a standby pair: a matching node that is running now, or else the
- * previously known partner.
+ * Returns the other server of this node's failover pair, if it has one. That is a running node with
+ * the same entity ID, or else the partner that this node knew before.
  */
 export function partnerOf(
   self: Member,
@@ -21,8 +21,9 @@ export function partnerOf(
     .filter(isDescribed)
     .filter(({ feed }) => feed.entity === self.feed.entity)
 
-  // Rule out this node's own previous incarnation, which shows no signs of life after this one has
-  // started.
+  // After a restart, this server's previous process is still listed with the same entity ID, and
+  // must not be mistaken for a failover partner. Unlike a partner, it shows no signs of life after
+  // this process has started.
   const runsConcurrently = ({ status, health }: Member): boolean =>
     status === 'alive' && health.lastSeenAt > self.health.firstSeenAt + minOverlapMs
   const isIntendedPair = (candidate: Member): boolean =>
@@ -39,12 +40,13 @@ export function partnerOf(
   return hasLeft ? { ...knownPartner, hasLeft } : knownPartner
 }
 
-/** Returns whether any live member names this incarnation as its standby partner. */
+/** Returns whether any live member names this member as the other server of its failover pair. */
 export const isPartner = ({ peer }: Member, members: readonly Member[]): boolean =>
   members.some((other) => isLive(other) && other.description?.partner?.peer === peer)
 
 /**
- * Returns the standby partner of a live member if that partner has disappeared without a goodbye.
+ * Returns the other server of a member's failover pair, if that server has disappeared without
+ * shutting down cleanly.
  */
 export function missingPartnerOf(member: Member, members: readonly Member[]): Partner | undefined {
   const partner = member.description?.partner

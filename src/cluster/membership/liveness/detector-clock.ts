@@ -6,14 +6,15 @@
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 
 /**
- * How late the timer may fire before the delay counts as a stall. Beyond that, the clock pauses
- * until the timer fires.
+ * If the timer is more than this late, the process is assumed to be stalled (frozen or overloaded).
+ * The failure detector's clock then pauses until the timer fires.
  */
 const timerSlackMs = 100
 
 /**
- * Upper limit on the recovery period after a stall. Peers close their connections to a stalled
- * process, so they get three times the length of the stall to reconnect, up to this limit.
+ * When this process stalls, its peers close their connections to it. Afterwards, they get a
+ * recovery period to reconnect before they can be declared dead. The period is three times as long
+ * as the stall, up to this limit.
  */
 const maxRecoveryMs = 2500
 
@@ -21,7 +22,10 @@ const maxRecoveryMs = 2500
 const minTaskIntervalMs = 20
 
 interface Stall {
-  /** When the stall began, in machine time. The other two fields use the detector's clock. */
+  /**
+   * When the stall began, on the machine's monotonic clock. The other two fields are on the failure
+   * detector's clock, which pauses during stalls.
+   */
   readonly startedAt: number
   readonly endedAt: number
   readonly recoveredAt: number
@@ -30,10 +34,13 @@ interface Stall {
 export class DetectorClock {
   readonly #timer: DeadlineTimer
   #dueAt = Number.POSITIVE_INFINITY
-  /** Total duration of all stalls so far, which is how far this clock lags behind machine time. */
+  /**
+   * Total time for which this process has been stalled. This clock pauses during stalls, so it lags
+   * behind the machine's monotonic clock by this much.
+   */
   #totalStalledMs = 0
   #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, recoveredAt: 0 }
-  /** Machine time at the last call of `advance`. */
+  /** The reading of the machine's monotonic clock at the last call of `advance`. */
   #machineMs = 0
   /** Whether the timer last fired late, and postponed the task for that reason. */
   #isTaskDeferred = false
@@ -45,7 +52,10 @@ export class DetectorClock {
     this.#timer = new DeadlineTimer(machineClock, (lateMs) => this.#onTimer(lateMs))
   }
 
-  /** When the recovery period after this process's last stall ends. Can be in the future. */
+  /**
+   * After this process has stalled, its peers get some time to reconnect before they can be
+   * declared dead. This is when that time ends for the most recent stall. It can be in the future.
+   */
   get recoveredAt(): number {
     return this.#lastStall.recoveredAt
   }
@@ -65,8 +75,9 @@ export class DetectorClock {
   }
 
   /**
-   * Accounts for any stall that has just ended, and returns the current detector time. Call this
-   * whenever the detector handles an input.
+   * Returns the current time on this clock, which excludes the periods in which the process was
+   * stalled. Also detects and records a stall that has just ended, so call it whenever the failure
+   * detector handles an event.
    */
   advance(): number {
     const previousMachineMs = this.#machineMs
@@ -83,21 +94,27 @@ export class DetectorClock {
   }
 
   /**
-   * Returns the earliest machine time at which the data being read now could have arrived. Right
-   * after a stall, that is the start of the stall, because the data may have been waiting in a
-   * socket buffer.
+   * Returns the earliest time, on the machine's monotonic clock, at which the data being read now
+   * could have arrived. That is normally the present. If this process has just stalled, it is the
+   * start of the stall, because the data may have been waiting in a socket buffer.
    */
   earliestArrivalAt(now: number): number {
     const { startedAt, endedAt } = this.#lastStall
     return now < endedAt + timerSlackMs ? startedAt : this.#machineMs
   }
 
-  /** Converts a past machine time to detector time. */
+  /**
+   * Converts a past time from the machine's monotonic clock to this clock, which pauses while the
+   * process is stalled.
+   */
   fromMachineTime(machineTime: number, now: number): number {
     return now - (this.#machineMs - machineTime)
   }
 
-  /** Schedules the task to run no later than the given detector time. */
+  /**
+   * Schedules the task to run no later than `at`. The time is on this clock, which pauses while the
+   * process is stalled.
+   */
   wakeBy(at: number): void {
     if (at >= this.#dueAt) return
     this.#dueAt = Math.min(this.#dueAt, Math.max(at, this.advance() + minTaskIntervalMs))
@@ -108,8 +125,9 @@ export class DetectorClock {
     this.advance()
     this.#dueAt = Number.POSITIVE_INFINITY
 
-    // After a stall, Node.js runs timers before it reads sockets. Postpone the task once, so that
-    // buffered heartbeats are processed first.
+    // If the timer fired late, the process was stalled and heartbeats may be waiting in socket
+    // buffers. Node.js runs timers before it reads sockets, so postpone the failure checks once,
+    // until those heartbeats have been read.
     this.#isTaskDeferred = !this.#isTaskDeferred && lateMs > timerSlackMs
     if (this.#isTaskDeferred) this.wakeBy(0)
     else this.task()

@@ -14,9 +14,11 @@ import { wanTimeoutMs, wanTimeoutRangeMs, type Distance } from './timeouts.ts'
 export const nearDistance: Distance = { kind: 'near' }
 
 interface DistanceInputs {
-  /** Whether the member belongs to the site of this node. */
+  /** Whether the member is at the same site as this node. A site is a group of nodes on one LAN. */
   readonly isInOwnSite: boolean
-  /** Timeout of the cluster's slowest WAN link, from `slowestLinkTimeoutMs`. */
+  /**
+   * The failure-detection timeout of the cluster's slowest WAN link, from `slowestLinkTimeoutMs`.
+   */
   readonly slowestTimeoutMs: number
 }
 
@@ -37,15 +39,19 @@ export function isSameSite(a: Member, b: Member | undefined): boolean {
   return site !== undefined && site === b?.description?.site
 }
 
-/** Returns the timeout of the slowest WAN link in the cluster, or 0 if there is no WAN link. */
+/**
+ * Returns the failure-detection timeout of the slowest WAN link in the cluster, or 0 if there is no
+ * WAN link.
+ */
 export function slowestLinkTimeoutMs(self: Member, live: readonly Member[]): number {
   const reportedTimeouts = live.filter((member) => member !== self).map(reportedLinkTimeoutMs)
   return Math.min(wanTimeoutRangeMs.max, Math.max(ownLinkTimeoutMs(live), ...reportedTimeouts))
 }
 
 /**
- * Returns the site fields of this node's description. The link timeout is rounded up to whole
- * seconds, so that the description rarely changes.
+ * Returns what this node publishes about its place in the network: the name of its site (its LAN),
+ * and the failure-detection timeout of its slowest WAN link. The timeout is rounded up to whole
+ * seconds, so that it rarely has to be republished.
  */
 export function describeSite(
   self: Member,
@@ -62,8 +68,9 @@ const siteOf = ({ peer, description }: DescribedMember): string =>
   description.site ?? `${description.incarnation}-${peer.slice(-6)}`
 
 /**
- * Returns the timeout of this node's slowest WAN link, or 0. A link whose connection has closed is
- * still included, until the member's heartbeats arrive through a relay.
+ * Returns the failure-detection timeout of this node's slowest WAN link, or 0 if it has none. A
+ * link whose connection has closed still counts, until that member's heartbeats start to arrive
+ * through another node.
  */
 function ownLinkTimeoutMs(live: readonly Member[]): number {
   const timeouts = live.map(({ health: { link, isDirect } }) =>
@@ -73,8 +80,9 @@ function ownLinkTimeoutMs(live: readonly Member[]): number {
 }
 
 /**
- * Returns the WAN link timeout that a member has published. Returns 0 for a silent incarnation that
- * has been replaced, because its links no longer exist.
+ * Returns the failure-detection timeout that a member has published for its slowest WAN link.
+ * Returns 0 for the silent old process of a server that has restarted, because its links no longer
+ * exist.
  */
 function reportedLinkTimeoutMs({ feed, status, description }: Member): number {
   const hasLinks = feed.isActive || status === 'alive'

@@ -39,8 +39,8 @@ export interface Evidence {
   /** Peer ID of the neighbour that delivered the heartbeat. */
   readonly from: string
   /**
-   * For a heartbeat received in a sync: when the neighbour last had evidence that the member was
-   * alive, in machine time. Defaults to now.
+   * Set if the heartbeat was fetched in a sync, and so may be old. This is when the delivering node
+   * last knew its author to be alive, on this machine's monotonic clock. Defaults to now.
    */
   readonly date?: number | undefined
 }
@@ -48,11 +48,20 @@ export interface Evidence {
 export class FailureDetector implements VerdictContext {
   readonly heartbeatMs: number
   readonly #detectorClock: DetectorClock
-  /** When this node next pings its neighbours on the ping ring. */
+  /**
+   * When this node next sends its periodic pings. They go to the two nodes on the LAN that follow
+   * it in peer ID order.
+   */
   #nextPingRoundAt = 0
-  /** When this node last polled neighbours for overdue heartbeats. */
+  /**
+   * When this node last asked its connected peers for the overdue heartbeats of members that it
+   * cannot reach directly.
+   */
   #lastPolledAt = Number.NEGATIVE_INFINITY
-  /** Cached result of `slowestLinkTimeoutMs`, refreshed on every tick and for every new member. */
+  /**
+   * The failure-detection timeout of the cluster's slowest WAN link. Recomputed on every tick, and
+   * when a new member's first heartbeat arrives.
+   */
   #slowestLinkTimeoutMs = 0
 
   constructor(
@@ -88,7 +97,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Returns the live members that are across a WAN link, including those reached through a relay.
+   * Returns the live members that are across a WAN link, whether they are connected directly or
+   * through another node.
    */
   farMembers(): Member[] {
     return this.memberlist.live().filter(({ health }) => this.distanceOf(health).kind === 'far')
@@ -118,8 +128,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Returns whether the verdict on any member relayed by this neighbour is deferred until a sync
-   * with the neighbour completes.
+   * Returns whether the failure detector is waiting for a sync with this neighbour. A member whose
+   * heartbeats arrive through the neighbour has gone silent, and is not declared dead until the
+   * neighbour has been asked for a newer heartbeat.
    */
   isRelaySyncAwaited(neighbour: string): boolean {
     return this.others().some(({ verdict, path }) => {
@@ -136,7 +147,7 @@ export class FailureDetector implements VerdictContext {
     return this.#detectorClock.now() - link.lastDataAt
   }
 
-  // Inputs
+  // Notifications from the engine
 
   onHeartbeat(member: Member, head: Head, { from, date }: Evidence): void {
     const { health } = member
@@ -162,13 +173,14 @@ export class FailureDetector implements VerdictContext {
       this.#setVerdict(member, { status: 'left', reason: 'said-goodbye' })
       return
     }
-    // Re-evaluate a live member, but revive any other member only if the evidence is recent enough.
+    // A heartbeat that was passed on by other nodes can be old. It brings a dead member back to
+    // life only if it is recent enough that the member would not have timed out again since.
     if (isLive(health) || now < deadlinesOf(health, this).deadAt) this.#updateVerdict(member, now)
   }
 
   /**
-   * Handles a gossip message delivered by the neighbour `from`, and applies the suspicions that its
-   * author has published.
+   * Handles a gossip message delivered by the neighbour `from`. The message lists the members that
+   * its author suspects of being dead, and this node starts to suspect them too.
    */
   onGossip({ peer: author, heartbeat, suspects }: Head, from: string): void {
     const accuser = this.memberlist.find(author)?.health
@@ -181,10 +193,11 @@ export class FailureDetector implements VerdictContext {
       if (member === undefined || !isLive(member)) continue
       const { health } = member
 
-      // A newer heartbeat refutes the suspicion, and can arrive before the suspicion does.
+      // Ignore the suspicion if the suspected member has since sent a newer heartbeat, which can
+      // overtake the suspicion on its way here.
       const isRefuted = health.publishedHeartbeat > suspicion.heartbeat
-      // Distrust a far (WAN) node that accuses a near member, because the accuser's own link may be
-      // at fault.
+      // Ignore a node across a WAN link that suspects a member on this node's LAN, because the WAN
+      // link itself is the more likely cause.
       const isDoubtful =
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
       if (isRefuted || isDoubtful) continue
@@ -196,8 +209,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Handles a ping from a neighbour. A near neighbour is expected to keep pinging, so this node
-   * pings it back if the next ping is late.
+   * Handles a ping from a connected peer. A peer on the LAN is expected to keep pinging regularly,
+   * so this node pings it back if the next ping is late.
    */
   onPing(member: Member): void {
     const { path } = member.health
@@ -220,8 +233,9 @@ export class FailureDetector implements VerdictContext {
     this.#recordBytes(member, now)
     this.#detectorClock.wakeBy(link.pingDueAt)
 
-    // Heartbeats share a send queue with acks. If acks arrive but heartbeats do not, gossipsub has
-    // lost its stream and the connection must be replaced.
+    // The peer has acknowledged a ping, so any heartbeat that it sent earlier should have arrived
+    // too. If its heartbeats are overdue anyway, the gossip stream is broken and the connection
+    // must be replaced.
     const isStreamLost = now - roundTripMs > gossipDueAt(health, link, this.timeoutsOf(health))
     if (isLive(health) && isStreamLost) {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
@@ -238,8 +252,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that bytes arrived from a member, even during a handshake. This is evidence of life
-   * only on a far (WAN) link, where heartbeats can be queued behind a long message.
+   * Records that bytes arrived from a member, even during a handshake. Raw bytes count as a sign of
+   * life only on a WAN link, where heartbeats can be stuck behind a long message.
    */
   onData(member: Member): void {
     const { link } = member.health
@@ -247,8 +261,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that a neighbour has responded to a sync that started `startedAgoMs` ago, and
-   * re-evaluates the suspects that it relays.
+   * Records that a connected peer has responded to a sync that started `startedAgoMs` ago. Suspect
+   * members whose heartbeats arrive through this peer are checked again, because declaring them
+   * dead may have been waiting for this sync.
    */
   onSynced({ health }: Member, startedAgoMs: number): void {
     health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs
@@ -259,8 +274,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records a new connection. If the `Network` cannot ping or does not report handshake times,
-   * every member is treated as near.
+   * Records a new connection. The handshake time gives a first estimate of whether the member is on
+   * the LAN. A `Network` that cannot ping or does not report that time has all its members treated
+   * as being on the LAN.
    */
   onConnect(member: Member, handshakeMs = 0): void {
     const { health } = member
@@ -279,8 +295,9 @@ export class FailureDetector implements VerdictContext {
     health.path = { kind: 'disconnected' }
     if (!isLive(health)) return
 
-    // If this process has just stalled, the disconnect is probably its own fault, so restart the
-    // probe. This can happen only once per connection.
+    // If this process has just stalled, the stall probably caused the disconnect. Discard any
+    // liveness check that is already running, so that the member gets a full timeout to reconnect.
+    // A connection closes only once, so this cannot repeat indefinitely.
     const { recoveredAt } = this.#detectorClock
     if (now < recoveredAt) health.probe = undefined
 
@@ -301,8 +318,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Marks a member as having left, because another node received its goodbye or an administrator
-   * has forgotten it. Has no effect on a connected member.
+   * Marks a member as having left the cluster, based on second-hand news: another node saw it shut
+   * down, or an administrator removed it with `forget`. Has no effect on a member that is connected
+   * or has never sent a heartbeat.
    */
   onLeft(member: Member, reason: Departure['reason']): void {
     if (member.status === 'unheard' || member.isConnected) return
@@ -310,9 +328,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Handles the removal of a member from the memberlist. If the member was restarting and its new
-   * incarnation has replaced it, the members that it relayed get one more timeout to connect to the
-   * new incarnation.
+   * Handles the removal of a member from the memberlist, for example because its server has
+   * restarted as a new member. Nodes that were reachable only through it stay suspect during a
+   * planned restart. From now on, they get at most one more timeout to reconnect.
    */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }
@@ -344,8 +362,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records evidence that a member was alive at `date` (machine time), or now if `date` is omitted.
-   * Closes the member's probe if the evidence is recent enough.
+   * Records that a member was alive at `date` (on the machine's monotonic clock), or now if `date`
+   * is omitted. If a liveness check (probe) of the member began no later than that, the check has
+   * succeeded and is cleared.
    */
   #recordEvidence(health: Health, now: number, date?: number): void {
     const evidenceAt = date === undefined ? now : this.#detectorClock.fromMachineTime(date, now)
@@ -386,7 +405,7 @@ export class FailureDetector implements VerdictContext {
     this.#slowestLinkTimeoutMs = slowestLinkTimeoutMs(this.memberlist.self, this.memberlist.live())
   }
 
-  // Verdicts
+  // Deciding whether a member is alive, suspect or dead
 
   #updateVerdict(member: Member, now: number): void {
     const { health } = member
@@ -492,7 +511,10 @@ interface Accusation {
 }
 
 interface PingRound {
-  /** Whether this tick sends the periodic pings to the neighbours on the ping ring. */
+  /**
+   * Whether the periodic pings are due on this tick. They go to the two nodes on the LAN that
+   * follow this one in peer ID order.
+   */
   readonly isPingRound: boolean
   readonly isOnRing: boolean
 }

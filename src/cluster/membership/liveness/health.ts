@@ -1,4 +1,7 @@
-/** The per-member state from which the failure detector derives its verdict. */
+/**
+ * The state that the failure detector keeps for each member, from which it decides whether the
+ * member is alive, suspect or dead.
+ */
 import type { Link } from './link.ts'
 
 /** The route by which evidence that a member is alive reaches this node. */
@@ -7,35 +10,42 @@ export type EvidencePath =
   /** The latest evidence came over a direct connection to the member, which has since closed. */
   | { readonly kind: 'disconnected' }
   /**
-   * The neighbour `relay` delivered the latest evidence, or the first accusation against the
-   * member.
+   * The member is not directly connected. `relay` is the connected peer that passed on its latest
+   * heartbeat, or the first report that another node suspects it.
    */
   | { readonly kind: 'relayed'; readonly relay: Health }
   | { readonly kind: 'unknown' }
 
 /**
- * An unresolved check of whether a member is alive. A ping, a closed connection or another node's
- * suspicion opens a probe. Any evidence of life dated `openedAt` or later closes it.
+ * A pending check of whether a member is still alive. It begins when this node pings the member,
+ * loses the connection to it, or learns that another node suspects it. Any sign of life dated
+ * `openedAt` or later ends the check.
  */
 export interface Probe {
-  /** When the probe was opened, in machine time (which does not pause during stalls). */
+  /**
+   * When this liveness check began, on the machine's monotonic clock. Only a sign of life from this
+   * time or later ends the check.
+   */
   readonly openedAt: number
   suspectAt: number
-  /** IDs of the peers whose own connection to the member is silent or closed. */
+  /**
+   * Peer IDs of the nodes that suspect the member, because their own connection to it is silent or
+   * closed.
+   */
   readonly accusers: Set<string>
   /** Whether the member's host refuses connections to its port. */
   isRefused: boolean
   /**
-   * End of the recovery period after this process's first stall during the probe. The member is not
-   * declared dead of silence before then, because it may have returned during the stall and needs
-   * time to reconnect.
+   * Set if this process stalled during the liveness check: the time until which peers may still be
+   * reconnecting after the first such stall. The member is not declared dead for silence before
+   * then, because it may have come back during the stall.
    */
   recoveredAt: number | undefined
 }
 
 /**
- * Reasons to delay declaring a relayed member dead, because its relay or a WAN link may be causing
- * the silence.
+ * Reasons to delay declaring a silent member dead when its heartbeats arrive through another node
+ * (its relay). The fault may lie with the relay or with a WAN link, and not with the member.
  */
 export type DeferralReason = 'relay-restarts' | 'relay-has-not-answered' | 'outage-beyond-relay'
 
@@ -52,7 +62,10 @@ export type Verdict =
     }
   | { readonly status: 'dead'; readonly reason: 'did-not-return' | 'crashed' | 'silent' }
 
-/** A member's announced departure. All other statuses are inferred by the failure detector. */
+/**
+ * The state of a member that announced its shutdown, or that an administrator removed with
+ * `forget`. Unlike the other statuses, this one is reported and not inferred from silence.
+ */
 export interface Departure {
   readonly status: 'left'
   readonly reason: 'said-goodbye' | 'forgotten'
@@ -69,28 +82,31 @@ export type HealthStatus = HealthVerdict['status']
 
 /**
  * Everything that the failure detector knows about one member. Times are on the `DetectorClock`,
- * which pauses while this process is stalled, unless a field is marked as machine time.
+ * which pauses while this process is stalled, unless a field says that it uses the machine's clock.
  */
 export class Health {
   verdict: HealthVerdict = { status: 'unheard', reason: 'unheard' }
-  /** When the member's status last changed, in machine time. */
+  /** When the member's status last changed, on the machine's monotonic clock. */
   statusChangedAt: number
 
   /** Sequence number of the member's newest known heartbeat. */
   heartbeat = 0
   /**
-   * Sequence number of the member's newest heartbeat that arrived by gossip, and so was sent to all
-   * nodes.
+   * Sequence number of the member's newest heartbeat that was broadcast by gossip. Heartbeats
+   * fetched in a sync do not count, because other nodes may not have seen them.
    */
   publishedHeartbeat = 0
   /** The heartbeat interval that the member has announced. */
   heartbeatIntervalMs = 0
 
-  /** Time of the first evidence that the member is alive, in machine time. */
+  /** When the member was first known to be alive, on the machine's monotonic clock. */
   firstSeenAt: number
-  /** Time of the newest evidence that the member is alive, in machine time. */
+  /** When the member was last known to be alive, on the machine's monotonic clock. */
   lastSeenAt: number = Number.NEGATIVE_INFINITY
-  /** Time of the newest evidence that the member is alive, on the detector's clock. */
+  /**
+   * When the member was last known to be alive, on the failure detector's clock, which pauses while
+   * this process is stalled. Timeouts are measured from this time.
+   */
   lastEvidenceAt: number = Number.NEGATIVE_INFINITY
 
   path: EvidencePath = { kind: 'unknown' }
@@ -105,7 +121,7 @@ export class Health {
    * restart.
    */
   restartDeadline: number | undefined
-  /** Start time of the last sync that the member responded to. */
+  /** When this node started the last sync (exchange of state) that the member responded to. */
   lastSyncStartedAt: number = Number.NEGATIVE_INFINITY
 
   constructor(
@@ -125,8 +141,8 @@ export class Health {
   }
 
   /**
-   * Whether the latest evidence came over a direct connection to the member, rather than through a
-   * relay.
+   * Whether the latest sign of life came over a direct connection to the member, rather than
+   * through another node.
    */
   get isDirect(): boolean {
     return this.path.kind === 'connected' || this.path.kind === 'disconnected'

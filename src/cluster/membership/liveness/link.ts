@@ -14,9 +14,9 @@ const never = Number.POSITIVE_INFINITY
 const farPingIntervalMs = 2000
 
 /**
- * A near link is reclassified as far only when every ack has taken at least `roundTripMs` for
- * `durationMs`, because load and packet loss delay only some acks. One fast ack makes the link near
- * again.
+ * A link counts as LAN (near) until every ping for `durationMs` has taken at least `roundTripMs`.
+ * Only then is it treated as a WAN link, because load and packet loss delay just some of the pings.
+ * One very fast ping makes it a LAN link again.
  */
 const slowAckThreshold = { roundTripMs: 500, durationMs: 3000 }
 
@@ -70,8 +70,8 @@ export class Link {
     const staysNear = this.isNear && now < this.#slowSince + slowAckThreshold.durationMs
     this.isNear = roundTripMs < limits.nearRoundTripMs || staysNear
 
-    // A fast ack shows that the send queue is empty. Discard earlier samples, which may have been
-    // inflated by an outage or a large transfer.
+    // A quickly acknowledged ping shows that the link is not congested now. Discard the earlier
+    // round-trip times, which may have been inflated by an outage or a large transfer.
     if (wanTimeoutMs(roundTripMs) === wanTimeoutRangeMs.min) this.#roundTripSamples = []
     this.#addSample(roundTripMs)
 
@@ -86,8 +86,9 @@ export class Link {
       return
     }
 
-    // Bytes that arrive while an ack is outstanding were queued ahead of that ack. The round-trip
-    // time is therefore at least the age of the unacknowledged ping.
+    // On a congested WAN link, a ping's acknowledgement waits behind other data. If data arrives
+    // while a ping is unacknowledged, raise the round-trip estimate to the age of that ping, so
+    // that the timeouts grow with the congestion.
     this.#roundTripSamples[0] = Math.max(
       this.#roundTripSamples[0] ?? 0,
       now - this.oldestUnackedPingAt,

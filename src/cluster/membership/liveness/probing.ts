@@ -1,14 +1,14 @@
 /**
- * Pure functions that decide which members to ping, and which neighbours to poll for overdue
- * heartbeats.
+ * Pure functions that decide which members to ping, and which connected peers to ask when the
+ * heartbeat of an unconnected member is overdue.
  */
 import type { Health } from './health.ts'
 import type { Link } from './link.ts'
 import { pingRing, type Timeouts } from './timeouts.ts'
 
 /**
- * Returns the members that this node pings regularly: its successors on a ring of the alive,
- * connected, near members, ordered by peer ID.
+ * Returns the members that this node pings regularly. The alive, connected members on the LAN are
+ * arranged in a ring by peer ID, and each node pings the two that follow it.
  */
 export function nextOnRing(self: string, others: readonly Health[]): Health[] {
   const nearMembers = others
@@ -43,8 +43,8 @@ export function gossipDueAt(
 }
 
 /**
- * Returns whether a near neighbour should be pinged in this round although it is not a successor on
- * the ping ring, because it is suspect or has gone quiet.
+ * Each node regularly pings only two of its LAN peers. Returns whether another LAN peer should be
+ * pinged in this round too, because it is suspect or has gone quiet.
  */
 export function needsExtraPing(
   member: Health,
@@ -62,7 +62,8 @@ export function needsExtraPing(
 /** A plan for fetching newer heartbeats of a member that is not directly connected. */
 export interface EvidencePoll {
   /**
-   * The neighbours to sync with now. An undefined element means the next neighbour in the rotation.
+   * The connected peers to ask now for a newer heartbeat. An undefined element stands for the next
+   * peer in round-robin order.
    */
   readonly peers: readonly (string | undefined)[]
   readonly nextAt: number
@@ -70,15 +71,15 @@ export interface EvidencePoll {
 
 interface PollTimes {
   readonly now: number
-  /** When this node last polled neighbours on behalf of any member. */
+  /** When this node last asked its connected peers for any member's overdue heartbeat. */
   readonly lastPolledAt: number
   readonly deadAt: number
 }
 
 /**
- * Decides which neighbours to sync with when the heartbeat of an unconnected member is overdue. The
- * member's relay is polled first. If that does not help, the other neighbours are polled in
- * rotation.
+ * Decides which connected peers to ask when the heartbeat of an unconnected member is overdue. The
+ * peer that usually passes on its heartbeats (its relay) is asked first. If that does not help, the
+ * other peers are asked in turn.
  */
 export function planEvidencePoll(
   member: Health,
@@ -91,8 +92,9 @@ export function planEvidencePoll(
   const dueAt = Math.max(lastPolledAt + timeouts.pollIntervalMs, lateAt)
   const nextAt = now < dueAt ? dueAt : now + timeouts.pollIntervalMs
 
-  // The member cannot be declared dead until its relay responds to a recent sync, so the first poll
-  // after the deadline skips the rate limit.
+  // A silent member is not declared dead until the peer that passes on its heartbeats has been
+  // asked for a newer one. To avoid delaying that decision, the first request after the member's
+  // deadline ignores the rate limit.
   const isFirstAfterDeadline = now >= deadAt && lastPolledAt < deadAt
   if (now < dueAt && !isFirstAfterDeadline) return { peers: [], nextAt }
 

@@ -1,21 +1,23 @@
 /**
- * Computes a member's failure-detection timeouts from its distance (near or far) and from whether
- * it is directly connected. `verdict.ts` and `probing.ts` apply them, and the detection times in
- * the manual are derived from them.
+ * Computes a member's failure-detection timeouts. They depend on whether the member is near (LAN)
+ * or far (WAN), and on whether it is directly connected. `verdict.ts` and `probing.ts` apply them,
+ * and the detection times in the manual are derived from them.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 
 /**
- * Each node pings the next two near members on a ring ordered by peer ID. Those members ping back
- * when the node's ping is late. The two factors are multiples of `heartbeatMs`.
+ * The nodes on a LAN form a ring ordered by peer ID, and each pings the next two, every
+ * `intervalFactor` heartbeats. If a node's ping has not come after `lateFactor` heartbeats, its
+ * receiver pings that node instead.
  */
 export const pingRing = { neighbourCount: 2, intervalFactor: 0.4, lateFactor: 0.5 } as const
 
 /** The longest WAN outage that the cluster rides out without any state changing. */
 const toleratedOutageMs = 10_000
 /**
- * The latest time, from the start of a short outage on a high-latency link, by which TCP resumes
- * the existing connection. See `farTimeouts`.
+ * After a short outage on a high-latency link, TCP's retransmission backoff can keep a connection
+ * silent for up to this long, counted from the start of the outage. A silent WAN connection is not
+ * replaced any sooner. See `farTimeouts`.
  */
 const tcpResumeDeadlineMs = 12_750
 
@@ -37,32 +39,42 @@ export type Distance =
 
 export interface Timeouts {
   /**
-   * Silence after which this node pings a connected member, or polls the relay of an unconnected
-   * member.
+   * How long a member may be silent before this node checks on it. A connected member is pinged.
+   * For any other member, this node asks the peer that passes on its heartbeats.
    */
   readonly probeAfterMs: number
-  /** Interval between polls of the member's relay. */
+  /**
+   * While the heartbeat of an unconnected member is overdue, how often this node asks its connected
+   * peers for a newer one.
+   */
   readonly pollIntervalMs: number
   /** Silence after which the member becomes suspect. */
   readonly suspectAfterMs: number
   /** How long a ping may go unacknowledged before the member becomes suspect. */
   readonly ackTimeoutMs: number
-  /** How long a suspect member has to refute the suspicion before it is declared dead. */
+  /** How long a suspect member has to show a sign of life before it is declared dead. */
   readonly refuteTimeoutMs: number
   /** Minimum silence before the member can be declared dead. */
   readonly minDeadAfterMs: number
-  /** How long a connection may be silent before it is closed and redialled. */
+  /**
+   * How long a connection may be silent before it is closed and redialled. On a LAN, the time runs
+   * from the oldest unacknowledged ping.
+   */
   readonly reconnectAfterMs: number
-  /** Nominal silence after which the member is dead. The `members` command shows this value. */
+  /**
+   * The nominal failure timeout: roughly how long a member can be silent before it is declared
+   * dead. The `members` command shows this value.
+   */
   readonly deadAfterMs: number
   /**
-   * Extra time for a restarting member, on top of the time that it announced, so that its link can
-   * be measured again.
+   * A member that restarts announces when it will be back. Across a WAN it gets this much extra
+   * time, because the new process has to measure the slow link again.
    */
   readonly restartGraceMs: number
   /**
-   * Extra time for a member behind a WAN outage. Its last evidence can predate the outage by one
-   * heartbeat, and the next dial can be up to a second away.
+   * Extra time before a member is declared dead when a WAN outage elsewhere has cut it off. Its
+   * last heartbeat can be one interval older than the outage, and redialling after the outage can
+   * take another second.
    */
   readonly outageGraceMs: number
 }
@@ -83,15 +95,18 @@ export function timeoutsOf(
 }
 
 /**
- * Returns the timeouts for a near (LAN) member. In units of `heartbeatMs`: a ring neighbour pings
- * the member within 0.5, waits 0.8 for the ack, and allows 1.65 for a refutation. A failure is
- * therefore detected in less than 3, while a pause of 2 is tolerated.
+ * Returns the timeouts for a near (LAN) member. All numbers below are multiples of `heartbeatMs`.
  *
- * If the member's ring neighbours are silent too, it is dead after 1.8 of its own heartbeat
- * intervals + 0.4 + 2.45. A relayed member is dead after 2.5 of its intervals + 1.65.
+ * Normally a peer pings the member within 0.5, waits 0.8 for the ack, and then suspects it for 1.65
+ * before declaring it dead. A failure is therefore detected in less than 3, while a pause of 2 is
+ * tolerated.
  *
- * Without gossip forwarding, each relay delays the evidence by `pollIntervalMs`. Five such delays
- * fit between `probeAfterMs` and `suspectAfterMs`, which supports a network diameter of 6.
+ * If the peers that ping it have failed too, this node waits 1.8 of the member's own heartbeat
+ * intervals, and pings it within another 0.4. The same 0.8 and 1.65 follow. A member that is not
+ * directly connected is suspect after 2.5 of its intervals, and dead 1.65 later.
+ *
+ * If gossip is not forwarded, heartbeats travel by polling, which adds `pollIntervalMs` per hop.
+ * Five such delays fit between `probeAfterMs` and `suspectAfterMs`, so members can be 6 hops apart.
  */
 function nearTimeouts(
   { heartbeatIntervalMs, isConnected }: TimeoutInputs,

@@ -1,12 +1,14 @@
 /**
  * Decides whether a member is alive, suspect or dead, as a pure function of its `Health` and the
- * time. The row numbers in the comments refer to the failure detection table in `src/README.md`.
+ * time. The rules are numbered like the rows of the failure detection table in `src/README.md`.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 import { isLive, type Health, type DeferralReason, type Verdict } from './health.ts'
 import { timeoutsOf, type Distance } from './timeouts.ts'
 
-/** The information that a verdict needs besides the member's own `Health`. */
+/**
+ * What the failure detector needs to know to judge a member, besides that member's own `Health`.
+ */
 export interface VerdictContext {
   readonly heartbeatMs: number
   /** Returns the health of every member except this node. */
@@ -23,30 +25,30 @@ export function verdictOf(member: Health, context: VerdictContext, now: number):
   const deadlines = deadlinesOf(member, context)
   const { suspectAt, deadAt } = deadlines
 
-  // Row 1: a member that announced a restart is suspect until its deadline, and dead afterwards.
+  // Rule 1: a member that announced a restart is suspect until it is due back, and dead afterwards.
   if (member.restartDeadline !== undefined) {
     if (now < deadAt) return { status: 'suspect', reason: 'restarts', until: deadAt }
     return { status: 'dead', reason: 'did-not-return' }
   }
-  // Row 2: a confirmed crash needs no timeout.
+  // Rule 2: a member that is known to have crashed is dead at once, without waiting for a timeout.
   if (hasCrashed(member, context)) {
     return { status: 'dead', reason: 'crashed' }
   }
-  // Row 3: the member has recent evidence of life, and no node accuses it.
+  // Rule 3: the member is alive if it has shown a recent sign of life and no node suspects it.
   if (now < suspectAt && !member.isAccused) {
     return { status: 'alive', reason: 'heard', until: suspectAt }
   }
-  // Row 4: the member is suspect, but still has time to refute the suspicion.
+  // Rule 4: the member is suspect, but still has time to show that it is alive.
   if (now < deadAt) {
     return { status: 'suspect', reason: 'may-refute', until: deadAt }
   }
-  // Rows 5 to 7: a relayed member stays suspect while its relay or a WAN link may explain the
-  // silence.
+  // Rules 5 to 7: the member's time is up. If its heartbeats arrive through another node, it stays
+  // suspect for as long as that node or a WAN link may be to blame for the silence.
   const deferral = findDeferral(member, context, deadlines)
   if (deferral !== undefined && now < deferral.until) {
     return { status: 'suspect', ...deferral }
   }
-  // Row 8: nothing explains the member's silence.
+  // Rule 8: the member has timed out and nothing else explains its silence, so it is dead.
   return { status: 'dead', reason: 'silent' }
 }
 
@@ -80,9 +82,9 @@ function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): bo
 }
 
 /**
- * Returns a reason to delay declaring a relayed member dead, if there is one. The silence may be
- * caused by the relay (the neighbour that passes on the member's heartbeats), or by a link beyond
- * the relay.
+ * Returns a reason to delay declaring a silent member dead, if there is one. This applies to a
+ * member whose heartbeats arrive through another node (its relay). The silence may be caused by the
+ * relay, or by a link beyond it.
  */
 function findDeferral(
   member: Health,
@@ -93,17 +95,18 @@ function findDeferral(
   const { relay } = member.path
   const distance = context.distanceOf(member)
 
-  // Row 5: wait for a relay that is restarting, unless a near member was already missing before the
-  // restart. A far member still gets the extra time, because its earlier silence may be a WAN
-  // outage.
+  // Rule 5: the node that passes on the member's heartbeats (its relay) is restarting, so wait for
+  // it to return. Do not wait for a LAN member that was already missing before the restart. A WAN
+  // member still gets the time, because its earlier silence may be a link outage.
   if (relay.restartDeadline !== undefined) {
     if (distance.kind === 'near' && wasMissedBefore(member, relay, suspectAt)) return undefined
     return { reason: 'relay-restarts', until: deadlinesOf(relay, context).deadAt }
   }
 
-  // Row 6: wait until the relay has responded to a recent sync. A far member's timeout already
-  // includes the time for that sync. A relay that is reconnecting is suspect, and can respond once
-  // its handshake is done.
+  // Rule 6: before declaring the member dead, wait for a recent sync with the node that passes on
+  // its heartbeats (its relay), which may bring a newer one. A WAN member's timeout already
+  // includes the time for that sync. A suspect relay is waited for too, because it may be
+  // reconnecting.
   const syncMs = handshakeRoundTrips * (relay.link?.roundTripMs ?? 0)
   const hasResponded =
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
@@ -113,7 +116,8 @@ function findDeferral(
     return { reason: 'relay-has-not-answered', until: deadAt + deadAfterMs }
   }
 
-  // Row 7: a WAN outage beyond the relay extends the suspicion period.
+  // Rule 7: the member stays suspect a little longer if a WAN link further along the path to it
+  // seems to be down.
   if (isBehindOutage(member, context)) {
     const { outageGraceMs } = timeoutsOf(member, distance, context.heartbeatMs)
     return { reason: 'outage-beyond-relay', until: deadAt + outageGraceMs }
@@ -122,8 +126,9 @@ function findDeferral(
 }
 
 /**
- * Returns whether another node had already confirmed a member's silence before the member's relay
- * announced its restart.
+ * The node that passes on a member's heartbeats (its relay) has announced a restart. Returns
+ * whether the member was known to be silent before that, in which case the restart does not explain
+ * the silence.
  */
 function wasMissedBefore({ isAccused, probe }: Health, relay: Health, suspectAt: number): boolean {
   const wasAccused = isAccused && probe !== undefined && probe.openedAt < relay.lastSeenAt
@@ -132,9 +137,12 @@ function wasMissedBefore({ isAccused, probe }: Health, relay: Health, suspectAt:
 }
 
 /**
- * Returns whether a WAN outage may explain a relayed member's silence. The relay still responds
- * when a link beyond it is down. In that case no node accuses the member itself, but the node at
- * the far end of the link is accused or has just come back.
+ * Returns whether a WAN outage elsewhere in the cluster may explain the silence of a member that is
+ * not directly connected.
+ *
+ * When a link on the path to the member fails, no node suspects the member itself, because its own
+ * connections still work. The telltale sign is another node, at the far end of that link, which is
+ * suspected or has just come back.
  */
 function isBehindOutage(member: Health, context: VerdictContext): boolean {
   if (member.isAccused) return false

@@ -89,7 +89,10 @@ export class MdnsSupplement {
   /** The nodes that have announced themselves recently, by peer ID. */
   readonly #announcers = new Map<string, Announcer>()
   #interfaces: readonly UsedInterface[] = []
-  /** Number of ticks since the interfaces or the sockets last changed. */
+  /**
+   * Number of timer ticks (one per second) since the network interfaces or the sockets last
+   * changed.
+   */
   #tickCount = 0
   #isAnswerDue = false
   #lastAnnouncedAt = Number.NEGATIVE_INFINITY
@@ -139,12 +142,12 @@ export class MdnsSupplement {
       if (this.#cancelTicks === undefined) return socket.close()
 
       this.#sockets.set(family, socket)
-      // Clear the list, so that the next update treats every interface as new and announces on this
-      // socket.
+      // A new socket has opened. Clear the list of network interfaces, so that the next update
+      // treats them all as new and announces this node on the new socket.
       this.#interfaces = []
     } catch (error) {
-      // The next tick retries. A missing address family is not logged, because many machines have
-      // no IPv6.
+      // The socket could not be opened, and the next tick retries. An unsupported address family is
+      // not logged, because many machines have no IPv6.
       const isUnsupported = (error as NodeJS.ErrnoException).code === 'EAFNOSUPPORT'
       if (!isUnsupported) this.options.telemetry.onFailure(`opening mDNS over ${family}`, error)
     }
@@ -180,9 +183,11 @@ export class MdnsSupplement {
   }
 
   /**
-   * Announces this node in response to a newly seen node. The designated announcer responds, and so
-   * does every node with a public address, because a node that admits only known hosts refuses a
-   * public address until it has discovered it.
+   * Announces this node in response to a newly seen node. To limit traffic, normally only the node
+   * that sends the network's periodic announcements responds.
+   *
+   * A node with a public address always responds, because the new node may refuse connections from
+   * public addresses that it has not discovered.
    */
   #answerNewNode(): void {
     const mustAnswerOn = (iface: UsedInterface): boolean =>
@@ -205,15 +210,16 @@ export class MdnsSupplement {
     const packet = decodePacket(data)
     if (packet === undefined) return
 
-    // Linux also delivers packets from other interfaces if another program, such as Avahi, has
-    // joined the mDNS group there.
+    // If the user chose specific interfaces, ignore packets from other networks. Linux delivers
+    // those too when another program, such as Avahi, has joined the mDNS group there.
     if (isInterfaceChosen && !this.#interfaces.some((iface) => isOnNetworkOf(iface, sender))) return
 
     const { peer, addresses, cluster } = packet
     if (packet.serviceTag !== serviceTag) {
-      // Report each foreign server under a single host. Announcements arrive over both IPv4 and
-      // IPv6, but list the same first address. Responses from `@libp2p/mdns` can list any interface
-      // first, so use the sender's address for those.
+      // The packet comes from a server of another cluster. Always report that server under the same
+      // IP address, so that it is listed only once. Our announcements arrive over both IPv4 and
+      // IPv6, so use the first address that they list. That order varies in responses from
+      // `@libp2p/mdns`, so use the sender's address for those.
       const firstAddress = cluster === undefined ? undefined : addresses[0]
       return onOtherCluster(firstAddress === undefined ? sender : hostOf(firstAddress), cluster)
     }

@@ -110,10 +110,10 @@ export class Mdns implements Startable {
       interval: queryIntervalMs,
     })
 
-    // Workaround: the library requests this node's addresses for every mDNS query from any program,
-    // and libp2p's address manager throws when the process is out of file descriptors. Supplying
-    // the addresses here also limits the answers, because the library does not answer when the list
-    // is empty.
+    // Workaround: the library asks for this node's addresses on every mDNS query from any program,
+    // and libp2p's address manager throws when the process is out of file descriptors. So supply
+    // the addresses here instead. Returning an empty list also lets this node skip a query, because
+    // the library then sends no answer.
     const getAddresses = (): Multiaddr[] => (this.#claimAnswerSlot() ? this.#ownAddresses() : [])
     const discovery = createMdns({
       addressManager: decorate(addressManager, { getAddresses }),
@@ -144,15 +144,15 @@ export class Mdns implements Startable {
 
   #ownAddresses(): Multiaddr[] {
     const { peer, addresses } = this.options
-    // The library omits public addresses, so filter them out first, or they would use up the
-    // limited slots.
+    // Only a few addresses fit into a packet. The library never announces public addresses, so
+    // remove them before truncating the list.
     const announced = addresses().filter(isPrivateAddress).slice(0, maxAddressesPerPacket)
     return announced.map((address) => multiaddr(`${address}/p2p/${peer}`))
   }
 
   #onPeer(event: CustomEvent<PeerInfo>): void {
-    // Stop the event for a non-local sender, or libp2p's own listener would run next and store the
-    // peer.
+    // Ignore a peer whose packet did not come from a local network. Stop the event too, or libp2p's
+    // own listener would run next and store the peer.
     if (!this.#isSenderLocal()) return event.stopImmediatePropagation()
 
     const { id, multiaddrs } = event.detail

@@ -42,9 +42,9 @@ export class MulticastSocket {
    * out of file descriptors.
    */
   static async open(family: SocketFamily, handlers: MulticastHandlers): Promise<MulticastSocket> {
-    // A socket bound to the group address receives no unicast, and routers do not forward this
-    // group, so every packet comes from the local link. For IPv6, a zone ID in the sender's address
-    // shows the same.
+    // Make it possible to tell that a packet came from the local link. On Linux, an IPv4 socket
+    // bound to the mDNS group address receives only that group's packets, which routers do not
+    // forward. For IPv6, a zone ID in the sender's address proves the same.
     const canBindGroup = family === 'udp4' && process.platform === 'linux'
     const binding = bind(family, mdnsPort, canBindGroup ? multicastGroups.udp4 : undefined)
     const socket = await binding.catch((error: NodeJS.ErrnoException) => {
@@ -53,7 +53,8 @@ export class MulticastSocket {
       return bind(family, 0)
     })
 
-    // A removed interface causes errors until the caller's list of interfaces is refreshed.
+    // Errors are expected after a network interface has been removed, until the caller refreshes
+    // its list of interfaces.
     socket.on('error', (error) => handlers.onError(error))
     socket.on('message', (data, { address }) => {
       handlers.onPacket(data, address, canBindGroup || address.includes('%'))
@@ -91,8 +92,9 @@ export class MulticastSocket {
   }
 
   /**
-   * Closes the extra sockets. Call this when the interfaces change, because a removed interface
-   * still occupies one of a socket's membership slots.
+   * Closes the extra sockets that were opened to join the multicast group on more than 20
+   * interfaces. Call this when the interfaces change, because a removed interface still counts
+   * towards a socket's limit.
    */
   closeOverflowSockets(): void {
     for (const groupSocket of this.#overflowSockets.splice(0)) groupSocket.close()

@@ -13,13 +13,14 @@ import { decorate } from './decorate.ts'
 const frameHeader = { bytes: 12, typeOffset: 1, flagsOffset: 2, streamIdOffset: 4, lengthOffset: 8 }
 const frameTypes = { windowUpdate: 1, goAway: 3 }
 /**
- * A stream's window updates are held back until they add up to this many bytes. That is far below
- * the 256 KiB window, so the sender is not blocked.
+ * Yamux's flow-control messages (window updates) for a stream are held back until they cover this
+ * many bytes. That is far below the 256 KiB window, so the sender is not blocked.
  */
 const maxUnreportedBytes = 32 * 1024
 /**
- * When this many streams have a held-back window update, all the updates are sent. Most of those
- * streams have closed, and would otherwise be tracked forever.
+ * Limit on the streams whose yamux window updates are being held back. At the limit, all those
+ * updates are sent. Most of the streams have closed by then, and would otherwise be tracked
+ * forever.
  */
 const maxUnreportedStreams = 16
 /** Buffered frames are flushed immediately once they add up to this size. */

@@ -15,15 +15,18 @@ import { limits } from '../limits.ts'
 type Registrar = GossipSubComponents['registrar']
 
 export class GossipStreams {
-  /** For each connection, the stream that gossipsub has requested but not yet collected. */
+  /**
+   * For each connection, the gossip stream that is being opened in the background. Once open, it
+   * waits here until gossipsub asks for it again.
+   */
   readonly #pendingStreams = new Map<Connection, Stream | 'opening'>()
   #topology: Topology | undefined
 
   constructor(private readonly telemetry: Telemetry) {}
 
   /**
-   * Wraps libp2p's registrar, from which gossipsub gets all its connections, so that it hands out
-   * non-blocking ones.
+   * Wraps libp2p's registrar, from which gossipsub gets all its connections. On the connections
+   * that the wrapper hands out, `newStream` never waits for the peer.
    */
   registrar(registrar: Registrar): Registrar {
     return decorate(registrar, {
@@ -63,7 +66,8 @@ export class GossipStreams {
   }
 
   /**
-   * Returns whether a stream to this peer is pending on any open connection.
+   * Returns whether a gossip stream to this peer is already being opened, or is ready for
+   * gossipsub, on any open connection.
    *
    * Workaround: a peer uses only the last gossip stream that it receives, so two connections must
    * not each open one. Closed connections are ignored, because their attempt stays pending until it
@@ -81,7 +85,8 @@ export class GossipStreams {
     try {
       const signal = AbortSignal.timeout(limits.stepTimeoutMs)
       const stream = await connection.newStream(protocols, { signal })
-      // The connection can close while libp2p is still recording the stream's protocol.
+      // `newStream` can return a stream that is already closed, if the connection closed while
+      // libp2p was finishing the stream's setup.
       if (stream.status !== 'open') throw new Error('the stream has closed')
 
       this.#pendingStreams.set(connection, stream)
@@ -91,7 +96,8 @@ export class GossipStreams {
       this.#offerToGossipsub(connection)
     } catch (error) {
       this.telemetry.onFailure(`opening gossip with ${connection.remotePeer.toString()}`, error)
-      // Gossipsub does not retry, so close the connection to force a new one.
+      // The gossip stream could not be opened, and gossipsub does not retry. Close the connection,
+      // so that the peer is redialled.
       this.#pendingStreams.delete(connection)
       if (connection.status === 'open') connection.abort(error as Error)
     }
