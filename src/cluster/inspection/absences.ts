@@ -26,8 +26,8 @@ export function* absenceSymptomsOf({
     }
   }
 
-  // Known servers that have not appeared since this node started are only a pending condition.
-  // After a site-wide power failure, they may still be booting.
+  // A known server that has not appeared since this node started raises no alarm yet, and is only
+  // reported as `pending`. After a site-wide power failure, it may still be booting.
   const missing = knownServers.missing()
   for (const server of missing) yield { ...deadServerSymptom(server), severity: 'pending' }
 

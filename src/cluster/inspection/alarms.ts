@@ -208,9 +208,12 @@ function* differingChannels(node: InspectedNode): Generator<AlarmSymptom> {
 }
 
 /**
- * Compares two descriptions of a channel's reducer, ignoring repeated patterns. A pattern that is
- * configured twice is also listed twice, and must stay so because earlier releases compare the
- * exact text.
+ * Whether two servers describe the same rule for combining a channel's entries, such as "asterisk,
+ * latest for Custom:a*, Custom:b*". A pattern that is configured twice appears twice in that text,
+ * so duplicates are ignored here.
+ *
+ * The duplicates cannot be dropped from the published text instead. Some earlier releases compare
+ * it exactly, and would raise an alarm about a server with the same configuration.
  */
 function isSameRule(a: string, b: string): boolean {
   const distinctParts = (rule: string): string =>

@@ -17,9 +17,9 @@ import { ReplicaComparison } from './replica-comparison.ts'
 import { StateComparison } from './state-comparison.ts'
 
 /**
- * How often a check compares two nodes before it reports a problem. One sample is not enough,
- * because nodes differ briefly while a change is in flight, and a connection may be in the middle
- * of being replaced. Missing updates get `lateUpdateGraceMs` to arrive.
+ * How many times, and how far apart, a check compares two nodes before it reports a problem. One
+ * sample is not enough, because nodes differ briefly while a change is in flight or a connection is
+ * being replaced. Missing updates get `lateUpdateGraceMs` to arrive.
  */
 const sampling = { count: 4, intervalMs: 250, lateUpdateGraceMs: 3000 }
 
@@ -39,9 +39,9 @@ interface MemberCheckResult extends CheckOutcome {
 export interface ClusterCheckResult {
   readonly report: CheckReport
   /**
-   * Whether replication has caught up: all reachable members have the same feeds and lasting
-   * values, as far as their entry limits allow. Their cluster states may still differ, for example
-   * because of different reducers.
+   * Whether replication has caught up: all reachable members have received the same data, as far as
+   * their entry limits allow. The states that they compute from it may still differ, for example
+   * because they combine entries by different rules.
    */
   readonly isReplicated: boolean
 }
@@ -91,8 +91,9 @@ export async function checkCluster(
 }
 
 /**
- * Whether the differences with a member will remain however long the caller waits, because they
- * come from an entry limit or from how the nodes evaluate the same entries.
+ * Whether waiting cannot resolve the differences between this node and a member. That is the case
+ * if an entry limit blocks some data, or if the two nodes compute different states from the same
+ * data.
  */
 function isPermanent({ memberlist }: InspectedNode, findings: readonly Finding[]): boolean {
   if (findings.some(({ kind }) => kind === 'over-limit')) return true
@@ -163,17 +164,18 @@ async function compareUntilDecided(
         ...stateComparison.addSample(stateQuery, result.header.shown ?? []),
       ]
 
-      // A member that ignores this node's feed because of its entry limit claims to have the feed,
-      // but reports no copy. A member that is still fetching the feed has no copy either, but has
-      // never claimed one.
+      // A member can lack this node's feed (its log of changes) for two reasons: it is still
+      // fetching the feed, or it rejects the feed as exceeding its entry limit. Only in the second
+      // case do its sync requests claim to have the feed, so that nobody sends it.
       const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
       const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')
       if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
 
       const areEqual =
         replicaFindings.length === 0 && !replicaComparison.differs && !stateComparison.differs
-      // Give feeds and lasting values more time to catch up, unless a server is unknown here.
-      // Waiting would not help with that, because this sync would already have delivered its feed.
+      // If the two nodes' data differs, updates may just be late, so give them more time. That does
+      // not apply if the member knows a server that this node does not, because this sync would
+      // already have delivered that server's data.
       const isLate =
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
@@ -184,8 +186,8 @@ async function compareUntilDecided(
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     }
 
-    // Sleep even after a final failure. If the member is shutting down, its goodbye can arrive
-    // meanwhile, and gives a better explanation.
+    // Pause before the next sample. If the sync failed, pause even when there will be no retry: the
+    // member may be shutting down, and its goodbye message would explain the failure better.
     const isFinal = member.isConnected || hasEnoughSamples
     await sleep(clock, sampling.intervalMs, signal)
     if (result.kind === 'failed' && isFinal) {

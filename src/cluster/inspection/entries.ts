@@ -69,8 +69,9 @@ export function explain(node: InspectedNode, state: ClusterState, key: string): 
 }
 
 /**
- * Returns when a key's value expires, if this node knows that. For a key that is not lasting, it
- * knows only if it is the key's sole publisher.
+ * Returns when a key's value expires, if this node knows that. A lasting value (one that outlives
+ * its author) carries its expiry time to all nodes. For any other key, this node knows the time
+ * only if it is the sole publisher.
  */
 export function expiryOf(node: InspectedNode, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
@@ -88,8 +89,8 @@ export function expiryOf(node: InspectedNode, state: ClusterState, key: string):
 }
 
 /**
- * Returns the lasting keys whose current value was written by one of the given entities, and for
- * which no live member publishes a value.
+ * Returns the keys whose value was left behind by one of the given servers (`entities`). These are
+ * lasting keys, whose values outlive their author, for which no live member publishes a value.
  */
 export function orphanedKeysOf(
   node: InspectedNode,
@@ -158,8 +159,9 @@ function publishedEntryViews(
 }
 
 /**
- * Returns the value of a lasting key as an entry if it survives only in the registers, that is, if
- * none of the given servers has it in its feed.
+ * Returns a listing entry for a value that the cluster retains although none of the given servers
+ * publishes it any more, for example because its author was removed. Returns an empty list if the
+ * key has no such value.
  */
 function retainedEntryViews(
   node: InspectedNode,

@@ -1,9 +1,10 @@
 /**
- * Compares this node's feeds and lasting values with those of another node, over several samples.
+ * Checks whether this node and another one have replicated the same data: the same feeds (each
+ * node's log of changes) and the same lasting values (which outlive their author).
  *
- * In a busy cluster, two nodes are never completely equal at any one moment. A feed therefore
- * counts as equal once both copies have reached the length that the longer one had in the first
- * sample.
+ * In a busy cluster, two nodes are never completely equal at any one moment, so the comparison
+ * takes several samples. A feed counts as equal once both copies have reached the length that the
+ * longer one had in the first sample.
  */
 import type { MerkleTree } from '../../model/crdt/merkle-tree.ts'
 import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
@@ -15,11 +16,15 @@ import type { InspectedNode } from './inspected.ts'
 type RemoteFeedState = SyncResponse['feeds'][number]
 
 export class ReplicaComparison {
-  /** For each feed, the length that both copies must reach, or `reached` once they have. */
+  /**
+   * For each peer's feed (its log of changes), the length that the copies on both nodes must reach
+   * to count as equal, or `reached` once they have.
+   */
   readonly #targetLengths = new Map<string, number | 'reached'>()
   /**
-   * For each channel, the Merkle tree groups that differ, and the number of the local tree's last
-   * change at the first sample.
+   * For each channel, the Merkle tree groups (subtrees) that differ between the two nodes.
+   * `initialChangeNumber` is the local tree's change counter at the first sample, which shows
+   * whether a group has been written to since.
    */
   readonly #treeDifferences = new Map<
     string,
@@ -28,7 +33,7 @@ export class ReplicaComparison {
 
   constructor(private readonly node: Pick<InspectedNode, 'memberlist' | 'lasting'>) {}
 
-  /** Whether any Merkle tree group of lasting values has differed in every sample so far. */
+  /** Whether some subtree of the two nodes' Merkle trees has differed in every sample so far. */
   get differs(): boolean {
     return [...this.#treeDifferences.values()].some(
       ({ groups }) => groups.differingIndexes.length > 0,
@@ -65,9 +70,9 @@ export class ReplicaComparison {
   }
 
   /**
-   * Adds a sample of a channel's group checksums, and returns whether writes in flight can explain
-   * all differences. That is the case if each differing group has changed locally since the first
-   * sample, and its difference keeps varying.
+   * Compares one sample of a channel's Merkle tree with the other node's, and returns whether
+   * writes in flight can explain all differences. They can if each differing group (subtree) has
+   * changed locally since the first sample, and its difference keeps varying.
    */
   #compareTree(
     channel: string,

@@ -44,7 +44,9 @@ export class StateComparison {
     )
   }
 
-  /** Whether the checksum of any slot has differed in every sample so far. */
+  /**
+   * Whether some slot (hash bucket of keys) has differed between the nodes in every sample so far.
+   */
   get differs(): boolean {
     return [...this.#slotDifferences.values()].some(
       ({ differingIndexes }) => differingIndexes.length > 0,
@@ -59,8 +61,9 @@ export class StateComparison {
   }
 
   /**
-   * Creates the state query for the next sample. `withValues` also requests the values in the
-   * differing slots, which is expensive because both nodes must scan all their keys.
+   * Creates the query that asks the other node for its state checksums. `withValues` also requests
+   * the values in the slots (hash buckets) that have differed so far. That is expensive, because
+   * both nodes must scan all their keys.
    */
   createQuery({ withValues }: { readonly withValues: boolean }): StateQuery {
     return [...this.states.keys()].map((channel) => {
@@ -92,8 +95,8 @@ export class StateComparison {
   }
 
   /**
-   * Finds keys that may differ beyond the length at which a query truncates values. Only the
-   * checksum of their slot reveals such a difference.
+   * Finds keys whose values may differ although they look equal, because a query truncates long
+   * values. A truncated value is suspect if the checksum of its slot (hash bucket) keeps differing.
    */
   #differingLongValues({ channel, values }: StateQueryResult[number]): Finding[] {
     const isSuspect = (key: string): boolean =>

@@ -1,11 +1,11 @@
 /**
- * Enforces the cluster-wide limit on entries (`entries_max`). Each node refuses to add new keys
- * itself when the cluster is full, so that existing states are never lost. As a last resort, nodes
- * ignore the feed of a member that exceeds the limit anyway, because it is configured with a higher
- * limit or runs release 0.2.
+ * Enforces the cluster-wide limit on entries (`entries_max`). When the cluster is full, each node
+ * refuses new keys from its own application, so that existing states are never lost. A member can
+ * still exceed the limit if it is configured with a higher one or runs release 0.2. As a last
+ * resort, the other nodes then ignore all its entries.
  *
- * Lasting values outlive the feeds of their authors, so the limit also applies to the number of
- * keys in the cluster state.
+ * Lasting values stay after their author has gone, so the limit also applies to the number of keys
+ * in the cluster state.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -46,8 +46,8 @@ export class EntryLimit {
   }
 
   /**
-   * Whether every member could add keys, even if all dead members returned. This is a cheap test
-   * that lets most writes skip `fullMembers`.
+   * Whether the cluster is well below its entry limit, even counting the entries of dead members.
+   * This cheap test lets most writes skip the exact check in `fullMembers`.
    */
   get isFarFromFull(): boolean {
     return totalEntriesOf(this.deps.memberlist.all()) < fullRatio * this.maxEntries
@@ -66,8 +66,9 @@ export class EntryLimit {
   }
 
   /**
-   * Returns the channels that cannot get new lasting keys. A channel below its equal share of the
-   * limit still can, so that a large phone book, for example, does not block a new mailbox.
+   * Returns the channels that accept no new lasting keys (keys that outlive their author), because
+   * the cluster has reached its entry limit. A channel below its equal share of the limit is
+   * exempt, so that a large phone book, for example, does not block a new mailbox.
    */
   fullChannels(): string[] {
     const { states, lasting } = this.deps
@@ -82,8 +83,9 @@ export class EntryLimit {
   }
 
   /**
-   * Whether this node must ignore a member's feed, because it has too many entries alone or
-   * together with the smaller feeds. The largest feeds are therefore ignored first.
+   * Whether a member publishes so many entries that this node must ignore it. That is the case if
+   * its entries exceed the limit, or if they exceed `overdraftFactor` times the limit together with
+   * those of all smaller members. The largest members are therefore ignored first.
    */
   isTooLarge(member: Member): boolean {
     const { entryCount } = member.feed
@@ -97,9 +99,9 @@ export class EntryLimit {
   }
 
   /**
-   * Throws `limit-reached` unless this node can add an entry to its feed. Overwriting a lasting key
-   * that another node has set adds no key to the cluster, so it is allowed beyond this node's
-   * share.
+   * Throws `limit-reached` if the cluster is nearly full and this node has used up its share of the
+   * entry limit. A write that replaces another node's lasting value adds no key to the cluster, so
+   * it may exceed that share.
    */
   assertCapacity(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
     const { self } = this.deps.memberlist

@@ -14,7 +14,7 @@ export type SyncTrigger =
   | 'new connection'
   | 'joining'
   | 'periodic'
-  /** A signed head has announced updates that this node lacks. */
+  /** A member's message has shown that this node missed some of that member's updates. */
   | 'gap'
   | 'late heartbeat'
   | 'members differ'
@@ -22,8 +22,8 @@ export type SyncTrigger =
   | 'member gone'
   | 'lasting values differ'
   /**
-   * The peer found differing lasting values when it synced with this node, so this node syncs back.
-   * A return sync never triggers another one.
+   * A sync only transfers data to the node that requests it. So when a peer's sync finds that the
+   * two nodes' values differ, this node syncs back. A return sync never triggers another one.
    */
   | 'return'
   | 'check'
@@ -34,20 +34,26 @@ export type SyncTrigger =
 export type ReplicationEvent =
   | StateEvent
   | { readonly type: 'sync-wanted'; readonly peer: string; readonly trigger: SyncTrigger }
-  /** A member has gossiped the digest of the members that it considers live. */
+  /** A member has gossiped a hash (`view`) of the set of members that it considers live. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
   /**
-   * A lasting key may need clean-up: it has no visible value any more, or its value is bound to the
-   * incarnation that wrote it.
+   * A lasting key (one that outlives its author) may need clean-up. Either its value was deleted or
+   * has expired, or it was set with an `AbortSignal` and must go when its author's process ends.
    */
   | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
   /**
-   * A neighbour's wall clock has jumped, or a first sync has made it usable for expiry decisions.
+   * The wall clocks that decide when values expire may have changed: a neighbour's clock has
+   * jumped, or the first sync with a neighbour has completed.
    */
   | { readonly type: 'clock-moved' }
-  /** A member has published a new description of itself. */
+  /**
+   * A member has published a new description of itself (name, addresses, channels and metadata).
+   */
   | { readonly type: 'described'; readonly member: Member }
-  /** This member's feed has become active, so its entries now contribute to the cluster state. */
+  /** This member's entries have begun to count towards the cluster state. */
   | { readonly type: 'activated'; readonly member: Member }
-  /** At least one feed has become inactive, and no longer contributes to the cluster state. */
+  /**
+   * The entries of at least one member no longer count towards the cluster state, for example
+   * because it has died.
+   */
   | { readonly type: 'deactivated' }

@@ -1,5 +1,7 @@
 /**
- * Publishes the new updates of this node's feed through gossipsub, each time with a signed head.
+ * Publishes this node's changes through gossipsub. Each message has the new updates of the node's
+ * feed (its append-only log of changes) and a signed head, which states the feed's length and hash.
+ *
  * Also passes incoming messages to the `Receiver`, and decides which of them gossipsub forwards.
  */
 import { sleep, type Cancel, type Clock } from '../environment.ts'
@@ -21,14 +23,14 @@ import type { Receiver } from './receiver.ts'
 const minBurstChanges = 100
 
 /**
- * The largest gossip message that includes its updates. The `far` limit applies if any member is
- * across a WAN link. A larger commit is only announced, and each receiver fetches it with a sync:
- * at its own pace, and compressed if it is far away.
+ * The size limit for sending a batch of changes (a commit) through gossip. The `far` limit applies
+ * if any member is across a WAN link. A larger commit is only announced. Each receiver then fetches
+ * it with a sync, at its own pace, and compressed if it is far away.
  */
 const maxMessageBytes = { near: 256 * 1024, far: 16 * 1024 }
 
 /**
- * How many bytes of one backlog of changes are sent through gossip. The remaining commits are only
+ * The most bytes that one bulk write sends through gossip. Its remaining changes are only
  * announced, and receivers fetch them with a sync.
  *
  * Gossipsub has no back-pressure. When a neighbour's 4 MB buffer is full, it aborts the stream and
@@ -40,8 +42,8 @@ type GossipPhase =
   | { readonly kind: 'preparing' }
   | { readonly kind: 'publishing' }
   /**
-   * The goodbye is remembered for the heads in later syncs. A head without it would make other
-   * nodes think that this node has returned.
+   * This node has stopped gossiping, but may still take part in syncs. Those must repeat its
+   * goodbye (the announcement that it is stopping), or other nodes would think that it is back.
    */
   | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
 
@@ -56,14 +58,15 @@ export interface GossipDependencies {
 
 export class Gossip {
   /**
-   * Estimated total bytes that this node's commits have sent over the WAN link to each far member.
+   * A running estimate of the bytes that this node's messages have put on a WAN link. `Drain` uses
+   * it to slow down bulk writes.
    */
   wanBytes = 0
   readonly #ownFeed: OwnFeed
   readonly #rateLimiter = new PublishRateLimiter()
   #phase: GossipPhase = { kind: 'preparing' }
   #isCommitScheduled = false
-  /** Total size of the commits in the current backlog, that is, since the outbox was last empty. */
+  /** The size of the messages published since the last time that no changes were left waiting. */
   #backlogBytes = 0
   /**
    * Whether another node suspects this node of being down, so that the next message must refute
@@ -81,8 +84,8 @@ export class Gossip {
   }
 
   /**
-   * Commits everything that was set before the network starts. Other nodes would otherwise activate
-   * this node's feed while it has only some of those entries.
+   * Appends all changes made before the network starts to this node's feed (its log of changes).
+   * Otherwise other nodes could start using the feed while it has only some of the initial entries.
    */
   async prepare(): Promise<void> {
     while (this.#ownFeed.hasChanges) {
@@ -129,14 +132,17 @@ export class Gossip {
     return message.signature.length > 0 && memberlist.needsForwarding(message.connections)
   }
 
-  /** Signs a new head for use in a sync, without publishing it through gossip. */
+  /**
+   * Signs a new head (the length and hash of this node's feed, with a heartbeat number) for use in
+   * a sync, without publishing it through gossip.
+   */
   signHead(): Message {
     return this.#ownFeed.signHead(this.#livenessFields())
   }
 
   /**
-   * Schedules a commit. After an idle period it happens at the end of the current event loop turn.
-   * Further commits are rate-limited, so that their changes share a message.
+   * Schedules the publication of the pending changes. After an idle period it happens at the end of
+   * the current event loop turn. Further messages are rate-limited, so that changes are batched.
    */
   commitSoon(): void {
     if (this.#isCommitScheduled || !this.isPublishing) return
@@ -182,8 +188,9 @@ export class Gossip {
   #livenessFields(): LivenessFields {
     const { memberlist, detector } = this.deps
     const suspects = detector.suspicions()
-    // Suspicions and refutations must reach every node, even past a broken connection. Claiming to
-    // have no connections makes every receiver forward the message.
+    // A message that suspects a member of being down, or refutes such a suspicion, must reach every
+    // node even if a connection is broken. Receivers forward a message if its author reports too
+    // few connections to reach everyone, so report none.
     const isUrgent = this.#isRefuting || suspects.length > 0
     return {
       nextMs: memberlist.heartbeatMs,

@@ -6,8 +6,8 @@ import type { EventSink, Work } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'
 
 /**
- * The most messages that can be queued for one member. Further messages are dropped. A sync then
- * fetches their updates, and reports only the last value of each key.
+ * The most messages that can be queued for one member. Further messages are dropped, and a sync
+ * fetches their updates later. The application then sees only the last value of each key.
  */
 const maxPendingMessages = 64
 

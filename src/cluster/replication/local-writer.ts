@@ -24,8 +24,9 @@ import type { Replica } from './replica.ts'
 import type { Acknowledgements } from './sync/acknowledgements.ts'
 
 /**
- * How long a tombstone stays in this node's feed, which delivers it to the live nodes. After that,
- * it exists only in the registers.
+ * How long this node keeps publishing a tombstone (deletion marker) in its feed, so that the live
+ * nodes receive it. After that, it spreads only when two nodes compare their stored values in a
+ * sync.
  */
 const tombstoneInFeedMs = 60_000
 
@@ -35,9 +36,10 @@ export interface WriteOptions extends Lifetime {
 }
 
 /**
- * Why a key is withdrawn. A `deletion`, requested by a user, always writes a tombstone for a
- * lasting key, so it also overrides earlier writes that have not reached this node yet. A
- * `clean-up` only removes a value that this node knows.
+ * Why a key is withdrawn. This matters for lasting keys, whose values outlive their author. A
+ * `deletion` is requested by a user and always writes a tombstone, so it also overrides earlier
+ * writes that have not reached this node yet. A `clean-up` only removes a value that this node
+ * knows.
  */
 export type WithdrawalIntent = 'deletion' | 'clean-up'
 
@@ -56,8 +58,8 @@ export interface LocalWriterDependencies {
 /** The lasting keys of one channel that `cleanUp` still has to examine. */
 interface CleanupKeys {
   /**
-   * Keys that, since the last `cleanUp`, have lost their value or received one that is bound to its
-   * writer's incarnation.
+   * Keys to examine in the next `cleanUp`. Each has either lost its value, or received one that
+   * must be deleted when its author's process ends.
    */
   readonly unsettled: Set<string>
   /** When `cleanUp` first saw each tombstone in this node's feed. */
@@ -93,14 +95,17 @@ export class LocalWriter {
 
     const visibleValue = lasting.valueOf(channel.name, key)
     if (entry !== undefined) return visibleValue && entry.value
-    // If a wrong clock hid the value for a while, `cleanUp` has removed its entry from the feed.
-    // The register still has the value, so use that if this server wrote it.
+    // This node stops publishing a value once it appears to have expired. If a wrong clock caused
+    // that and has been corrected, the value is visible again. Return it if this server wrote it.
     const isOwn =
       visibleValue?.expiry !== undefined && this.#dotGenerator.isThisServer(visibleValue.writer)
     return isOwn ? visibleValue.value : undefined
   }
 
-  /** Returns when this node's entry for a non-lasting key expires, in milliseconds since 1970. */
+  /**
+   * Returns when this node's entry for a key expires, in milliseconds since 1970. Lasting values
+   * are not covered, because they carry their own expiry time.
+   */
   expiresAt(key: ChannelKey): number | undefined {
     return this.#lifetimes.expiresAt(key)
   }
@@ -151,8 +156,8 @@ export class LocalWriter {
     }
     const diskWrite = store.persistEntry(channel, key, kept ? entry : undefined, expiry)
 
-    // A lasting value needs no expiry timer here. It carries its time to live, and every node
-    // expires it independently.
+    // A lasting value (one that outlives its author) needs no expiry timer here. It carries its
+    // time to live, and every node expires it independently.
     this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
     if (isLastingKey) acks.onWrite()
     this.#publish(channel, key, entry)
@@ -160,8 +165,8 @@ export class LocalWriter {
   }
 
   /**
-   * Withdraws this node's entry or, for a lasting key, deletes the value on all nodes. Resolves
-   * with whether there was a value to remove.
+   * Withdraws this node's entry for a key. A lasting key has one shared value, which is deleted on
+   * all nodes. Resolves with whether there was a visible value to remove.
    */
   async withdraw(channel: AnyChannel, key: string, intent: WithdrawalIntent): Promise<boolean> {
     const { ownFeed, replica, lasting } = this.deps
@@ -171,14 +176,15 @@ export class LocalWriter {
       return wasSet
     }
 
-    // Write a tombstone even if the value is already hidden as expired, because a slow clock could
-    // make it visible again.
+    // Write a tombstone even if the value has expired and is no longer visible, because a neighbour
+    // with a slow clock could make it visible again.
     const wasVisible = replica.states.get(channel.name)?.get(key) !== undefined
     const hasValue = lasting.winnerOf(channel.name, key)?.kind === 'value'
     if (hasValue) await this.#writeTombstone(channel, key, this.#nextTime(channel, key))
     else if (intent === 'deletion' && keyErrorMessage(channel, key) === undefined) {
-      // Ignore a failed disk write (a full disk, for example), because the caller's result is still
-      // that the key did not exist.
+      // This node knows no value for the key, but an earlier write may still be on its way, so
+      // write a tombstone anyway. If persisting it fails (on a full disk, for example), the caller
+      // should still just learn that the key did not exist.
       await this.#writeTombstone(channel, key, this.#nextTime(channel, key))?.catch(
         ignoreWriteError,
       )
@@ -200,8 +206,11 @@ export class LocalWriter {
   }
 
   /**
-   * Deletes lasting values that were bound to an earlier incarnation of this server, and removes
-   * the entries of deleted and expired keys from this node's feed. Call it periodically.
+   * Removes what this node should no longer publish. Call it periodically.
+   *
+   * - Deletes the lasting values that an earlier process of this server set with an `AbortSignal`,
+   *   because those must end with their process.
+   * - Removes the entries of deleted and expired keys from this node's feed.
    */
   *cleanUp(): Work {
     const now = this.deps.settings.clock.now()
@@ -246,8 +255,9 @@ export class LocalWriter {
       if (winner.isBound && this.#dotGenerator.isEarlierIncarnation(winner.writer)) {
         this.#deleteWinningValue(channel, key)
       }
-      // Keep the feed entry of a visible value, and of a bound value, whose signal handler still
-      // looks it up. The entry of a hidden value can go, because the register retains that value.
+      // Keep publishing the entry while the value is visible. Also keep it if the value was set
+      // with an `AbortSignal`, because the abort handler looks the entry up. Otherwise the value
+      // has expired and its entry can go, since the key's register still has a copy.
       if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return
     }
 
@@ -284,8 +294,8 @@ export class LocalWriter {
     if (expiry.kind === 'with-run') return this.#deleteWinningValue(channel, key)
     if (entry.metadata !== undefined) return
 
-    // Release 0.4 stored the time to live next to the entry. Move it into write metadata, so that
-    // every node can expire the value.
+    // Upgrade an entry that release 0.4 persisted. That release kept the time to live only on the
+    // author's disk. Publish it as part of the entry, so that every node can expire the value.
     const ttl = { ms: expiry.ttlMs, expiresAt: expiry.expiresAt }
     const upgradedEntry = {
       ...entry,

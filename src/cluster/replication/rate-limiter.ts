@@ -13,13 +13,13 @@ const averageIntervalMs = 10
 const burstAllowance = 3
 
 /**
- * Lengthens the interval after a message for each additional change in it, up to a maximum. Many
+ * Each additional change in a message delays the next message a little more, up to a maximum. Many
  * changes per message indicate a busy server, which needs the CPU for its own work.
  */
 const busyBackoff = { delayPerChangeMs: 1, maxIntervalMs: 30 }
 
 export class PublishRateLimiter {
-  /** The time at which the messages sent so far would have finished at the allowed average rate. */
+  /** The time until which the messages sent so far have used up the allowed average rate. */
   #busyUntil = Number.NEGATIVE_INFINITY
 
   /** Returns how long the next message must wait. Zero or less means that it can be sent now. */

@@ -1,6 +1,7 @@
 /**
- * Receives the signed messages of other nodes, from gossip and from syncs. Each head goes to the
- * failure detector immediately, and the updates are queued for the replica.
+ * Receives the signed messages of other nodes, from gossip and from syncs. A message has updates of
+ * its author's feed (log of changes), which are queued to be applied. It also has a head with a
+ * heartbeat number, which goes to the failure detector immediately.
  *
  * A relayed copy of a feed can be older or newer than what the author currently publishes:
  *
@@ -65,8 +66,8 @@ export class Receiver {
     const isFromAuthor = delivery.from === message.peer
     if (isFromAuthor) detector.onMessage(member)
 
-    // A copy that a third node relays in a sync shows that the author is alive only if it comes
-    // with the time of that node's evidence.
+    // A message that a third node relays in a sync may be old. It shows that the author is alive
+    // only if the relaying node also says when it last heard from the author (`date`).
     const isRelayedCopy = delivery.via === 'sync' && !isFromAuthor
     if (!isRelayedCopy) this.receiveHead(member, message, { from: delivery.from })
     else if (delivery.date !== undefined) this.receiveHead(member, message, delivery)
@@ -77,27 +78,28 @@ export class Receiver {
   }
 
   /**
-   * Records an authentic head as evidence that its author is alive, unless this node already has
-   * better evidence.
+   * Passes the head of a verified message, which contains the author's heartbeat number, to the
+   * failure detector as evidence that the author is alive. Outdated heads are ignored.
    */
   receiveHead(member: OtherMember, head: Head, evidence: Evidence): void {
     const { detector, network } = this.deps
     const { feed, health } = member
     const isRelayed = evidence.date !== undefined
 
-    // Accept a repeat of the newest heartbeat from a sync, because it may come with more recent
-    // evidence that the author is alive.
+    // Normally only a higher heartbeat number is news. A sync may also repeat the newest number,
+    // because the relaying node may have heard from the author more recently than this node has.
     const isNew = head.heartbeat > health.heartbeat
     const isRepeated = isRelayed && head.heartbeat === health.heartbeat
     if (!isNew && !isRepeated) return
 
-    // A head that is older than a relayed copy must not activate that copy, because the author may
-    // have been restored from a snapshot.
+    // If a third node has relayed a later heartbeat than this one, the author may have been
+    // restored from a snapshot. Ignore this heartbeat, or this node would start using the relayed
+    // entries, which may no longer be true.
     if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
     if (isRelayed && isLiveNeighbour(member)) return
 
-    // A sync delivered a heartbeat that gossip missed, so this link may be the only one between two
-    // groups of nodes. Add it to the gossipsub mesh.
+    // A sync delivered a heartbeat that gossip failed to deliver. The connection to this neighbour
+    // may be the only one between two groups of nodes, so add it to the gossipsub mesh.
     if (isRelayed && isNew && detector.isHeartbeatLate(member)) network.graft?.(evidence.from)
 
     feed.recordAnnouncement(head)
@@ -125,8 +127,9 @@ export class Receiver {
     if (via === 'sync' && from !== member.peer) {
       const { feed } = member
       feed.newestRelayedHeartbeat = Math.max(feed.newestRelayedHeartbeat, message.heartbeat)
-      // Ignore a relayed copy if this node is up to date with the connected author. Any extra
-      // updates in it may date from before the author was restored from a snapshot.
+      // Ignore a third node's copy of the feed if this node is connected to the author and up to
+      // date with it. Any extra updates in the copy may date from before the author was restored
+      // from a snapshot.
       if (isLiveNeighbour(member) && feed.isActive && feed.isComplete) return
       feed.entryCount = message.entries
     }
@@ -140,9 +143,9 @@ export class Receiver {
     if (result === 'malformed') this.#drop('undecodable', delivery)
     if (member.feed.isComplete || this.#inbox.hasMore(member)) return
 
-    // Updates are still missing, so request a sync. If a sync has just left the gap, only the
-    // author is sure to have more. Without a connection to the author, its next heartbeat triggers
-    // another attempt.
+    // Some of the member's updates are still missing, so request a sync. After a gossip message,
+    // ask the neighbour that delivered it. After a sync, only the author is sure to have more. If
+    // the author is not connected, its next heartbeat triggers another attempt.
     if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' })
     else if (member.isConnected) {
       events.emit({ type: 'sync-wanted', peer: member.peer, trigger: 'gap' })

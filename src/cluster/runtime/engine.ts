@@ -1,8 +1,8 @@
 /**
- * The engine runs one incarnation of a node, and is the only place that coordinates its components.
- * It passes each input from the application or the network to the components concerned, and handles
- * the events that they queue. A component never calls one in a higher layer, and emits an event
- * instead.
+ * The engine runs a node from one start to the next stop (one incarnation), and coordinates its
+ * components. It passes each input from the application or the network to the components concerned,
+ * and handles the events that they queue. A component never calls into a higher layer. It emits an
+ * event instead.
  */
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
@@ -36,8 +36,9 @@ import { throwIfAborted, withCombinedSignal } from '../waiting.ts'
 export interface LeaveOptions {
   readonly returnMs: number
   /**
-   * How long to wait for the neighbours to fetch all of this node's lasting values. If undefined,
-   * the node hands off only the writes of this incarnation.
+   * How long to wait for the neighbours to fetch all lasting values (which outlive their author)
+   * that this node holds. If undefined, the node hands off only what it has written since it
+   * started.
    */
   readonly handOverMs: number | undefined
 }
@@ -199,8 +200,9 @@ export class Engine {
   }
 
   /**
-   * Deletes the lasting values that are bound to an `AbortSignal`. A planned restart leaves that to
-   * the next incarnation, so that the application can set them again without a gap.
+   * Deletes the lasting values that the application set with an `AbortSignal`, because they must
+   * end when this node stops. Before a planned restart they are left for the next process to
+   * delete, so that the application can set them again without a gap.
    */
   #deleteBoundValues(returnMs: number): void {
     const { memberlist, localWriter } = this.components
@@ -280,8 +282,9 @@ export class Engine {
   }
 
   /**
-   * Forgets a server, and deletes the lasting values that are tied to it, such as its mailboxes.
-   * Resolves with whether the server or any such value was known.
+   * Removes a stopped server from the cluster, and deletes the values that it left behind in
+   * channels that ask for this, such as its mailbox counts. Resolves with whether the server or any
+   * such value was known.
    */
   async forget(server: string): Promise<boolean> {
     const { settings, departures, knownServers, replica } = this.components
@@ -291,8 +294,8 @@ export class Engine {
       this.#runAndFlush(() => this.#sweepMembers())
     }
 
-    // If this node has never met the server, treat the argument as an entity ID, which is all that
-    // the server's values record.
+    // This node may never have met the server, and still hold values that it wrote. Values record
+    // only their author's entity ID, so in that case treat the argument as an entity ID.
     const authors = entities ?? [server.toLowerCase()]
     const withdrawals = [...replica.states.values()].flatMap((state) => {
       const { channel } = state
@@ -457,8 +460,10 @@ export class Engine {
         return this.#reporter.reportMember(event.member)
 
       case 'deactivated':
-        // The feed's last lasting values may have reached only some nodes. Sync after a short
-        // delay, because those nodes pass the values on once the feed is inactive there too.
+        // A member is gone (it died, left or was replaced), and its last writes may have reached
+        // only some nodes. Some values must outlive their author, so fetch any missing ones from a
+        // neighbour. Wait a moment first, because releases 0.3 and 0.4 send those values only once
+        // they have noticed the departure too.
         if (gossip.isPublishing) scheduler.requestSoon('member gone')
         return
 

@@ -5,7 +5,8 @@
  * A completed sync proves that a node has the cluster's values only if the neighbour has itself
  * joined. For example:
  *
- * 1. B and C are new, and start together in a branch office. B has the head office as its seed.
+ * 1. B and C are new, and start together in a branch office. B has the head office as its seed (a
+ *    configured peer address).
  * 2. They discover each other within milliseconds, and their sync transfers nothing.
  * 3. B's dial and its sync across the WAN link take many seconds.
  *
@@ -21,10 +22,11 @@ export interface JoinSource {
    * means that it is known from discovery or a sync, but no heartbeat has arrived yet.
    */
   readonly link: 'connected' | 'opening' | 'relayed' | 'found'
-  /** The join stage that the source reported in the last completed sync. */
+  /** How far this other node had got with joining the cluster, as of the last completed sync. */
   readonly stage: JoinStage | undefined
   /**
-   * Whether the source has lasting values that a sync has detected but not yet fully transferred.
+   * Whether a sync has shown that this other node has values which the joining node has not
+   * finished fetching.
    */
   readonly isAhead: boolean
   readonly isFeedMissing: boolean
@@ -33,8 +35,8 @@ export interface JoinSource {
 export interface JoinInputs<TSource extends JoinSource = JoinSource> {
   readonly sources: readonly TSource[]
   /**
-   * The best source that this node has completed a sync with: a node that had `joined`, only nodes
-   * that were still `starting`, or `none`.
+   * Whom this node has completed a sync with so far: at least one node that had `joined` the
+   * cluster, only nodes that were still `starting`, or `none`.
    */
   readonly syncedWith: 'joined' | 'starting' | 'none'
   /**
@@ -44,12 +46,15 @@ export interface JoinInputs<TSource extends JoinSource = JoinSource> {
    */
   readonly seeds: 'dialling' | 'retrying' | 'tried'
   /**
-   * Whether a far (WAN) server known to the previous incarnation is still missing, and its timeout
-   * has not yet passed.
+   * Whether this node is still expecting a server at another site (across a WAN link) that it knew
+   * before its restart. It stops expecting that server after a timeout.
    */
   readonly isFarServerMissing: boolean
   readonly isSyncing: boolean
-  /** Whether keys are still being recomputed because a feed became active or inactive. */
+  /**
+   * Whether keys are still being recomputed because a member's entries have started or stopped
+   * counting towards the cluster state.
+   */
   readonly isApplying: boolean
   /**
    * Whether the search deadline has passed, after which the node stops waiting for servers that may
@@ -95,8 +100,9 @@ export function findJoinBlocker<TSource extends JoinSource>(
 }
 
 /**
- * Returns the stage that a node reports to a neighbour before it has joined. The inputs must
- * exclude that neighbour, or the two nodes could wait for each other.
+ * Returns the progress that a joining node reports to a neighbour: `fetching` if it still expects
+ * data from some server, and otherwise `searching`. The inputs must exclude that neighbour, or the
+ * two nodes could wait for each other.
  */
 export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
   const isSending = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
@@ -108,8 +114,9 @@ const mayBringValues = ({ link, stage }: JoinSource): boolean =>
   link === 'connected' && stage !== 'searching'
 
 /**
- * Whether to keep waiting for a seed that has not responded. Without any sync, the node also waits
- * for retries. After a sync with only starting nodes, it waits just for the first dial.
+ * Whether to keep waiting for a seed (a known peer address) that has not responded. A node that has
+ * not synced with anyone also waits for the retries. One that has synced only with other starting
+ * nodes waits just for the first connection attempt.
  */
 function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
   if (syncedWith === 'none') return seeds !== 'tried'

@@ -19,14 +19,14 @@ import type { AlarmEvent } from '../views.ts'
 import type { NodeListeners } from './reporter.ts'
 
 /**
- * How long after startup a pending condition becomes an alarm. This leaves time for other services
- * to boot: FreePBX needs a minute.
+ * How long after startup a `pending` problem, such as a missing server, becomes an alarm. This
+ * leaves time for other services to boot: FreePBX needs a minute.
  */
 const bootGraceMs = 90_000
 
 /**
- * How long after joining a node has to detect the previous incarnation's alarms again. Alarms that
- * have not recurred by then are reported as resolved.
+ * Alarms are persisted across a restart. One that has not been detected again this long after the
+ * node has joined is reported as resolved.
  */
 const recurrenceWindowMs = 10_000
 
@@ -63,7 +63,7 @@ export class Monitor {
     private readonly listeners: NodeListeners,
     /**
      * Aborted when the node is stopping. Reporting ends then, because the shutdown itself would
-     * raise conditions.
+     * cause false alarms.
      */
     private readonly leaving: AbortSignal,
   ) {
@@ -71,7 +71,10 @@ export class Monitor {
     this.#restoredAlarms = indexById(deps.store.alarms)
   }
 
-  /** The number of active library alarms. Notes, such as `unheard`, are not counted. */
+  /**
+   * The number of active alarms that the library itself raises, as opposed to the daemon.
+   * Informational notes, such as "no other server was discovered", are not counted.
+   */
   get alarmCount(): number {
     const active = [...this.#activeConditions.values()]
     return active.filter(
@@ -148,8 +151,8 @@ export class Monitor {
   }
 
   /**
-   * Suppresses pending conditions for the first two heartbeats, because a node that has just
-   * started has not heard from any server yet.
+   * Whether to report a condition now. `pending` ones, such as a missing server, are suppressed for
+   * the first two heartbeats, because a node that has just started has not heard from anyone yet.
    */
   #isWorthReporting({ severity }: Condition): boolean {
     const { clock, heartbeatMs } = this.deps.settings

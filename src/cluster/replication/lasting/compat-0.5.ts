@@ -1,6 +1,6 @@
 /**
- * Estimates the expiry time of lasting values that lack one. Release 0.5 writes only a time to live
- * (TTL), and strips the expiry time from the values that it relays.
+ * Estimates the expiry time of values that come from release 0.5. That release writes only a time
+ * to live (TTL), and strips the absolute expiry time from the values that it relays.
  */
 import type { Ttl, WrittenEntry } from '../../../model/crdt/version.ts'
 import type { PersistedExpiry, PersistedVersion } from '../../storage/node-store.ts'
@@ -19,8 +19,8 @@ export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number 
 }
 
 /**
- * Estimates the expiry time of an entry that was found in a feed. The result is always in the
- * future, because the author would have withdrawn an entry that had expired.
+ * Estimates the expiry time of an entry that its author is still publishing. The result is always
+ * in the future, because the author would have withdrawn an entry that had expired.
  */
 export function estimateFeedExpiry(ttl: Ttl, time: number, wallMs: number): number {
   const derivedMs = time + ttl.ms
@@ -35,8 +35,9 @@ export const hadExpired = ({ entry, localExpiresAt }: PersistedVersion): boolean
   localExpiresAt === 0 && entry.metadata?.ttl?.expiresAt === undefined
 
 /**
- * Estimates the expiry time of a value loaded from disk. A stored time of 1 marks a value that was
- * hidden according to a wall clock. That clock may have been wrong, so the time is derived again.
+ * Estimates the expiry time of a value that release 0.5 stored on disk. That release stores the
+ * special time 1 once the value has expired by a wall clock. The clock may have been wrong, so the
+ * time is then recomputed from the write time and the time to live.
  */
 export function estimatePersistedExpiry(
   ttl: Ttl,

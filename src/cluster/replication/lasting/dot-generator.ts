@@ -1,12 +1,15 @@
 /**
- * Issues a dot for each lasting write of this node. A dot is a writer ID and a serial number, and
- * identifies the write uniquely within its channel.
+ * Issues a dot for each lasting value (one that outlives its author) that this node writes. A dot
+ * is a writer ID and a serial number, and identifies the write uniquely within its channel.
  */
 import { hash } from 'node:crypto'
 import { entityDigitsOf, type Dot } from '../../../model/crdt/version.ts'
 import type { OwnFeed } from '../../feed/own-feed.ts'
 
-/** A writer ID used by this incarnation, with the feed properties from which it was derived. */
+/**
+ * An ID under which this process has written values, with the inputs that it was derived from. The
+ * process needs a new ID when one of those inputs changes.
+ */
 interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfterHeartbeat'> {
   readonly id: string
 }
@@ -29,8 +32,8 @@ export class DotGenerator {
   }
 
   /**
-   * Returns the dot for a tombstone. Its serial number is always 0, because tombstones are
-   * superseded by timestamp rather than by dot.
+   * Returns the dot (write identifier) for a deletion. Its serial number is always 0, because old
+   * tombstones are discarded by timestamp and need not be identified individually.
    */
   tombstoneDot(): Dot {
     return { writer: this.#currentWriterId(), serial: 0 }
@@ -55,9 +58,9 @@ export class DotGenerator {
   }
 
   /**
-   * Returns the writer ID for new writes. The ID changes with each incarnation, and when this node
-   * notices that its machine was rolled back to a snapshot. So neither a restored disk nor a
-   * noticed rollback reuses a dot.
+   * Returns the writer ID for new writes. Two different writes must never have the same writer ID
+   * and serial number, even if the disk or the whole machine was restored from a backup. The ID
+   * therefore changes at each start, and when this node notices a rollback to a snapshot.
    */
   #currentWriterId(): string {
     const { peer, entity, continuedAfterHeartbeat } = this.ownFeed

@@ -1,5 +1,6 @@
 /**
- * Decides when lasting values expire, even if the servers' wall clocks disagree.
+ * Decides when replicated values with a time to live expire, even if the servers' wall clocks
+ * disagree.
  *
  * The author of a value fixes its expiry time, using the clock that is furthest ahead among itself
  * and its neighbours. Readers compare that time with the clock that is furthest behind. A wrong
@@ -91,8 +92,9 @@ export class ExpiryClock {
     const local = this.clock.wallMs() - this.clock.now()
     const skewedBases = this.memberlist
       .neighbours()
-      // A slow clock makes hidden values visible again. Use such a neighbour's clock only after a
-      // sync has delivered its tombstones, so that deleted values do not reappear.
+      // Expiry follows the slowest clock, so a neighbour with a slow clock makes expired values
+      // visible again. Use its clock only after a sync has delivered its deletions, so that values
+      // that it has deleted do not reappear.
       .filter((member) => isSynced(member) || (member.sync.wallClockBaseMs ?? local) > local)
       .flatMap(({ sync }) => sync.wallClockBaseMs ?? [])
       .filter((base) => Math.abs(base - local) > clockJitterMs)

@@ -1,7 +1,7 @@
 /**
- * Manages lasting values, which outlive the server that wrote them because every node merges them
- * into last-writer-wins registers. This covers all channels that the node learns about, including
- * those that it only relays.
+ * Manages lasting values, which outlive the server that wrote them. Every node keeps a
+ * last-writer-wins register for each such key, and merges all writes (versions) into it. It does so
+ * even for channels that it does not use itself, so that it can relay them.
  *
  * Callers only merge versions. Every resulting change goes through `#commit`, which persists it,
  * updates the cluster state and sets the expiry timer.
@@ -43,8 +43,8 @@ import { ExpiryClock } from './expiry-clock.ts'
 export const defaultMaxTombstones = 10_000
 
 /**
- * The most channels for which a node keeps registers. One node opens at most 16 channels, but also
- * relays those of other nodes, which may be different ones.
+ * The most channels for which a node stores values. One node opens at most 16 channels, but it also
+ * stores and relays the channels of other nodes, which may be different ones.
  */
 const maxChannels = 256
 
@@ -62,7 +62,9 @@ export interface LastingValuesDependencies {
 
 export class LastingValues {
   readonly expiryClock: ExpiryClock
-  /** The registers of each channel, including those that this node only relays. */
+  /**
+   * The last-writer-wins registers of each channel, including channels that this node only relays.
+   */
   readonly #registers = new Map<string, Registers>()
   /** The expiry timer of each key whose value has a time to live. */
   readonly #expiryTimers = new Map<string, ChannelKey & { readonly cancel: Cancel }>()
@@ -81,8 +83,8 @@ export class LastingValues {
   }
 
   /**
-   * Whether a key may be lasting. For a channel that this node has not opened, it lacks the
-   * definition and must assume that any key is.
+   * Whether a key may be lasting, meaning that its value outlives its author. The channel's
+   * definition decides that, so for a channel that this node has not opened, any key may be.
    */
   canBeLasting({ channel, key }: ChannelKey): boolean {
     const state = this.deps.states.get(channel)
@@ -90,9 +92,10 @@ export class LastingValues {
   }
 
   /**
-   * Returns the winning version of a lasting key, which may be a tombstone or an expired value.
-   * Invalid values are skipped, and the channel's reducer breaks ties. Returns undefined for a
-   * channel that this node has not opened.
+   * Returns the write that decides a key's value, which may be a tombstone or an expired value.
+   * Invalid values are skipped, and the channel's reducer chooses between writes with the same
+   * timestamp. Returns undefined if the key is not lasting, or this node has not opened the
+   * channel.
    */
   winnerOf(channel: string, key: string): Version | undefined {
     const state = this.deps.states.get(channel)
@@ -110,7 +113,9 @@ export class LastingValues {
     return values[0] ?? versions.find(({ kind }) => kind === 'deletion')
   }
 
-  /** Returns the winning version of a lasting key, if it is a value that has not expired. */
+  /**
+   * Returns the current value of a lasting key, or undefined if it is unset, deleted or expired.
+   */
   valueOf(channel: string, key: string): ValueVersion | undefined {
     const winner = this.winnerOf(channel, key)
     if (winner?.kind !== 'value') return undefined
@@ -122,28 +127,35 @@ export class LastingValues {
   }
 
   /**
-   * Returns the timestamp that a new write of the key must exceed. It covers the key's current
-   * versions, and tombstones that may have been forgotten.
+   * Returns the timestamp that a new write of the key must exceed in order to win. The key may have
+   * had a tombstone that was since forgotten, so the result also covers the channel's forgotten
+   * tombstones.
    */
   newestTime(key: ChannelKey): number {
     const horizon = this.#registers.get(key.channel)?.tombstoneHorizon ?? 0
     return Math.max(this.#versionsOf(key)[0]?.time ?? 0, horizon)
   }
 
-  /** Whether this node's entry for a key is still among the key's newest versions. */
+  /**
+   * Whether this node's write of a key is still current, that is, no later write has replaced it.
+   */
   isOwnEntryNewest(key: ChannelKey, entry = this.#ownFeed.get(key.channel, key.key)): boolean {
     return this.#versionsOf(key).some((version) => matchesEntry(version, entry))
   }
 
   // Start and stop
 
-  /** Loads the persisted versions and superseded dot ranges into the registers. */
+  /**
+   * Loads the registers from disk: the values and tombstones, and the record of which earlier
+   * writes have been replaced.
+   */
   restore(): void {
     const { states, store } = this.deps
     for (const [channel, registers] of this.#registers) {
       if (!states.has(channel)) continue
       for (const range of store.claimDotRanges(channel)) Array.from(registers.supersedeRange(range))
-      // Discard the recorded changes, because these ranges are already on disk.
+      // The registers queue each added range of write IDs to be persisted. Empty that queue,
+      // because these ranges have just been read from disk.
       registers.drainRangeMerges()
 
       for (const [key, persisted] of store.claimVersions(channel)) {
@@ -186,16 +198,18 @@ export class LastingValues {
   mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
-    // Without the channel's definition, only the write metadata shows that a key is lasting.
+    // Only lasting entries (those that outlive their author) belong in the registers. If this node
+    // has not opened the channel, it can recognise them only by the metadata that they carry.
     if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
-    // Gossip delivers an entry right after it was written, but a sync may deliver it at any age. In
-    // that case, now plus the time to live is only a loose upper bound for its expiry.
+    // If the entry has a time to live, it expires no later than that long from now. The bound is
+    // tight for gossip, which delivers an entry right after it was written. It is loose for a sync,
+    // which may deliver an entry of any age.
     this.merge(key, this.#createVersion(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
   }
 
   /**
-   * Merges this node's entry for a key into the registers. Call it whenever the local feed sets or
+   * Merges this node's own write of a key into the registers. Call it whenever this node sets or
    * withdraws a lasting entry.
    */
   mergeOwnEntry(key: ChannelKey, expiryOptions: { readonly isLoose: boolean }): void {
@@ -208,8 +222,8 @@ export class LastingValues {
   }
 
   /**
-   * Marks a range of dots as superseded, and removes the versions that have those dots. Yields
-   * after each affected key, and returns whether there was any.
+   * Records that the writes in a range of dots (write IDs) are obsolete, and removes them from the
+   * registers. Yields after each affected key, and returns whether there was any.
    */
   *supersedeRange(channel: string, range: DotRange): Generator<void, boolean> {
     const registers = this.#isStopped ? undefined : this.openChannel(channel)
@@ -272,8 +286,9 @@ export class LastingValues {
   }
 
   /**
-   * Rebuilds a version that was loaded from disk. Only the wall clock could tell how long this node
-   * was down, so the monotonic upper bound on the expiry restarts with the full time to live.
+   * Rebuilds a version that was loaded from disk. If it has a time to live, the latest moment at
+   * which it can expire is reset to a full time to live from now. Only the wall clock, which may be
+   * wrong, could tell how long this node was down.
    */
   #restoreVersion(key: string, persisted: PersistedVersion): Version {
     const { entity, entry } = persisted
@@ -294,7 +309,8 @@ export class LastingValues {
     if (this.#isStopped || nameErrorMessage(key) !== undefined) return false
 
     const hasChanged = this.openChannel(channel)?.add(key, version) ?? false
-    // Even a version that loses changes the causal context, because its dot is now superseded.
+    // Persist even if the new version lost to an existing one, because the registers have then
+    // recorded its dot (write ID) as obsolete.
     this.#persistRanges(channel)
     return hasChanged
   }
@@ -313,12 +329,12 @@ export class LastingValues {
   }
 
   /**
-   * Supersedes this node's entry if it has no write metadata (it dates from release 0.4 or earlier)
-   * and has lost to a newer version.
+   * Marks this node's own entry as obsolete if it dates from release 0.4 or earlier, and so has no
+   * write ID, and a newer write has replaced it.
    *
-   * The registers skip this step when the winner has no metadata either. But the losing entry stays
-   * in this node's feed, and would come back once the key has been deleted and its tombstone
-   * forgotten.
+   * The registers do not record that themselves when the newer write has no ID either. But this
+   * node keeps publishing the old entry, which would come back once the key has been deleted and
+   * its tombstone forgotten.
    */
   #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
     if (entry === undefined || entry.metadata !== undefined || entry.value === null) return
@@ -381,12 +397,12 @@ export class LastingValues {
   }
 
   /**
-   * Sets the expiry timer of a key. Expiry has two stages: the value is hidden at its expiry time,
-   * and is replaced by a tombstone at its upper bound, when it has expired whatever the wall clocks
-   * say.
+   * Sets the expiry timer of a key. Expiry has two stages. At its expiry time the value is only
+   * hidden, because the wall clocks may be wrong. Once its time to live has certainly run out on
+   * the monotonic clock, a tombstone replaces it.
    *
-   * Among tied values, only the winner expires. A node that has not opened the channel cannot pick
-   * the winner, and waits for another node's tombstone.
+   * Among values with the same timestamp, only the winner expires. A node that has not opened the
+   * channel cannot pick the winner, and waits for another node's tombstone.
    */
   #setExpiryTimer(key: ChannelKey): void {
     const { clock } = this.deps

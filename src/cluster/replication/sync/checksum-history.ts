@@ -1,9 +1,10 @@
 /**
- * Determines whether a neighbour has all the lasting values that this node had at a given moment.
+ * Determines whether a neighbour has received all the values that this node had at a given moment,
+ * so that this node can stop without losing any.
  *
  * While other nodes keep writing, the Merkle trees of two nodes are rarely equal at the same time.
- * But registers only move forward. So a neighbour is up to date for one group of the tree as soon
- * as it reports any checksum that this group has had locally since that moment.
+ * But a node never goes back to older values. So a neighbour is up to date for one group (subtree)
+ * as soon as it reports any checksum that this group has had locally since that moment.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
@@ -24,7 +25,7 @@ export class ChecksumHistory {
    */
   readonly #unmatchedGroups = new Map<Member, readonly GroupHistory[]>()
 
-  /** Starts the history with the current checksums of the registers. */
+  /** Starts the history with the current Merkle tree checksums of each channel. */
   constructor(private readonly registers: LastingValues['registers']) {
     this.#groups = [...registers].flatMap(([channel, { merkleTree }]) =>
       Array.from(merkleTree.groupChecksums, (checksum, index) => ({
@@ -47,8 +48,9 @@ export class ChecksumHistory {
   }
 
   /**
-   * Compares a neighbour's sync response with the history. The sync must have started after this
-   * object was created.
+   * Checks which of the checksums in a neighbour's sync response this node has had too, and marks
+   * those subtrees as received by the neighbour. The sync must have started after this object was
+   * created.
    */
   recordResponse(member: Member, { differs, groups }: SyncResponse): void {
     // Releases up to 0.4 only report that something differs, without the group checksums to

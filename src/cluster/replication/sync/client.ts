@@ -1,7 +1,8 @@
 /**
- * The requesting side of a sync (anti-entropy). It sends this node's version vector and the
- * checksums of its lasting values to a neighbour. The response contains whatever this node lacks,
- * and evidence that the authors of the feeds are alive.
+ * The requesting side of a sync (anti-entropy). The request tells a neighbour what this node has:
+ * the length of its copy of each node's feed (log of changes), and checksums of its lasting values
+ * (which outlive their author). The response contains whatever this node lacks, and evidence that
+ * the authors of the feeds are alive.
  */
 import { LampfieldError, messageOf } from '../../../model/error.ts'
 import type { Clock } from '../../environment.ts'
@@ -70,7 +71,7 @@ export class SyncClient {
   }
 
   /**
-   * The best source that this node has completed a sync with: a member that had `joined` the
+   * Whom this node has completed a sync with so far: at least one member that had `joined` the
    * cluster, only members that were still `starting`, or `none`.
    */
   get syncedWith(): 'joined' | 'starting' | 'none' {
@@ -90,8 +91,8 @@ export class SyncClient {
   }
 
   /**
-   * Syncs with a peer without a Merkle diff of the lasting values. Callers use this to learn how
-   * much of this node's feed the peer has.
+   * Performs a cheap sync that skips the Merkle tree comparison. Callers use it to learn how many
+   * of this node's updates the peer has received.
    */
   syncFeeds(peer: string, trigger: SyncTrigger): Promise<SyncResult> {
     return this.#runSync(peer, trigger, (sync) => this.#performRequest(sync, { lasting: [] }))
@@ -133,8 +134,8 @@ export class SyncClient {
   async #fetchAll(sync: OutgoingSync, stateQuery: StateQuery): Promise<SyncResponse> {
     const { memberlist, receiver, lastingExchange, diffPolicy, clock } = this.deps
     const header = await this.#performRequest(sync, { inquiry: stateQuery })
-    // Apply the feeds that have just arrived before comparing checksums, because they usually
-    // contain most of the missing lasting values.
+    // The checksums differ, but the updates in this response usually contain most of the missing
+    // values. Wait until they are applied, so that the Merkle diff does not fetch them again.
     if (header.differs === true) await receiver.whenApplied()
 
     const responder = memberlist.find(sync.peer)
@@ -231,7 +232,8 @@ export class SyncClient {
     const ownFeed = memberlist.self.feed
     const others = memberlist.others()
 
-    // Claim to have all of an ignored feed, so that the responder does not send it.
+    // This node ignores the feed of a member that exceeds the entry limit. Claim to have all of
+    // such a feed, so that the responder does not send it.
     const copies = others.map(({ peer, feed }) => ({
       peer,
       length: feed.isIgnored ? feed.announced.length : feed.length,
@@ -268,10 +270,11 @@ export class SyncClient {
   }
 
   /**
-   * Whether a response suggests that this node lacks lasting values that it must fetch before it
-   * has joined. Differing checksums alone do not show that, because writes in flight cause them in
-   * every sync of a busy cluster. Real gaps are expected only in the first sync with a joined node,
-   * or together with the feed of a server that is new to this node.
+   * Whether a starting node should fetch this responder's values before it considers itself joined.
+   *
+   * Differing checksums alone are no reason, because in a busy cluster writes in flight cause them
+   * in every sync. Values are likely to be missing only if this is the first joined node that this
+   * node syncs with, or if the responder knows a server that is new to this node.
    */
   #indicatesMissingValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
     const { memberlist } = this.deps
@@ -289,8 +292,8 @@ export class SyncClient {
     sync.roundTripMs = Math.round(100 * roundTripMs) / 100
     if (wallMs === undefined) return
 
-    // The measurement assumes equal delays in both directions, but a queue may have delayed only
-    // one. So tolerate an error of half the round trip.
+    // Estimating the peer's clock assumes equal network delays in both directions, but a queue may
+    // have delayed only one. So tolerate an error of half the round trip.
     const toleranceMs = clockJitterMs + roundTripMs / 2
     const measuredBaseMs = wallMs + roundTripMs / 2 - clock.now()
     const ownBaseMs = clock.wallMs() - clock.now()
@@ -303,9 +306,9 @@ export class SyncClient {
   }
 
   /**
-   * Detects that this machine was restored from a snapshot, which shows when the responder knows a
-   * later state of this node's feed than this node does. The feed then skips past that state,
-   * because other nodes would ignore its messages as outdated.
+   * Detects and handles a restore of this machine from a snapshot. The responder then knows more
+   * updates or a higher heartbeat number of this node than the node itself. This node continues its
+   * numbering after those, because other nodes would otherwise ignore its messages as outdated.
    */
   #recoverFromRollback(header: SyncResponse): void {
     const ownFeed = this.deps.memberlist.self.feed
@@ -318,8 +321,8 @@ export class SyncClient {
   }
 
   /**
-   * Handles one part of a feed in a response. The hash covers only the complete feed, so the
-   * updates accumulate in `collected` until the last part arrives.
+   * Handles one chunk of a member's updates in a sync response. The hash can be verified only after
+   * the last chunk, so the updates accumulate in `collected` until then.
    */
   #handleFeedPart(
     data: Uint8Array,
@@ -332,15 +335,16 @@ export class SyncClient {
 
     const updates = collected.splice(0)
     const message = { ...part, first: part.length - updates.length, updates }
-    // Subtract the age from the time of the request, not of the response, so that network delay
-    // never makes evidence look more recent than it is.
+    // `ageMs` says how long ago the responder last heard from the author. Count it back from the
+    // time of the request, not of the response, so that network delay never makes it look more
+    // recent.
     const date = ageMs === undefined ? undefined : requestedAt - ageMs
     this.deps.receiver.receive(message, { from: peer, via: 'sync', date })
   }
 
   /**
-   * Whether a merged version was written by the current incarnation of a live member. Gossip
-   * delivers such a version to the other nodes anyway.
+   * Whether a value received in a sync was written by a process that is still alive. Gossip
+   * delivers such a value to the other nodes anyway, so this node need not pass it on.
    */
   #isInLiveFeed(change: MergedChange): boolean {
     if (change.kind === 'range') return false
@@ -353,8 +357,9 @@ export class SyncClient {
   }
 
   /**
-   * Syncs with all other neighbours after receiving lasting values that gossip will not spread. A
-   * neighbour that lacks them sees the difference in the request, and syncs back to fetch them.
+   * Passes on values that this node has just fetched and that gossip will not spread, for example
+   * because their author is gone. It syncs with all other neighbours. One that lacks the values
+   * notices the differing checksums, and syncs back to fetch them.
    */
   #syncOtherNeighbours(source: string): void {
     const { memberlist, events } = this.deps
@@ -375,8 +380,9 @@ export const hasCaughtUp = (header: SyncResponse, ownFeed: OwnFeed): boolean =>
   !ownFeed.hasChanges && feedLengthIn(header, ownFeed.peer) >= ownFeed.length
 
 /**
- * Whether a sync should ask for evidence that a member is alive, because the member is suspect, has
- * never been heard from, or is relayed and late with its heartbeat.
+ * Whether a sync should ask the responder for evidence that a member is alive. That applies to a
+ * member that is suspect or has never been heard from, and to one without a direct connection whose
+ * heartbeat is late.
  */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {
   if (status === 'alive') {

@@ -1,10 +1,11 @@
 /**
- * Syncs lasting values with releases 0.3 and 0.4, which have no Merkle tree. They compare one
- * digest per channel and, if it differs, send all values that are not in a live feed.
+ * Syncs lasting values (which outlive their author) with releases 0.3 and 0.4. Those have no Merkle
+ * tree. They compare one digest per channel and, if it differs, send all values that no live node
+ * is publishing.
  *
  * This node computes the digest that an old node would have for the same values. The digests can
  * still differ permanently if the two nodes have forgotten different tombstones. To prevent endless
- * transfers, the values are exchanged only once for each combination of the two nodes' states.
+ * transfers, the values are exchanged again only after one of the two nodes has changed.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { latestReducer, newestOf } from '../../../model/reducer.ts'
@@ -29,9 +30,11 @@ const tombstoneRetentionMs = 86_400_000
 interface ExchangeRecord {
   /** The channel digest from the peer's last request. */
   digest: number
-  /** The result of `exchangeStateOf` when this node last requested all values. */
+  /**
+   * A fingerprint of both nodes' data (`exchangeStateOf`) when this node last requested all values.
+   */
   stateAtLastFetch?: string
-  /** The result of `exchangeStateOf` when this node last sent all values. */
+  /** A fingerprint of both nodes' data (`exchangeStateOf`) when this node last sent all values. */
   stateAtLastSend?: string
 }
 
@@ -142,8 +145,8 @@ export class DigestExchange {
   }
 
   /**
-   * Picks one of a key's tied versions, because releases 0.3 and 0.4 store only one version per
-   * key.
+   * Picks one of several writes of a key that have the same timestamp, because releases 0.3 and 0.4
+   * store only one per key.
    */
   #chooseVersion({ channel, key }: ChannelKey, versions: readonly Version[]): Version | undefined {
     if (versions.length <= 1) return versions[0]
@@ -157,8 +160,9 @@ export class DigestExchange {
 }
 
 /**
- * Identifies the combined state of this node and an old peer in one channel. A reconnection counts
- * as a new state, because the disconnect may have interrupted an exchange.
+ * Returns a fingerprint of the data that this node and an old peer have in one channel. They
+ * exchange their values only once per fingerprint. A reconnection also changes it, because the
+ * disconnect may have interrupted an exchange.
  */
 const exchangeStateOf = (
   { contact }: Member,

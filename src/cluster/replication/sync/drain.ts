@@ -1,11 +1,11 @@
 /**
- * Back-pressure for bulk writes. A feed is delivered in order, so an urgent change, such as a
- * ringing phone, queues behind all earlier changes of its node. On a slow link that can take a long
- * time, unless the bulk writer waits for the link to catch up.
+ * Back-pressure for bulk writes. A node's changes are delivered in order, so an urgent one, such as
+ * a ringing phone, queues behind all earlier ones. On a slow link that can take a long time, unless
+ * the bulk writer waits for the link to catch up.
  *
  * How this node waits depends on the member:
  *
- * - A far (WAN) neighbour fetches large commits itself, so a sync shows whether it has them.
+ * - A far (WAN) neighbour fetches large batches itself, so a sync shows whether it has them.
  * - A near (LAN) neighbour receives them through gossip. A ping queues behind them, and is much
  *   cheaper than a sync.
  * - A far member behind a relay cannot be asked, so this node waits as long as a slow link would
@@ -32,11 +32,14 @@ const pollIntervalMs = { near: 2, far: 40 }
 
 /**
  * A backlog below both of these sizes causes no noticeable delay on a LAN, so `wait` returns
- * immediately unless there are far members.
+ * immediately unless some member is across a WAN link.
  */
 const negligibleBacklog = { changes: 100, bytes: 16 * 1024 }
 
-/** The bandwidth assumed for a member behind a relay: three quarters of 512 kbit/s. */
+/**
+ * The bandwidth assumed for a member that is reachable only through another node, and so cannot be
+ * asked for its progress: three quarters of 512 kbit/s.
+ */
 const relayedBytesPerMs = 48
 
 export interface DrainDependencies {
@@ -55,8 +58,8 @@ export class Drain {
   /** The abort controllers of the running `wait` calls, so that `stop` can end them. */
   readonly #activeWaits = new Set<AbortController>()
   /**
-   * The value of `gossip.wanBytes` at the last wait, and the estimated time by which relayed
-   * members have received those bytes.
+   * How many bytes gossip had sent at the last call of `wait`, and the estimated time by which they
+   * reach the members that have no direct connection to this node.
    */
   #lastWait = { bytes: 0, until: Number.NEGATIVE_INFINITY }
 
@@ -93,7 +96,8 @@ export class Drain {
     const pingedAt = this.#pingedAt.get(member)
     if (pingedAt === undefined) return
 
-    // Ignore the ack of an earlier ping, which the failure detector may have sent.
+    // The failure detector sends pings too. Ignore the ack of a ping that was sent before ours,
+    // because it does not show that the neighbour has caught up.
     const sentAt = Math.ceil(this.deps.clock.now() - roundTripMs)
     if (sentAt >= Math.floor(pingedAt)) this.#pingedAt.delete(member)
   }
@@ -117,8 +121,9 @@ export class Drain {
   }
 
   /**
-   * Waits for the ack of the previous call's ping, and then sends a new ping. Staying one batch
-   * ahead lets this node prepare the next batch while the neighbour applies the current one.
+   * Waits until a LAN neighbour has acknowledged the ping that followed the previous batch of
+   * writes, and then sends a ping after the current batch. Staying one batch ahead lets this node
+   * prepare the next batch while the neighbour applies the current one.
    */
   async #waitForNear(member: Member, signal: AbortSignal): Promise<void> {
     const { network, clock } = this.deps

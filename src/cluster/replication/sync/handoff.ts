@@ -1,8 +1,8 @@
 /**
- * Hands lasting values over to other nodes before this node stops, because it may hold the only
- * copy. Having published them is not enough: gossip only announces a large commit, and a receiver
- * skips updates that follow a gap. The node therefore keeps running until its peers acknowledge the
- * values.
+ * Hands lasting values, which must outlive their author, over to other nodes before this node
+ * stops. It may hold the only copy even after publishing them: gossip only announces a large batch,
+ * and a receiver that has missed an update skips the following ones. The node therefore keeps
+ * running until its peers acknowledge the values.
  */
 import { setMaxListeners } from 'node:events'
 import {
@@ -45,8 +45,8 @@ export interface HandoffDependencies {
 }
 
 /**
- * The steps of one handoff, which together take at most `timeoutMs`. Call `end` after the last
- * step.
+ * Passes a stopping node's values on to its neighbours. All steps together take at most
+ * `timeoutMs`. Call `end` after the last one.
  */
 export class Handoff {
   readonly #abortController = new AbortController()
@@ -65,8 +65,8 @@ export class Handoff {
   }
 
   /**
-   * Whether lasting writes of this incarnation still need to reach a node that is connected, or is
-   * expected to connect.
+   * Whether this node should delay its stop, because a node that is connected, or is expected to
+   * connect, still needs some of its writes.
    */
   get hasWritesToHandOff(): boolean {
     const { memberlist, acks } = this.deps
@@ -74,8 +74,8 @@ export class Handoff {
     if (neighbours.length === 0) return acks.unacknowledgedCount > 0 && this.#expectsNeighbour()
 
     // An acknowledgement from one permanent server is enough, because anti-entropy spreads the
-    // writes from there. Temporary nodes may be stopping too, so without a server all of them must
-    // acknowledge.
+    // writes from there. Temporary nodes (which persist nothing) may be stopping too, so if no
+    // server has acknowledged, wait for every neighbour.
     const upToDate = neighbours.filter((member) => this.#hasAcknowledgedAll(member))
     if (upToDate.some(({ description }) => description?.isTemporary === false)) return false
     return neighbours.some((member) => member.status !== 'left' && !upToDate.includes(member))
@@ -90,8 +90,8 @@ export class Handoff {
     const others = memberlist.others()
     if (others.some((member) => this.#hasAcknowledgedAll(member))) return 0
 
-    // Warn on a temporary node even if all servers have left. They may return, but this node will
-    // not be there to send them its writes.
+    // A temporary node persists nothing, so its unacknowledged writes are lost when it stops. Warn
+    // even if all permanent servers have left, because they may return and would lack those writes.
     const isTemporary = ({ description }: Member): boolean => description?.isTemporary !== false
     if (isTemporary(memberlist.self) && !others.every(isTemporary)) return acks.unacknowledgedCount
 
@@ -141,8 +141,8 @@ export class Handoff {
   }
 
   /**
-   * Repeats this node's goodbye in a sync with each neighbour. The gossiped goodbye can get lost,
-   * and the others would then report this node as dead.
+   * Tells each neighbour once more, in a sync, that this node is stopping. The goodbye sent through
+   * gossip can get lost, and the others would then report this node as dead.
    */
   async repeatGoodbye(): Promise<void> {
     const { memberlist, syncClient } = this.deps

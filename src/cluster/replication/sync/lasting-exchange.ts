@@ -1,5 +1,6 @@
 /**
- * Exchanges lasting values in a sync, with a Merkle diff of each channel that takes two requests:
+ * Exchanges lasting values (which outlive their author) in a sync. Each channel has a Merkle tree
+ * with three levels: root, groups and buckets. Comparing two trees takes two requests:
  *
  * 1. The requester sends its root checksum. If that differs, the responder returns its group
  *    checksums.
@@ -41,8 +42,8 @@ export type GroupChecksums = NonNullable<SyncResponse['groups']>
 type BucketChecksums = NonNullable<SyncRequest['buckets']>
 
 /**
- * The number of keys in one part of a sync response. With values of the maximum size, a part has
- * 1.2 MB.
+ * The number of keys in one part (chunk) of a sync response. With values of the maximum size, a
+ * part has 1.2 MB.
  */
 const keysPerPart = 100
 
@@ -77,14 +78,16 @@ interface WireVersion {
   readonly time: unknown
   readonly stamp: unknown
   /**
-   * For a value with a time to live, the time left until the upper bound on its expiry. If that
-   * bound is loose (the sender does not know the value's age), the time left until the sender hides
-   * the value.
+   * For a value with a time to live, the milliseconds until it has certainly expired. If the sender
+   * does not know the value's age, `isLoose` is true and the time is only the sender's estimate.
    */
   readonly end: readonly [remainingMs: unknown, isLoose: unknown] | undefined
 }
 
-/** A version or a superseded dot range from a sync response that changed this node's registers. */
+/**
+ * An item of a sync response that changed this node's data: either a write of a key (`version`), or
+ * a `range` of writes that the responder knows to be obsolete.
+ */
 export type MergedChange =
   | { readonly kind: 'version'; readonly version: Version }
   | { readonly kind: 'range' }
@@ -104,8 +107,8 @@ export class LastingExchange {
   }
 
   /**
-   * Returns this node's group checksums for each channel whose root checksum differs from the
-   * requester's.
+   * Step 1 of the Merkle diff, on the responder. For each channel whose root checksum differs from
+   * the requester's, returns the checksums of the next level (the groups).
    */
   compareRootChecksums(remote: RootChecksums): GroupChecksums {
     for (const { channel } of remote) this.lasting.openChannel(channel)
@@ -119,8 +122,8 @@ export class LastingExchange {
   }
 
   /**
-   * Returns this node's bucket checksums for each group whose checksum differs from the
-   * responder's.
+   * Step 2 of the Merkle diff, on the requester. For each group (subtree) whose checksum differs
+   * from the responder's, returns the checksums of its leaves (the buckets).
    */
   compareGroups(remote: GroupChecksums): BucketChecksums {
     return remote.flatMap(({ channel, mark, sums }) => {
@@ -139,8 +142,8 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the versions and superseded dot ranges that a requester with the given bucket checksums
-   * may lack.
+   * The last step of the Merkle diff, on the responder. Returns the contents of the buckets that
+   * differ from the requester's: their values and tombstones, and which writes are obsolete.
    */
   partsFor(remote: BucketChecksums): ResponseParts {
     const partLists = remote.flatMap(({ channel, mark, groups }) => {
@@ -160,11 +163,12 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the versions that supersede entries in the feed updates about to be sent. They are sent
-   * first, because a feed keeps its superseded entries:
+   * Returns the newer writes that override entries in the feeds about to be sent. A node's feed
+   * (its log of changes) keeps an entry even after another node has overwritten the key, so the
+   * newer write must arrive first:
    *
    * 1. A writes `night`.
-   * 2. B writes `day`, and is removed from the cluster. Now only the registers have `day`.
+   * 2. B writes `day`, and is removed from the cluster. The nodes retain `day`, but no feed has it.
    * 3. C joins and receives A's feed. Without these parts, it would show `night` until its Merkle
    *    diff is complete.
    */
@@ -183,8 +187,9 @@ export class LastingExchange {
   }
 
   /**
-   * Decodes a response part, and returns the work that merges it. That work appends each effective
-   * change to `mergedChanges`. Throws if the part is malformed.
+   * Decodes one chunk of a sync response, and returns a task that merges its values into this
+   * node's. The task appends each item that changed something to `mergedChanges`. Throws if the
+   * chunk is malformed.
    */
   merge(part: Uint8Array, mergedChanges: MergedChange[]): Work {
     const items = LastingItems.decode(part).map((item) => ({
@@ -217,8 +222,8 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the items that supersede or tie with a feed's entry for one key. `sentKeys` lists the
-   * keys whose versions are already in the response.
+   * Returns the writes of one key that are newer than the entry in `feed`, or have the same
+   * timestamp. `sentKeys` lists the keys whose writes are already in the response.
    */
   #supersedingItemsFor(
     feed: Feed,
@@ -236,8 +241,8 @@ export class LastingExchange {
     const items = hasRival && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
     if (hasRival) sentKeys.add(key)
 
-    // For a deleted entry, also send its dot as superseded. The tombstone alone is not enough,
-    // because either node may forget it at any time.
+    // If the entry has since been deleted, also tell the requester that its dot (write ID) is
+    // obsolete. The tombstone alone is not enough, because either node may forget it at any time.
     const { metadata } = entry
     const isDeleted =
       metadata !== undefined && versions[0]?.kind !== 'value' && registers.isDotSuperseded(metadata)

@@ -2,14 +2,13 @@
  * Decides whether a sync runs a Merkle diff on a channel whose checksums differ.
  *
  * Writes that are still in flight also make checksums differ. A diff would send them again, in both
- * directions and with all other values in their buckets, just when the link is busiest. A routine
- * sync therefore runs a diff only if some group of the tree differs in a way that such writes do
- * not explain:
+ * directions and with all other values in their buckets, just when the link is busiest. A
+ * background sync therefore runs a diff only if some differing group (subtree) meets one of these
+ * conditions:
  *
- * - The group has not changed on this node recently.
- * - The group has differed in the same way in several samples.
- * - The group has differed in all of `maxSamples` samples. Heavy write traffic can mask a real
- *   difference.
+ * - It has not changed on this node recently.
+ * - It has differed in the same way in several samples.
+ * - It has differed in all of `maxSamples` samples. Heavy write traffic can mask a real difference.
  *
  * The diff then covers every differing group, because `MerkleTree.delta` assumes that the omitted
  * groups are equal.
@@ -29,16 +28,16 @@ import type { GroupChecksums } from './lasting-exchange.ts'
 const minSampleIntervalMs = 3000
 
 /**
- * After this many samples, a persistent difference is treated as real. With one sample per periodic
- * sync, that takes a minute.
+ * A checksum that has differed in this many samples in a row is no longer blamed on writes in
+ * flight. With one sample per periodic sync, that takes a minute.
  */
 const maxSamples = 12
 
 const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat', 'clocks differ'])
 
 /**
- * Whether a sync with this trigger is background work, so that no caller is waiting for its lasting
- * values.
+ * Whether a sync with this trigger is background work. No caller is waiting for its result, so it
+ * may postpone the Merkle diff.
  */
 export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
@@ -62,13 +61,13 @@ export class MerkleDiffPolicy {
    */
   readonly #postponed = new Map<Member, ReadonlyMap<string, PostponedDifference>>()
   /**
-   * For each neighbour, the digest of this node's live members at the end of the last sync with it.
-   * A different digest means that the membership has changed since then.
+   * For each neighbour, a hash of the members that this node considered live after its last sync
+   * with that neighbour. A different hash means that the membership has changed since then.
    */
   readonly #viewDigests = new WeakMap<Member, number>()
   /**
-   * The Merkle trees' change numbers at the start of the last two sync periods. Changes made after
-   * the `older` snapshot may still be in flight.
+   * The change counter of each Merkle tree, as it stood before each of the last two periodic syncs.
+   * A change made after the `older` reading is recent enough to be still in flight.
    */
   #changeNumbers: { readonly older: ChangeNumbers; readonly newer: ChangeNumbers } = {
     older: new Map(),
@@ -86,7 +85,10 @@ export class MerkleDiffPolicy {
     return [...this.#postponed.keys()].find(({ status }) => status === 'alive')
   }
 
-  /** Starts a new sync period. Call it before each periodic sync. */
+  /**
+   * Records the change counters of the Merkle trees, so that later syncs can tell recent writes
+   * from old ones. Call it before each periodic sync.
+   */
   beginPeriod(): void {
     const changeNumbers = new Map<string, number>()
     for (const [channel, { merkleTree }] of this.lasting.registers) {
@@ -104,8 +106,8 @@ export class MerkleDiffPolicy {
   }
 
   /**
-   * Records a failed sync. If it was not routine, the next sync with that peer runs the Merkle diff
-   * in its place, without postponing.
+   * Records a failed sync. Unless it was a background sync, its Merkle diff is still needed, so the
+   * next sync with that peer must not postpone the diff.
    */
   onFailed(peer: string, trigger: SyncTrigger): void {
     const member = this.memberlist.find(peer)
@@ -121,8 +123,9 @@ export class MerkleDiffPolicy {
     trigger: SyncTrigger,
     differing: GroupChecksums,
   ): GroupChecksums {
-    // Never postpone after a membership change. A join or a healed partition, even behind a relay,
-    // can bring values that are in no feed and that gossip will therefore not deliver.
+    // Never postpone the diff after a membership change. A join or a healed partition, even one far
+    // from this node, can bring values that no live node publishes, so gossip will not deliver
+    // them.
     const isStable =
       member.sync.stage === 'joined' && this.#viewDigests.get(member) === this.memberlist.viewDigest
     if (!isStable || !isRoutine(trigger)) {

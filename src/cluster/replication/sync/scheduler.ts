@@ -13,8 +13,8 @@ import type { SyncClient } from './client.ts'
 import { isRoutine, type MerkleDiffPolicy } from './merkle-diff-policy.ts'
 
 /**
- * A periodic sync runs once in this many heartbeats. It compares lasting values and clocks, and
- * measures the round-trip time.
+ * A periodic sync runs once in this many heartbeats. It compares the two nodes' data and clocks,
+ * and measures the round-trip time.
  */
 const heartbeatsPerSync = 5
 
@@ -88,8 +88,9 @@ export class SyncScheduler {
   }
 
   /**
-   * Compares a neighbour's digest of the live members with this node's, and requests a sync if they
-   * keep differing. A brief difference is normal while a membership change spreads.
+   * Handles a neighbour's hash of the members that it considers live, and requests a sync if it
+   * keeps differing from this node's. A brief difference is normal while a membership change
+   * spreads.
    */
   onViewDigest({ peer, isConnected, sync }: Member, viewDigest: number): void {
     const { memberlist, clock } = this.deps
@@ -115,8 +116,8 @@ export class SyncScheduler {
     const { memberlist, diffPolicy, clock } = this.deps
     diffPolicy.beginPeriod()
 
-    // Also sync with the neighbour whose Merkle diff has been postponed the longest, because
-    // waiting for its round-robin turn would take too long.
+    // Sync with the next neighbour in round-robin order. Also revisit the neighbour with the oldest
+    // unresolved checksum difference, because waiting for its turn would take too long.
     for (const peer of new Set([this.#nextNeighbour(), diffPolicy.oldestPostponed?.peer])) {
       if (peer !== undefined) this.request('periodic', peer)
     }
@@ -137,8 +138,8 @@ export class SyncScheduler {
   }
 
   /**
-   * Starts the queued syncs that need not wait, near peers first. Syncs normally run one at a time,
-   * so that a new node downloads each feed only once.
+   * Starts the queued syncs that need not wait, LAN peers first. Syncs normally run one at a time,
+   * so that a new node does not download the same data from several neighbours.
    */
   #startPendingSyncs(): void {
     const { clock } = this.deps
@@ -160,9 +161,9 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#runningSince.has(peer)) return true
 
-    // Skip the queue if the failure detector needs this sync to declare a relayed member dead.
-    // Another sync on a saturated link can take many seconds, and the dead member's states would
-    // stay visible meanwhile.
+    // Before the failure detector declares a member behind a relay dead, it waits for a sync with
+    // the relay. Let that sync skip the queue. Another sync on a saturated link can take many
+    // seconds, and the dead member's states would stay visible meanwhile.
     const { memberlist, detector } = this.deps
     if (this.#isFar(peer) && detector.isRelaySyncAwaited(peer)) return false
 
@@ -170,13 +171,15 @@ export class SyncScheduler {
       const member = memberlist.find(otherPeer)
       const link = member?.health.link
       const progressAt = Math.max(startedAt, member?.sync.lastPartAt ?? startedAt)
-      // Use the short stall timeout unless both peers are far. A near peer must not wait long for a
-      // sync with a far one, which can take minutes.
+      // A queued sync waits for a running one until that one stalls. Use the short stall timeout
+      // unless both peers are far (WAN). A LAN peer must not wait long for a WAN sync, which can
+      // take minutes.
       if (link === undefined || link.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearStallTimeoutMs
       }
 
-      // On a slow link a single part takes a long time, so any received bytes count as progress.
+      // On a slow link, one chunk of a response takes a long time, so any received bytes count as
+      // progress.
       const silentMs = Math.min(now - progressAt, detector.silenceMsOf(link))
       return silentMs < limits.syncStallTimeoutMs(link.roundTripMs)
     })
@@ -199,9 +202,9 @@ export class SyncScheduler {
 }
 
 /**
- * Returns a trigger whose sync does everything that either of two queued triggers requires. A
- * routine sync may skip the Merkle diff, and a return sync does not make the peer sync back. Any
- * other sync does both.
+ * Combines two queued sync requests for the same peer into one that does the work of both. A
+ * routine (background) sync may skip the Merkle diff, and a `return` sync does not make the peer
+ * sync back. Any other trigger causes both the diff and the sync back.
  */
 function mergeTriggers(earlier: SyncTrigger, later: SyncTrigger): SyncTrigger {
   const fullTrigger = [earlier, later].find(

@@ -1,6 +1,7 @@
 /**
- * The responding side of a sync (anti-entropy). It streams a header, then lasting values, and then
- * the feed updates that the requester lacks.
+ * The responding side of a sync (anti-entropy). It streams a header, then the lasting values (which
+ * outlive their author) that the requester may lack, and then the missing updates of each node's
+ * feed (log of changes).
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
@@ -34,7 +35,7 @@ interface IncomingSync {
   readonly request: SyncRequest
   /** The requester's version vector: the length of its copy of each peer's feed. */
   readonly lengths: ReadonlyMap<string, number>
-  /** The members whose feeds this node can relay in the response. */
+  /** The members whose updates this node can pass on to the requester. */
   readonly relayable: readonly OtherMember[]
   readonly stage: JoinStage
 }
@@ -45,9 +46,9 @@ export class SyncServer {
   constructor(private readonly deps: SyncServerDependencies) {}
 
   /**
-   * Returns how much of this node's feed a member claimed to have in its last request. This is not
-   * an acknowledgement, because a member that ignores a feed claims to have all of it to avoid
-   * receiving it.
+   * Returns how many of this node's updates a member claimed to have in its last request. This is
+   * not an acknowledgement. A member that ignores this node for exceeding the entry limit claims to
+   * have all updates, to avoid receiving them.
    */
   claimedLengthOf(member: Member): number {
     return this.#claimedLengths.get(member) ?? 0
@@ -78,8 +79,9 @@ export class SyncServer {
   }
 
   /**
-   * Builds the lasting-value portion of a response. The first request of a sync carries a root
-   * checksum per channel, and the second adds the bucket checksums of the groups that differ.
+   * Compares the requester's Merkle tree checksums with this node's, and builds that portion of the
+   * response. The first request of a sync carries a root checksum per channel. The second adds the
+   * leaf (bucket) checksums of the subtrees that differ.
    */
   #compareLasting({ requester, request, lengths, relayable }: IncomingSync): LastingResponse {
     const { memberlist, lastingExchange, digestExchange, events } = this.deps
@@ -140,12 +142,12 @@ export class SyncServer {
 
   *#missingUpdates({ request, lengths, relayable }: IncomingSync): Generator<PassedOn> {
     const { memberlist } = this.deps
-    // Releases before 0.5 send no `overdue` list, and cannot use relayed evidence that a member is
-    // alive.
+    // The requester lists the members that it has not heard from in time, and wants evidence that
+    // they are alive. Releases before 0.5 send no `overdue` list, and cannot use such evidence.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedPeersIn(request)
 
-    // Always include this node's feed, even without new updates, because its head serves as a
-    // heartbeat.
+    // Always send a message from this node's own feed, even without new updates, because it serves
+    // as a heartbeat.
     const ownFeed = memberlist.self.feed
     for (const message of ownFeed.messagesSince(lengths.get(ownFeed.peer) ?? 0)) {
       yield { ...message, ageMs: undefined }
@@ -166,7 +168,8 @@ export class SyncServer {
 
   /**
    * Returns how long ago this node last had evidence that a member is alive. Returns undefined if
-   * this node doubts the member itself, or if its copy of the member's feed is out of date.
+   * this node cannot vouch for the member, because it suspects the member or lacks some of its
+   * updates.
    */
   #evidenceAgeOf({ health, feed }: OtherMember): number | undefined {
     const isTrusted = health.status === 'alive' || health.restartDeadline !== undefined

@@ -9,15 +9,17 @@ import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
 export type StateQuery = NonNullable<SyncRequest['inquiry']>
 export type StateQueryResult = NonNullable<SyncResponse['shown']>
 
-/** The maximum number of slots per channel whose values one state query can list. */
+/**
+ * The maximum number of slots (hash buckets of keys) per channel whose values one query can list.
+ */
 export const maxQuerySlots = 3
 
 /** Longer values are truncated in a query result, so that it fits into one response part. */
 export const maxQueryValueLength = 200
 
 /**
- * Returns the slot checksums of each queried channel that this node has, and the values in the
- * requested slots.
+ * Answers a consistency check's query. For each queried channel that this node has, returns the
+ * checksum of every slot (hash bucket of keys), and the values in the requested slots.
  */
 export function runStateQuery(
   states: ReadonlyMap<string, ClusterState>,
