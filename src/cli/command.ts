@@ -10,7 +10,7 @@ import type { Output, Terminal } from '../user-io/terminal.ts'
 export const commonFlags = {
   '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
   '--node <address>':
-    'query a node on another machine, at the address of its page: https://pbx2:8090',
+    'query a node on another machine, at the address of its web UI: https://pbx2:8090',
   '--token-file <file>': 'the file with the HTTP token of that node',
 }
 

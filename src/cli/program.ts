@@ -107,7 +107,7 @@ export const commands: readonly Command[] = sortForHelp([
   command({
     usage: 'console [line]',
     summary: 'Open an Asterisk-style console (also -rx)',
-    help: 'Opens a console that understands the commands of Asterisk, or runs one line of it. -rx does the same as in Asterisk.',
+    help: 'Opens a console that understands the commands of Asterisk, or runs a single command. -rx does the same as in Asterisk.',
     examples: ['console', '-rx "core show hints"', '-rx "devstate change Custom:mystate INUSE"'],
     async run({ args: [line], options, terminal, client }) {
       const nodeFlags = Object.entries({

@@ -71,7 +71,7 @@ export class ChangeHook {
   ) {
     this.#restartFile = new RestartFile({
       path: join(dataDirectory, 'hook-states'),
-      describeFailure: () => 'on_change misses the changes during this restart',
+      describeFailure: () => 'on_change will miss the changes that happen during this restart',
       log,
     })
 

@@ -37,7 +37,7 @@ export function suggestNextSteps(
   if (general.http === undefined && flags['name'] === undefined) {
     const command = formatStartCommand({ ...flags, http: suggestedHttpAddress }, env)
     messages.push(
-      `to open the page at http://${suggestedHttpAddress}/, press Ctrl-C and run: ${command}`,
+      `to open the web UI at http://${suggestedHttpAddress}/, press Ctrl-C and run: ${command}`,
     )
   }
   return messages

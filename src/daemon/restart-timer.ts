@@ -24,7 +24,7 @@ export class RestartTimer {
   constructor(dataDirectory: string, log: Log) {
     this.#file = new RestartFile({
       path: join(dataDirectory, 'restart'),
-      describeFailure: () => 'the restart cannot be timed',
+      describeFailure: () => 'the duration of the restart cannot be measured',
       // Demote warnings, because the node's start already reports an unusable data directory.
       log: { ...log, warn: log.debug },
     })

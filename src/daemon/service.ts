@@ -278,7 +278,7 @@ export class Service {
       )
     })
     log.info(`this node listens on ${describePorts(this.#settings, node).join(', ')}`)
-    if (this.#apiServer?.url !== undefined) log.info(`the page is at ${this.#apiServer.url}`)
+    if (this.#apiServer?.url !== undefined) log.info(`the web UI is at ${this.#apiServer.url}`)
     if (!node.keyed) {
       log.warn(
         `cluster "${node.cluster}" is open: everyone on the network can join and write. Generate a key with "lampfield invite"`,

@@ -22,7 +22,7 @@ export const configCommands: readonly Command[] = [
     usage: 'config check [file]',
     scope: 'local',
     summary: 'Check a configuration file for errors',
-    help: 'Reports the errors in a configuration file, and exits with 1 if there are any. They include settings that a start on this machine would reject or disable. It prints 20 and counts the others; --json has all. It also reads an old ais.conf or res_corosync.conf.',
+    help: 'Reports the errors in a configuration file, and exits with 1 if there are any. Errors include settings that the node would reject or disable when it starts on this machine. Only the first 20 are printed, unless you use --json. The file can also be an old ais.conf or res_corosync.conf.',
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
     async run({ args: [file], options: { json }, terminal: { env, stdout } }) {

@@ -152,11 +152,11 @@ const consoleCommands: readonly ConsoleCommand[] = [
   },
   {
     usage: 'core set debug <level>',
-    help: 'Log each change of a device (1), or not (0)',
+    help: 'Turn logging of state changes on (1) or off (0)',
     async run(client, [level = '']) {
       const isOn = /^[1-9]\d*$/.test(level)
       if (!isOn && !/^(0|off)$/i.test(level)) {
-        throw invalidArgument('the level is a number or "off"')
+        throw invalidArgument('the level must be a number or "off"')
       }
       await client.setLogLevel(isOn ? 'debug' : 'info')
       return [`Core debug is now ${isOn ? '1' : 'OFF'}.`]

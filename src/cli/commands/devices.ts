@@ -12,7 +12,7 @@ export const deviceCommands: readonly Command[] = [
     summary: 'List device states',
     help: 'Lists the cluster state of devices.',
     options: {
-      '--server <name>': 'what this server reports. If it is dead: what it reported last',
+      '--server <name>': 'show what the named server reports, or last reported if it is dead',
     },
     examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
     request: ({ client, args: [pattern], options: { server } }) =>
@@ -58,7 +58,7 @@ export const deviceCommands: readonly Command[] = [
   query({
     usage: 'where <device>',
     summary: 'List the servers where a phone is reachable',
-    help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan asks the same over HTTP.',
+    help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan can make the same query over HTTP.',
     examples: ['where PJSIP/alice'],
     request: ({ client, args: [device] }) => client.locateDevice(device),
     show: (locations, output) =>
@@ -85,7 +85,7 @@ export const deviceCommands: readonly Command[] = [
       if (!hasProvider) {
         printWarning(
           terminal,
-          `no hint of Asterisk can show ${device}: did you mean Custom:${device}?`,
+          `no Asterisk hint can show ${device}: did you mean Custom:${device}?`,
         )
       }
     },
@@ -93,7 +93,7 @@ export const deviceCommands: readonly Command[] = [
   command({
     usage: 'unset <device>',
     summary: 'Withdraw the state of a device',
-    help: 'Withdraws the state that this server reports for a device. States of other servers stay, unless the device is under "latest": then its state is deleted on all servers.',
+    help: 'Withdraws the state that this server reports for a device. The states that other servers report are not affected. If the device matches the "latest" setting, however, its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device], terminal }) {
       // `setBy` is only present for a lasting state, which unsetting deletes on all servers. The

@@ -29,7 +29,8 @@ function parseTtlMs(duration: string): number {
 
 /** The `--for` flag, shared by the commands that can write a value with a time to live (TTL). */
 export const ttlFlag = {
-  '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again',
+  '--for <duration>':
+    'expire the value after this time, such as 30s or 1h30m, unless it is set again',
 }
 
 export const parseTtlOption = ({

@@ -24,10 +24,10 @@ export const explainAndWatchCommands: readonly Command[] = [
   query({
     usage: 'explain <device>',
     summary: 'Show why a device has its state',
-    help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
+    help: 'Shows why a device has its state: what each server reports, and which rule determined the result.',
     options: {
-      '--channel <event>': `${channelChoices} (default: the one that has this key)`,
-      '--since <duration>': 'also show what happened since then, such as 30m or 1h',
+      '--channel <event>': `${channelChoices} (default: the channel that contains the key)`,
+      '--since <duration>': 'also show the history of this period, such as 30m or 1h',
     },
     examples: [
       'explain Custom:mystate',
@@ -65,8 +65,8 @@ export const explainAndWatchCommands: readonly Command[] = [
         ENTITY: ({ entity }) => entity,
         REPORTS: (entry) => formatValue(channel, entry.value),
         SINCE: ({ time }) => (time === 0 ? '-' : formatDateTime(time)),
-        MEMBER: ({ status }) => status,
-        COUNTS: ({ counted }) => (counted ? 'yes' : 'no'),
+        STATUS: ({ status }) => status,
+        USED: ({ counted }) => (counted ? 'yes' : 'no'),
         ...expiryColumn(entries),
       })
       return [...history, stateLine, ...(entries.length === 0 ? [] : [reports])].join('\n')
@@ -75,7 +75,7 @@ export const explainAndWatchCommands: readonly Command[] = [
   command({
     usage: 'watch [pattern]',
     summary: 'Print state changes as they happen',
-    help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
+    help: 'Shows changes of the cluster state as they happen. If the node stops, the command waits and reconnects.',
     options: {
       '--channel <event>': `${channelChoices} (default: all)`,
       '--json': 'print one JSON object on each line',
@@ -126,7 +126,7 @@ async function guessChannel(name: string, client: ApiClient): Promise<string> {
  */
 function formatHistory({ since, events }: History, output: Output): string[] {
   return [
-    `complete since ${formatTime(since)}`,
+    `history is complete since ${formatTime(since)}`,
     ...events.map((event) => formatEvent(event, output)),
     '',
   ]

@@ -26,8 +26,8 @@ export const healthCommands: readonly Command[] = [
   query({
     usage: 'bench',
     summary: 'Measure the latency to each server',
-    help: 'Measures how long a change takes to reach each connected server. It changes a Custom:lampfield-bench- device of this node, and removes it afterwards.',
-    options: { '--changes <number>': 'how many changes (default: 20)' },
+    help: 'Measures how long a change takes to reach each connected server. The test uses a temporary device whose name starts with Custom:lampfield-bench-. RTT is the round-trip time of a request without a change, for comparison.',
+    options: { '--changes <number>': 'the number of changes to measure (default: 20)' },
     request: ({ client, options: { changes = '20' } }) =>
       client.roundTrips(parseWholeNumber(changes, 1, 1000)),
     show: ({ changes, members }, output) =>
@@ -36,10 +36,10 @@ export const healthCommands: readonly Command[] = [
         : formatTable(output, members, {
             SERVER: ({ name }) => name,
             ENTITY: ({ entity }) => entity,
-            'QUESTION MEDIAN': ({ questionMs }) => formatQuantile(questionMs, 0.5),
+            'RTT MEDIAN': ({ questionMs }) => formatQuantile(questionMs, 0.5),
             'CHANGE MEDIAN': ({ changeMs }) => formatQuantile(changeMs, 0.5),
             'CHANGE P95': ({ changeMs }) => formatQuantile(changeMs, 0.95),
-            CONFIRMED: ({ changeMs }) => `${changeMs.length} of ${changes}`,
+            ACKNOWLEDGED: ({ changeMs }) => `${changeMs.length} of ${changes}`,
           }),
     isSuccess: ({ changes, members }) =>
       members.every(({ changeMs }) => changeMs.length === changes),
@@ -53,13 +53,13 @@ export const healthCommands: readonly Command[] = [
       formatTable(output, settings, {
         SETTING: ({ name }) => name,
         VALUE: ({ value }) => String(value),
-        FROM: ({ source }) => source,
+        SOURCE: ({ source }) => source,
       }),
   }),
   query({
     usage: 'asterisk status',
     summary: 'Show the link to Asterisk',
-    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
+    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. When run as root, it also looks for the cause in the Asterisk configuration.',
     async request({ client, options, terminal }) {
       const { readAsteriskStatus } = await import('./on-demand.ts')
       return readAsteriskStatus(client, options, terminal.env)

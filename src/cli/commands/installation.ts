@@ -25,8 +25,8 @@ export const installationCommands: readonly Command[] = [
     options: {
       ...configFlag,
       '--address <host>':
-        'where others reach this server, if that is a host name or the server is behind NAT',
-      '--yes': 'do not ask',
+        'the address at which other servers reach this one, if it is a host name or this server is behind NAT',
+      '--yes': 'do not ask for confirmation',
     },
     examples: ['invite', 'invite --address pbx1.example.com'],
     async run(context) {
@@ -50,7 +50,7 @@ export const installationCommands: readonly Command[] = [
     usage: 'keygen <file>',
     scope: 'local',
     summary: 'Generate a cluster key',
-    help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
+    help: 'Writes a new cluster key to a file, to be used as key_file on all servers. "lampfield invite" and "lampfield join" do this automatically.',
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file], terminal }) {
       // Never overwrite an existing key, because a new key would lock this server out of its
@@ -65,7 +65,7 @@ export const installationCommands: readonly Command[] = [
         writeFileSync(file, generateClusterKeyFile(), { flag: 'wx', mode: 0o600 })
       } catch (cause) {
         throw new CommandError(
-          `${file} cannot be written (${(cause as Error).message}): choose another place`,
+          `${file} cannot be written (${(cause as Error).message}): choose another path`,
           { cause },
         )
       }
@@ -76,12 +76,12 @@ export const installationCommands: readonly Command[] = [
     usage: 'asterisk setup',
     scope: 'local',
     summary: 'Connect the local Asterisk to this node',
-    help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
+    help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If no states are exchanged afterwards, it restores all files. It is safe to run again at any time.',
     options: {
       ...configFlag,
       '--dry-run': 'only show the plan',
-      '--yes': 'do not ask',
-      '--undo': 'restore the previous state',
+      '--yes': 'do not ask for confirmation',
+      '--undo': 'revert the changes that the setup made',
     },
     async run(context) {
       const { setUpAsterisk } = await import('./on-demand.ts')
@@ -108,7 +108,10 @@ export const installationCommands: readonly Command[] = [
     scope: 'local',
     summary: 'Print a systemd unit',
     help: 'Prints a systemd unit that runs the daemon as a service.',
-    options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
+    options: {
+      ...configFlag,
+      '--user <name>': 'the user that the service runs as (default: lampfield)',
+    },
     examples: ['systemd > /etc/systemd/system/lampfield.service'],
     run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
       void terminal.stdout.write(

@@ -31,7 +31,7 @@ export const mailboxCommands: readonly Command[] = [
       (await client.mailbox(parseMailbox(mailbox))) ?? null,
     show: (counts) =>
       counts === null
-        ? 'no live server reports this mailbox'
+        ? 'no message counts are known for this mailbox'
         : `${counts.new_messages} new, ${counts.old_messages} old`,
     isSuccess: (counts) => counts !== null,
   }),

@@ -29,8 +29,8 @@ lampfield \\- shares device states and message waiting between PBX servers
 .B lampfield
 .RI [ "command" "] [" "options" ]
 .SH DESCRIPTION
-Every PBX server runs one node. The nodes find each other, and a busy\\-lamp field on any server shows what is true on all of them.
-The other commands ask the node that runs with the same data directory, which
+Every PBX server runs one node. The nodes find each other, and a busy\\-lamp field on any server shows the combined state of all servers.
+Most commands query the running node that uses the same data directory, which
 .B \\-\\-data\\-dir
 chooses.
 .SH COMMANDS

@@ -8,7 +8,7 @@ export const memberCommands: readonly Command[] = [
   query({
     usage: 'members',
     summary: 'List the servers of the cluster',
-    help: 'Lists the servers of the cluster, as this node sees them.',
+    help: 'Lists the servers of the cluster, as this node sees them. DURATION is how long a server has had its status. PROXIMITY is far across a WAN link, and near otherwise. TIMEOUT is how long a server can be silent before its states are discarded.',
     request: ({ client }) => client.members(),
     async show(members, output, client) {
       const { keyed, cluster } = await client.node()
@@ -16,15 +16,15 @@ export const memberCommands: readonly Command[] = [
         ENTITY: ({ entity }) => entity,
         NAME: ({ name }) => name,
         STATUS: ({ status }) => status,
-        FOR: ({ statusForMs }) => formatDuration(statusForMs),
-        HEARD: ({ heardAgoMs }) => formatDuration(heardAgoMs),
+        DURATION: ({ statusForMs }) => formatDuration(statusForMs),
+        'LAST-SEEN': ({ heardAgoMs }) => formatDuration(heardAgoMs),
         LINK: ({ status, connected }) => (status === 'self' ? '-' : connected ? 'direct' : 'none'),
-        TRIP: ({ roundTripMs }) => (roundTripMs === null ? '-' : `${roundTripMs.toFixed(1)} ms`),
+        RTT: ({ roundTripMs }) => (roundTripMs === null ? '-' : `${roundTripMs.toFixed(1)} ms`),
         ENTRIES: ({ entries }) => entries,
         // Nodes of release 0.2.0 do not report their version.
         VERSION: ({ version }) => version ?? '-',
-        DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
-        PATIENCE: ({ status, silenceMaxMs }) =>
+        PROXIMITY: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
+        TIMEOUT: ({ status, silenceMaxMs }) =>
           status === 'self' || silenceMaxMs === undefined ? '-' : formatDuration(silenceMaxMs),
         ...(members.some(({ standby }) => standby) && {
           STANDBY: ({ standby }: (typeof members)[number]) => (standby === true ? 'yes' : 'no'),
@@ -65,7 +65,7 @@ export const memberCommands: readonly Command[] = [
   command({
     usage: 'forget <server>',
     summary: 'Remove a decommissioned server',
-    help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If it returns, it joins as before.',
+    help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If the server comes back, it rejoins as usual.',
     examples: ['forget pbx3'],
     async run({ client, args: [server], terminal }) {
       // A node that does not subscribe to the mailbox channel is treated as having no mailboxes.

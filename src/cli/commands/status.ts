@@ -105,7 +105,7 @@ function formatStatus(status: StatusReport, output: Output): string {
     Devices: status.devices.toLocaleString('en'),
     Mailboxes: status.mailboxes.toLocaleString('en'),
     Values: status.values.toLocaleString('en'),
-    'Web page': status.page ?? 'none (see the setting http)',
+    'Web UI': status.page ?? 'none (see the http setting)',
   }
 
   return [

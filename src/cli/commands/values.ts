@@ -83,7 +83,7 @@ export const valueCommands: readonly Command[] = [
   command({
     usage: 'db import <file> [family]',
     summary: 'Import shared values from a file',
-    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The family selects keys, or is added to them if none has one. For the phone book of another system, choose its columns by position or by heading, in which * matches any text. The file - is standard input. Without --replace, other keys stay as they are.',
+    help: 'Imports shared values from a file. If the file has an error, nothing is imported. The file can be CSV, the output of "db show --json", or the output of "database show" in Asterisk. With a family, only the keys of that family are imported; if no key in the file has a family, it is added to every key. To import a phone book from another system, select its columns by position or by heading (* matches any text). Use - as the file name to read standard input. Without --replace, other keys stay as they are.',
     options: {
       '--replace':
         'also delete the keys of the family that the file lacks, and write only differences',

@@ -30,7 +30,7 @@ export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
   await performOrExit(set)
   for (const [index, server] of cluster.servers.entries()) {
     void simulatePhones(server, 100 * (index + 1) + 1)
-    stdout.write(`The page of ${server.name} is at ${server.webUiUrl}\n`)
+    stdout.write(`The web UI of ${server.name} is at ${server.webUiUrl}\n`)
   }
 
   const keys = readKeys(stdin)

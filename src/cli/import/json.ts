@@ -19,7 +19,10 @@ export function readJson(text: string, firstLine: number, onRow: RowHandler): vo
     /[\s,[\]]+|(\{[^{}"]*(?:"[^"\\\n]*(?:\\.[^"\\\n]*){0,2000}"[^{}"]*){0,100}\})|([^])/gy,
   )) {
     if (unexpectedCharacter !== undefined) {
-      return onRow({ line, message: `the JSON is wrong or cut off from here on: ${formatRemedy}` })
+      return onRow({
+        line,
+        message: `the JSON is invalid or cut off from here on: ${formatRemedy}`,
+      })
     }
     if (objectJson !== undefined) onRow(parseJsonRow(line, objectJson))
     line += token.split('\n').length - 1

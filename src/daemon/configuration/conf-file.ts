@@ -84,5 +84,5 @@ function syntaxErrorMessage(line: string): string {
     return `${excerpt} is not a section: write [name] alone on its line, without a template`
   }
   if (line.includes('=')) return `${excerpt} belongs to no section: write [general] above it`
-  return `${excerpt} is not a setting: write "name = value", or ";" in front of a comment`
+  return `${excerpt} is not a setting: write "name = value", or start the line with ";" to make it a comment`
 }

@@ -333,12 +333,12 @@ function validateCombinations(
   addErrorIf(
     passwordFile === undefined && (username === undefined) !== (password === undefined),
     'asterisk.username',
-    'username and password belong together: set both or none',
+    'username and password belong together: set both or neither',
   )
   addErrorIf(
     /^(0\.0\.0\.0|::)$/.test(sipListen.host),
     'asterisk.sip_listen',
-    'Asterisk must know one address of this node, such as 127.0.0.1',
+    'Asterisk needs one specific address for this node, such as 127.0.0.1',
   )
   addErrorIf(
     isIPv6(sipListen.host) !== isIPv6(asteriskAddress.host),
@@ -354,7 +354,7 @@ function validateCombinations(
   addErrorIf(
     isIP(asteriskAddress.host) === 0 && sipListen.host.startsWith('127.'),
     'asterisk.asterisk',
-    'Asterisk is on another host, and cannot reach loopback: set sip_listen to the name of this one, such as lampfield:5070',
+    'Asterisk is on another host, and cannot reach loopback: set sip_listen to the name of this host, such as lampfield:5070',
   )
   const isSameAddress =
     sipListen.host === asteriskAddress.host && sipListen.port === asteriskAddress.port
@@ -373,8 +373,8 @@ export function formatSampleConf(): string {
   const formatSettingLine = (key: string, defaultText: string): string =>
     key === 'admit' ? 'admit = known' : `;${key} = ${defaultText}`
   const header =
-    `The configuration of a Lampfield node. It is read from ${systemConfFile}, or from the file that --config names. What is commented out ` +
-    'is the default. A setting of [general] is also a flag and an environment variable: key_file, --key-file, LAMPFIELD_KEY_FILE.'
+    `The configuration of a Lampfield node. It is read from ${systemConfFile}, or from the file that --config names. Commented-out lines ` +
+    'show the defaults. Each setting in [general] is also a flag and an environment variable: key_file, --key-file, LAMPFIELD_KEY_FILE.'
   const sections = Object.keys(settingDefinitions).map((section) => {
     const settings = allSettings.filter((definition) => definition.section === section)
     return `[${section}]\n${settings.map(({ key, help, defaultText }) => `\n${wrapAsComment(help)}${formatSettingLine(key, defaultText)}\n`).join('')}`

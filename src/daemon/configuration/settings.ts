@@ -61,13 +61,13 @@ export const settingDefinitions = {
       'ID',
       'auto',
       undefinedIf('auto', parseEntityId),
-      'The entity ID of this server, such as 01:23:45:67:89:ab. auto takes the address of the first network interface, as Asterisk does. With a custom data_dir it generates one and stores it there.',
+      'The entity ID of this server, such as 01:23:45:67:89:ab. auto uses the MAC address of the first network interface, as Asterisk does. With a custom data_dir it generates one and stores it there.',
     ),
     name: singleSetting(
       'NAME',
       'auto',
       (text) => (text === 'auto' ? hostname() : parseShortName(text)),
-      'The name of this server in listings. auto takes the host name.',
+      'The name of this server in listings. auto uses the host name.',
     ),
     dataDir: singleSetting(
       'DIRECTORY',
@@ -80,13 +80,13 @@ export const settingDefinitions = {
       'HOST:PORT',
       'auto',
       parseListenAddress,
-      'Where to listen for other nodes. auto takes port 4001 of every network interface, or a free port if another program has it. With the address of one interface, discovery uses only that one.',
+      'Where to listen for other nodes. auto uses port 4001 on every network interface, or a free port if 4001 is in use. If you give the address of one interface, discovery uses only that interface.',
     ),
     peer: listSetting(
       'HOST:PORT',
       'none',
       parsePeerAddress,
-      'Addresses of other nodes. They are needed only where multicast does not reach. The port is 4001 if none is written.',
+      'Addresses of other nodes. They are needed only where multicast does not reach. The default port is 4001.',
     ),
     mdns: singleSetting(
       'yes|no',
@@ -98,13 +98,13 @@ export const settingDefinitions = {
       'FILE',
       'none',
       undefinedIf('none', (text, directory) => readClusterKeys(resolvePath(text, directory))),
-      'The file with the cluster key, which "lampfield invite" and "lampfield join" write. Without a key, every host that admit allows can join and write. To replace a key without downtime, write the old and the new one into the file, and restart the nodes one by one. Then change their order, and restart again. Then remove the old one.',
+      'The file with the cluster key, which "lampfield invite" and "lampfield join" write. Without a key, every host that the admit setting allows can join and write. To replace a key without downtime, write the old and the new one into the file, and restart the nodes one by one. Next, swap the two keys and restart the nodes again. Finally, remove the old key.',
     ),
     admit: singleSetting(
       'everyone|known',
       'everyone',
       oneOf('everyone', 'known'),
-      'Who can connect while there is no cluster key. known allows loopback, private addresses, servers that mDNS discovers on the local link, those in peer, and the addresses of members. New installations have known.',
+      'Which hosts can connect while there is no cluster key. known allows loopback, private addresses, servers that mDNS discovers on the local link, servers listed in peer, and the addresses of members. New installations are set to known.',
     ),
     http: singleSetting(
       'HOST:PORT',
@@ -134,32 +134,32 @@ export const settingDefinitions = {
       'EVENT',
       eventChannelNames.join(', '),
       oneOf(...eventChannelNames),
-      'What this node publishes. The lines of an old ais.conf or res_corosync.conf work as they are.',
+      'The event types that this node publishes. The lines of an old ais.conf or res_corosync.conf work as they are.',
     ),
     subscribeEvent: listSetting(
       'EVENT',
       eventChannelNames.join(', '),
       oneOf(...eventChannelNames),
-      'What this node subscribes to. If the file sets only one of the two, the other one is empty.',
+      'The event types that this node subscribes to. If the file sets only one of publish_event and subscribe_event, the other is empty.',
     ),
     heartbeatMs: singleSetting(
       'MS',
       '1000',
       (text) => parseWholeNumber(text, 100, 60_000),
-      'Milliseconds between two heartbeats. The states of a server that is silent for three of them are dropped.',
+      'Milliseconds between two heartbeats. The states of a server that is silent for three intervals are dropped.',
     ),
     entriesMax: singleSetting(
       'NUMBER',
       '250000',
       (text) => parseWholeNumber(text, 1, 10_000_000),
-      'How many states the cluster can have, at some 900 bytes each. Above 90 % of it, servers over their share cannot add keys, and an alarm is raised.',
+      'The maximum number of states in the cluster. Each uses about 900 bytes. Above 90 % of this limit, servers over their share cannot add keys, and an alarm is raised.',
     ),
-    logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'How much to log.'),
+    logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'The log level.'),
     logFormat: singleSetting(
       'auto|pretty|json',
       'auto',
       oneOf('auto', 'pretty', 'json'),
-      'How to log. auto is json in the journal of systemd, and pretty elsewhere.',
+      'The log format. auto is json in the systemd journal, and pretty elsewhere.',
     ),
   },
   hints: {
@@ -189,7 +189,7 @@ export const settingDefinitions = {
       'PROGRAM',
       'none',
       undefinedIf('none', parseProgramPath),
-      'A program to run when a server dies or returns, and when an alarm begins or ends. Its arguments are the kind, begun or over, the name of the server, and a message.',
+      'A program to run when a server dies or returns, and when an alarm begins or ends. Its arguments are the kind of alarm, "begun" or "over", the server name, and a message.',
     ),
     channel: listSetting(
       'EVENT',
@@ -207,7 +207,7 @@ export const settingDefinitions = {
       'NUMBER',
       '4',
       (text) => parseWholeNumber(text, 1, 64),
-      'How many processes of on_change can run at the same time.',
+      'How many on_change processes can run at the same time.',
     ),
     timeLimitS: singleSetting(
       'S',
@@ -227,13 +227,13 @@ export const settingDefinitions = {
       'HOST:PORT',
       '127.0.0.1:5070',
       parseSipAddress,
-      'Where this node listens for Asterisk, by UDP. For an Asterisk in another container, the name of this container.',
+      'Where this node listens for Asterisk, by UDP. If Asterisk runs in another container, use the name of the container that runs this node.',
     ),
     asterisk: singleSetting(
       'HOST:PORT',
       '127.0.0.1:5060',
       parseSipAddress,
-      'Where Asterisk listens: the address of one of its UDP transports for pjsip. A name is looked up again every 2 seconds, and needs username and password.',
+      'Where Asterisk listens: the address of one of its UDP transports for pjsip. A host name is resolved again every 2 seconds, and requires username and password.',
     ),
     name: singleSetting(
       'NAME',
@@ -259,13 +259,13 @@ export const settingDefinitions = {
       undefinedIf('none', (text, directory) => ({
         password: readSecretFile(resolvePath(text, directory), 'the password file').text.trim(),
       })),
-      'A file with the password, which other users must not be able to read. Without username, the user name is that of the sections. The setup generates one for call forwarding.',
+      'A file with the password, which other users must not be able to read. Without username, the name of the sections in pjsip.conf is used as the user name. The setup generates one for call forwarding.',
     ),
     follow: listSetting(
       'SWITCH',
       'none',
       oneOf(...userFeatures.map(({ name }) => name)),
-      'What is synchronized between all servers with this setting, for users that they all have: dnd (do not disturb), forwarding, or both. Run "lampfield asterisk setup" after a change. forwarding needs a cluster key.',
+      'The user features to synchronize: dnd (do not disturb), forwarding, or both. They are synchronized between all servers with this setting, for users that exist on all of them. Run "lampfield asterisk setup" after a change. forwarding needs a cluster key.',
     ),
     devicesIn: singleSetting(
       'REGEX',
@@ -283,13 +283,13 @@ export const settingDefinitions = {
       'REGEX',
       'none',
       undefinedIf('none', parseRegex),
-      'Devices that are local to each server, such as parking slots. They are neither received from Asterisk nor published to it, unless they are in latest.',
+      'Devices that are local to each server, such as parking slots. They are neither received from Asterisk nor published to it, unless they match the latest setting.',
     ),
     user: repeatedSetting(
       'NUMBER, DEVICES',
       'none',
       parseUserSetting,
-      'Phones of a user of FreePBX that are not named after the extension number. Other servers see them as the device User:NUMBER. "lampfield asterisk setup" sets it. Example: user = 200, DAHDI/1&PJSIP/5001',
+      'The phones of a FreePBX user that are not named after the extension number. Other servers see them as the device User:NUMBER. "lampfield asterisk setup" sets it. Example: user = 200, DAHDI/1&PJSIP/5001',
     ),
     mailboxesIn: singleSetting(
       'REGEX',
@@ -307,7 +307,7 @@ export const settingDefinitions = {
       'auto|separate|shared',
       'auto',
       oneOf('auto', 'separate', 'shared'),
-      'Whether each server stores its own voicemail, or all read one storage (NFS, ODBC, IMAP). If Asterisk repeats an unchanged message count, separate ignores it and shared publishes it. auto publishes it unless it comes with many others, which is wrong for pollmailboxes=yes from Asterisk 17 on.',
+      'Whether each server stores its own voicemail, or all use the same storage (NFS, ODBC, IMAP). If Asterisk repeats an unchanged message count, separate ignores it and shared publishes it. auto publishes it unless many counts arrive together, which gives wrong results with pollmailboxes=yes on Asterisk 17 and later.',
     ),
   },
 }
@@ -468,9 +468,7 @@ function parseBoolean(text: string): boolean {
 
 function parseHttpUrl(text: string): string {
   if (/^https?:\/\//i.test(text) && URL.canParse(text)) return text
-  throw invalidArgument(
-    `"${text.slice(0, 60)}" is not the address of a page, such as https://pbx1.example.com/`,
-  )
+  throw invalidArgument(`"${text.slice(0, 60)}" is not a URL such as https://pbx1.example.com/`)
 }
 
 /** Parses a whole number from `min` to `max` inclusive, or throws an `invalid-argument` error. */

@@ -5,7 +5,7 @@ import type { SetupPlan, PlanOptions } from './plan/plan.ts'
 import type { ClusterReport } from './verify/cluster.ts'
 
 const firewallNote =
-  'the firewall of FreePBX admits only trusted hosts. Add the other servers on each server: ' +
+  'the FreePBX firewall admits only trusted hosts. Add the other servers on each server: ' +
   'Connectivity > Firewall > Networks, Trusted'
 
 export function printPlan(stdout: Output, { draft, modules }: SetupPlan): void {
@@ -20,7 +20,9 @@ export function printPlan(stdout: Output, { draft, modules }: SetupPlan): void {
 
   stdout.write('The plan:\n')
   for (const step of steps) stdout.write(`  ${step}\n`)
-  stdout.write('Then Asterisk reloads, and the node restarts. Calls are not interrupted.\n')
+  stdout.write(
+    'After these changes, Asterisk reloads and the node restarts. Calls are not interrupted.\n',
+  )
 }
 
 /**

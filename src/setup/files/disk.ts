@@ -145,7 +145,7 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
           // Make sure that this is still the content that was planned with. The file may have been
           // edited, or the plan may have read a different file through a symlink that is now gone.
           if (readFileSync(oldDescriptor, 'latin1') !== before) {
-            throw new Error(`${file} has changed meanwhile`)
+            throw new Error(`${file} was changed by another process`)
           }
           createFile(temporaryPath, after, secretPermissions ?? oldDescriptor)
         })
@@ -218,9 +218,10 @@ function resolveSymlinks({
     const target = readlinkSync(path)
     const recheckedLink = lstatIfExists(path)
     if (recheckedLink?.ino !== link.ino || recheckedLink.ctimeNs !== link.ctimeNs) {
-      throw new Error(`${path} has changed meanwhile`)
+      throw new Error(`${path} was changed by another process`)
     }
-    if (linkOwners.push(Number(link.uid)) > maxSymlinks) throw new Error('its links form a loop')
+    if (linkOwners.push(Number(link.uid)) > maxSymlinks)
+      throw new Error('its symbolic links form a loop')
     remainingSegments.unshift(...target.split('/'))
     path = target.startsWith('/') ? '/' : dirname(path)
   }
@@ -245,14 +246,14 @@ function withPinnedDirectory(
   withOpenFile(dirname(path), O_DIRECTORY, (directory) => {
     const pinnedPath = hasProc ? `/proc/self/fd/${directory}` : dirname(path)
     if (hasProc && readlinkSync(pinnedPath) !== dirname(path)) {
-      throw new Error(`${dirname(path)} has changed meanwhile`)
+      throw new Error(`${dirname(path)} was changed by another process`)
     }
     const name = join(pinnedPath, basename(path))
     const owners = [fstatSync(directory).uid, lstatSync(name, { throwIfNoEntry: false })?.uid]
     const nonOwner = requiredOwners.find((uid) => !owners.includes(uid))
     if (nonOwner !== undefined) {
       throw new Error(
-        `a link or an #include of the user with ID ${nonOwner} leads to ${path}, which that user does not own`,
+        `a symbolic link or an #include controlled by the user with ID ${nonOwner} leads to ${path}, which that user does not own`,
       )
     }
     try {

@@ -62,7 +62,7 @@ export class Draft {
   get blockers(): string[] {
     return this.changes.flatMap((change) => {
       const errorMessage = changeErrorMessage(change)
-      const remedy = `Remove the cause, or make the change yourself: ${change.reasons.join('; ')}`
+      const remedy = `Fix the cause, or make the change yourself: ${change.reasons.join('; ')}`
       return errorMessage === undefined
         ? []
         : [`${change.file} cannot be changed: ${errorMessage}. ${remedy}.`]

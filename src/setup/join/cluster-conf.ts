@@ -70,7 +70,7 @@ export function writeClusterConf(
       ...modeChangeMessages,
       ...(backupSuffix === undefined
         ? []
-        : [`The earlier key is in ${realpathSync(keyFile)}${backupSuffix}.`]),
+        : [`The previous key is in ${realpathSync(keyFile)}${backupSuffix}.`]),
     ]
   } catch (cause) {
     draft.restore()
@@ -97,7 +97,7 @@ function grantAccess(directory: string, user: Pick<FilePermissions, 'uid' | 'gid
   addDirectoryModeBits(directory, searchBit)
   const [before, after] = [mode, mode | searchBit].map((fullMode) => (fullMode & 0o777).toString(8))
   return [
-    `Changed the mode of ${directory} from ${before} to ${after}, so that the user of the node can reach its key.`,
+    `Changed the mode of ${directory} from ${before} to ${after}, so that the user that runs the node can read the key.`,
   ]
 }
 

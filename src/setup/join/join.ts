@@ -102,7 +102,7 @@ export async function invite(context: JoinContext): Promise<boolean> {
     latest: readListSetting('reducers.latest'),
   }
   if (!node.keyed) {
-    const warning = `These servers run without a key: ${formatNames(otherMembers)}. They share nothing with this one until you run "lampfield join" on each.`
+    const warning = `These servers run without a key: ${formatNames(otherMembers)}. They will share nothing with this server until you run "lampfield join" on each.`
     if (otherMembers.length > 0 && !(await confirm(context, `${warning} Generate a key?`))) {
       return false
     }
@@ -112,7 +112,7 @@ export async function invite(context: JoinContext): Promise<boolean> {
     }
   }
   print(
-    `Run "lampfield join" on each other server, and paste this line. It has the cluster key: keep it secret.`,
+    `Run "lampfield join" on each other server, and paste this line. It contains the cluster key: keep it secret.`,
   )
   print(
     `They connect to ${peers.join(', ')}. If they reach this server by another address, add it with --address.`,
@@ -139,7 +139,7 @@ export async function join(context: JoinContext): Promise<boolean> {
     otherMembers.length > 0 &&
     !(await confirm(
       context,
-      `This server shares states with ${formatNames(otherMembers)} under another key. Leave them?`,
+      `This server shares states with ${formatNames(otherMembers)} under another key. Leave that cluster?`,
     ))
   ) {
     return false
@@ -283,7 +283,7 @@ async function restartService(context: JoinContext, { cluster }: Invitation): Pr
   const node = await client.node()
   if (node.keyed && node.cluster === cluster) return true
   throw invalidArgument(
-    'the node does not use the new settings, because a flag or a variable overrides them: "lampfield settings" shows which',
+    'the node does not use the new settings, because a flag or an environment variable overrides them: "lampfield settings" shows which',
   )
 }
 

@@ -19,9 +19,9 @@ export async function lastingDataWarning(
   if (dataDescription === undefined) return undefined
 
   return [
-    `this server brings ${dataDescription} to the cluster "${cluster}". The later write of each key wins ` +
-      'there, so they can replace and delete values on all its servers.',
-    `To begin empty, ${isService ? 'run' : 'stop the node and run'} this before you join:`,
+    `this server brings ${dataDescription} to the cluster "${cluster}". The latest write of each key wins, ` +
+      'so this data can overwrite or delete values on every server of that cluster.',
+    `To join without this data, ${isService ? 'run' : 'stop the node and run'} this before you join:`,
     ...(isService ? ['  systemctl stop lampfield'] : []),
     `  mv ${shellQuote(storePath)} ${shellQuote(storePath)}.$(date +%s)`,
   ].join('\n')

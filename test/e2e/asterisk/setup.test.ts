@@ -326,8 +326,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       expect(
         (await runWithExitCode(`lampfield asterisk ${command}`)).match(/The hint .*/g),
       ).toEqual([
-        'The hint 0@keys does not follow other servers: write PJSIP/T2_101 instead of pjsip/T2_101.',
-        'The hint 1@keys does not follow other servers: write Custom:door instead of custom:door.',
+        'The hint 0@keys does not show states from other servers: write PJSIP/T2_101 instead of pjsip/T2_101.',
+        'The hint 1@keys does not show states from other servers: write Custom:door instead of custom:door.',
       ])
     }
 
@@ -407,7 +407,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     const before = await target()
     await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
     await expectSetupRefuses(
-      /pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/,
+      /pjsip_lampfield.conf cannot be changed: a symbolic link .* leads to \/opt\/acl.conf/,
     )
     await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
     await expectSetupRefuses(

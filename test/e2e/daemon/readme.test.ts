@@ -92,13 +92,13 @@ curl -fsS http://127.0.0.1:8090/`)
 
   test('print working next steps in a terminal', () => {
     const output = runIsolated(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
-until grep -q 'open the page' /mnt/log; do kill -0 $!; sleep 0.2; done
+until grep -q 'open the web UI' /mnt/log; do kill -0 $!; sleep 0.2; done
 printed() { grep "$1" /mnt/log | grep -o 'npm start -- [[:print:]]*'; }
 eval "$(printed 'second node')" >/dev/null &
 until lampfield check --others 1; do sleep 0.5; done
 kill "$(curl -s --unix-socket /var/lib/lampfield/control.sock http://localhost/api/v1/node | grep -oP '"pid":\\K\\d+')"
 wait %1
-eval "$(printed 'open the page')" >/dev/null &
+eval "$(printed 'open the web UI')" >/dev/null &
 until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
 
     expect(output).toMatch(/^second .* agrees$/m)

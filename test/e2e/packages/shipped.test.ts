@@ -142,7 +142,7 @@ function createServer(
 
       let log = ''
       for (const stream of [child.stdout, child.stderr]) stream.on('data', (part) => (log += part))
-      await expect.poll(() => log).toContain('the page is at')
+      await expect.poll(() => log).toContain('the web UI is at')
       return {
         log: () => log,
         crash,

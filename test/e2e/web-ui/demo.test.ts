@@ -46,7 +46,7 @@ describe('demo --web', () => {
       t.onTestFinished(() => browser.close())
       const open = async (name: string): Promise<Page> => {
         const page = await browser.newPage()
-        await page.goto(new RegExp(`page of ${name} is at (\\S+)`).exec(output)![1]!)
+        await page.goto(new RegExp(`web UI of ${name} is at (\\S+)`).exec(output)![1]!)
         return page
       }
       const pbx1 = await open('pbx1')

@@ -62,7 +62,7 @@ try {
   await clients[1]!.setDeviceState('Custom:door', 'RINGING')
 
   const page = await browser.newPage({ viewport: { width: 1200, height: 720 } })
-  await page.goto(/the page is at (http[^\s"]+)/.exec(nodes[0]!.log())![1]!)
+  await page.goto(/the web UI is at (http[^\s"]+)/.exec(nodes[0]!.log())![1]!)
   await page.locator('.lamp[data-device="Custom:door"]').waitFor()
   await until(async () => (await page.locator('.map line').count()) === 3)
   await page.screenshot({ path })

@@ -20,7 +20,7 @@ beforeAll(async () => {
   const tokens = ['--http-token-file', tokenFile, '--http-read-token-file', readTokenFile]
   node = await startNode(join(directory, 'data'), ['--http', '127.0.0.1:0', ...tokens])
   url = await vi.waitUntil(
-    () => /the page is at (http[^\s"]+?)\/?[\s"]/.exec(node.log())?.[1],
+    () => /the web UI is at (http[^\s"]+?)\/?[\s"]/.exec(node.log())?.[1],
     60_000,
   )
 })

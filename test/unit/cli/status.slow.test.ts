@@ -29,7 +29,7 @@ describe('status', () => {
         'Devices:     2',
         'Mailboxes:   0',
         'Values:      1',
-        `Web page:    ${pbx1.url}`,
+        `Web UI:      ${pbx1.url}`,
         '',
         'no alarms',
         '',

@@ -116,7 +116,7 @@ on_change = /bin/no-such-program`
       expect.stringMatching(/^:2 sip_listen and asterisk must differ/),
     ])
     expect(faults('0.0.0.0:5070')).toEqual([
-      expect.stringMatching(/^:2 Asterisk must know one address/),
+      expect.stringMatching(/^:2 Asterisk needs one specific address/),
     ])
     expect(faults('[::1]:5070')).toEqual([
       expect.stringMatching(/^:2 sip_listen and asterisk must both be IPv4/),

@@ -48,7 +48,7 @@ describe('the generated reference is up to date', () => {
       '127.0.0.1:0',
     ])
     t.onTestFinished(async () => void (await node.stop('SIGKILL')))
-    await until(() => node.log().includes('the page is at'))
+    await until(() => node.log().includes('the web UI is at'))
     const [url] = /http:\/\/[\d.:]+/.exec(node.log())!
     await expectPage('http.md', httpPage(await (await fetch(`${url}/api/v1/openapi.json`)).json()))
     await expectPage('metrics.md', metricsPage(await (await fetch(`${url}/metrics`)).text()))

@@ -140,7 +140,7 @@ describe('join', () => {
     await cli(['keygen', join(folder, 'cluster.key')])
     const earlierKey = readFileSync(join(folder, 'cluster.key'), 'utf8')
     const { out } = await cli(['join', encodedInvitation, ...flags])
-    expect(readFileSync(/earlier key is in (.+)\.\n/.exec(out)![1]!, 'utf8')).toBe(earlierKey)
+    expect(readFileSync(/previous key is in (.+)\.\n/.exec(out)![1]!, 'utf8')).toBe(earlierKey)
     expect(readSettings()).toEqual({
       ...joinedSettings,
       peer: [...joinedSettings.peer, '/ip4/10.0.0.9/tcp/4001'],

@@ -130,7 +130,7 @@ describe('the syntax of the configuration', () => {
 
   test('a line that cannot be parsed is reported with its remedy', () => {
     expect(parseConfig('Our office\n[general]\nname = a').faults).toEqual([
-      expect.stringMatching(/^:1 "Our office" is not a setting: .*in front of a comment/),
+      expect.stringMatching(/^:1 "Our office" is not a setting: .*to make it a comment/),
     ])
     expect(parseConfig('[hints]\nexten => _1XXX,hint,PJSIP/${EXTEN}').faults).toEqual([
       expect.stringMatching(/^:2 only hints of single extensions/),

@@ -53,8 +53,8 @@ export async function withdrawMailboxes(
 
   if (!(await pollUntil(() => isNodeRunning(client), startTimeoutMs))) {
     return [
-      'The node has not started, so other servers still show the messages of this one: ' +
-        'run "lampfield forget" with its name on one of them.',
+      'The node has not started, so other servers still show the message counts of this server: ' +
+        'run "lampfield forget" with the name of this server on any other server.',
     ]
   }
 

@@ -193,7 +193,7 @@ export class SetupTransaction {
     try {
       this.plan.draft.restore()
     } catch (cause) {
-      const remedy = 'Remove the cause, and run the setup again, or with --undo'
+      const remedy = 'Fix the cause, and run the setup again, or with --undo'
       throw new CommandError(
         `The setup failed, and cannot restore all files: ${(cause as Error).message}. ${remedy}.`,
         { cause },

@@ -41,7 +41,7 @@ export function checkHintSpelling(
     const fixes = misspelled
       .map((device) => `${publishedNameOf(device)} instead of ${device}`)
       .join(', ')
-    return `The hint ${extension}@${context} does not follow other servers: write ${fixes}.`
+    return `The hint ${extension}@${context} does not show states from other servers: write ${fixes}.`
   })
 
   if (messages.length <= maxHintsListed) return messages

@@ -27,7 +27,7 @@ export function checkNextStart(pbx: Pbx, before: AsteriskConf): string[] {
   const realtimeMapping = mappings.find(({ name }) => name === 'pjsip.conf')
   if (realtimeMapping !== undefined) {
     return [
-      `${formatLocation(realtimeMapping.location)}: Asterisk reads pjsip.conf from a database. Enter there what ` +
+      `${formatLocation(realtimeMapping.location)}: Asterisk reads pjsip.conf from a database. Add to the database what ` +
         '"lampfield asterisk config" prints, and write "mode = bridge" into [asterisk] of ' +
         'lampfield.conf.',
     ]
@@ -103,6 +103,6 @@ function checkRemovedObjects(pbx: Pbx, before: AsteriskConf, after: AsteriskConf
   const moreSuffix = removed.length > maxNamesShown ? ' and more' : ''
   return [
     `Asterisk runs with ${names}${moreSuffix}, which ${pbx.pathOf('pjsip.conf')} no longer has. ` +
-      'A reload would drop this: write the sections again, or reload pjsip yourself.',
+      'A reload would remove what is missing from the file: restore the sections, or reload pjsip yourself.',
   ]
 }

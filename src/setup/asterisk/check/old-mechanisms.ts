@@ -20,7 +20,7 @@ const filterStepReference = 'see "Prepare" in the migration guide, step 4'
 const maxSectionsListed = 6
 
 export const corosyncMessage =
-  'Asterisk shares states through res_corosync. Beside Lampfield, this module turns lamps off ' +
+  'Asterisk shares states through res_corosync. Used together with Lampfield, this module turns lamps off ' +
   'whenever corosync stops.'
 
 /**
@@ -71,7 +71,7 @@ function describeFilters(filters: readonly TranslatedFilter[], nodeConf: NodeCon
     .map(({ setting }) => setting)
   if (widenedSettings.length > 0) {
     warnings.push(
-      'The publications have different filters for different servers, but a filter of Lampfield ' +
+      'The publications have different filters for different servers, but a Lampfield filter ' +
         `applies to all servers. Review ${widenedSettings.join(', ')}: whatever passed for one server ` +
         'will pass for all.',
     )

@@ -73,7 +73,7 @@ function checkIdentifierOrder(pbx: Pbx): string[] {
   const location =
     globalSection && findVariable(globalSection, 'endpoint_identifier_order')?.location
   const locationPhrase =
-    location === undefined ? 'into its global settings of pjsip' : `at ${formatLocation(location)}`
+    location === undefined ? 'into its global pjsip settings' : `at ${formatLocation(location)}`
   const order = identifiers.filter((name) => name !== 'ip').toSpliced(anonymousIndex, 0, 'ip')
   return [
     'Asterisk identifies the node as the endpoint anonymous: ' +

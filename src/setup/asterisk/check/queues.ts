@@ -25,7 +25,7 @@ export async function checkQueueMembers(client: ApiClient, context: string): Pro
       stateInterface.startsWith('hint:') && stateInterface.endsWith(`@${context}`)
     if (isGeneratedHint || (await isRemotePhone(client, stateInterface))) {
       notes.push(
-        `In the queue ${queue}, the member ${member} will be invalid, and not be rung: ` +
+        `In the queue ${queue}, the member ${member} will be invalid, and will receive no calls: ` +
           'give it another state interface, or none.',
       )
     }

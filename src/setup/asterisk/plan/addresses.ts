@@ -106,7 +106,7 @@ class AddressPlanner {
       } else {
         this.#addBlocker(
           `The transport [${name}] at ${formatLocation(location)} does not run, because port ${port} is ` +
-            'taken. At the next start it can take this port from chan_sip and its phones: ' +
+            'taken. When Asterisk next starts, the transport may take this port from chan_sip and its phones: ' +
             'remove the section, or give it another port with "bind".',
         )
       }

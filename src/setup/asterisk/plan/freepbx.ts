@@ -68,7 +68,7 @@ function preserveCustomSteps(
     `of ${step.extension} at ${formatLocation(step.location)}`
   editor.writeGenerated('extensions.conf', formatDialplan(freepbx, settings, 'list'), reason)
   editor.findings.notes.push(
-    `Run the setup after each change of a ring group. Its dialplan must ${reason}. ` +
+    `Run the setup after each change of a ring group. The generated dialplan must ${reason}. ` +
       'To avoid this, move that extension into [from-internal-custom].',
   )
 }

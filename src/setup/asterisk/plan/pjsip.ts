@@ -52,7 +52,7 @@ function planEndpoint(
 
   if (needsWizard && pbx.running.modules.has('res_pjsip_config_wizard.so')) {
     const content = generatedHeader + formatWizardConf(settings, transport)
-    const reason = 'the endpoint of the node, beside those of the database'
+    const reason = 'the endpoint of the node, in addition to the endpoints in the database'
     editor.writeGenerated('pjsip_wizard.conf', content, reason, { isSecret })
     return 'pjsip_wizard.conf'
   }

@@ -36,7 +36,7 @@ export function planVoicemail(
       ? 'Settings > Voicemail Admin'
       : pbx.pathOf('voicemail.conf')
     findings.notes.push(
-      'From Asterisk 17 on, the MWI lamp of a mailbox that exists on two servers flickers at each ' +
+      'On Asterisk 17 and later, the MWI lamp of a mailbox that exists on two servers flickers at each ' +
         `poll. Unless another program changes the spool, set pollmailboxes to no in ${settingLocation}.`,
     )
   }
