@@ -18,8 +18,8 @@ import type { HookRunner } from './hook-runner.ts'
 const maxPendingChanges = 10_000
 
 /**
- * Longest wait for the node to join the cluster. After this, the initial states are considered
- * complete even if the node has not joined.
+ * Longest wait for the node to join the cluster at startup. After this, the hook treats incoming
+ * states as ordinary changes, even if the node has not joined.
  */
 const joinTimeoutMs = 30_000
 
@@ -42,7 +42,10 @@ interface PendingChange {
 }
 
 type HookPhase =
-  /** The node is receiving the cluster's initial states. Each runs the hook, flagged as initial. */
+  /**
+   * The node has just started and is receiving the cluster's existing states. The hook runs for
+   * each of them, with `LAMPFIELD_INITIAL=1`.
+   */
   | { readonly kind: 'starting' }
   /**
    * The node is receiving the initial states after a planned restart. The hook does not run until
@@ -99,7 +102,8 @@ export class ChangeHook {
    * Loads the states saved by `suspend` before a planned restart. Call before starting the node.
    */
   async resume(): Promise<void> {
-    // The file is missing if the previous process had no hook configured, or was an older release.
+    // The file of saved states is missing if the previous process had no hook configured, or was an
+    // older release.
     const saved = await this.#restartFile.consume(
       (tuples): ReportedStates => new Map(tuples.map(([id, ...states]) => [id, states])),
     )
@@ -162,8 +166,8 @@ export class ChangeHook {
   }
 
   /**
-   * Returns the current state of every key. Keys that do not match the `pattern` setting are
-   * included, because the setting may be different after a restart.
+   * Returns the current state of every device and mailbox. Those that do not match the `pattern`
+   * setting are included, because the setting may be different after a restart.
    */
   #currentStates(): StatesById {
     const states = new Map<string, string>()

@@ -21,8 +21,8 @@ export function suggestNextSteps(
 ): string[] {
   const messages: string[] = []
 
-  // Suggest a second node only if it would not clash with this node's port, entity ID or Asterisk.
-  // A node with a custom name is assumed to be the second node already.
+  // Suggest starting a second node only if it would not clash with this node's port, entity ID or
+  // Asterisk. A node with a custom name is assumed to be the second node already.
   const isFirstNode =
     ['listen', 'entity_id', 'name'].every((name) => isDefault(settingViews, name)) &&
     asterisk.mode === 'off'
@@ -59,8 +59,8 @@ export function addUserNodeRemedy(
     return error
   }
 
-  // Skip the service's configuration file, which may name a key file that this user cannot read,
-  // and ports that are already in use.
+  // Make the suggested command ignore the service's configuration file. That file may name a key
+  // file that this user cannot read, or ports that the service is using.
   const usesSystemConf =
     resolveConfigFile(flags, env) === systemConfFile && existsSync(systemConfFile)
   const userNodeFlags = {

@@ -7,11 +7,11 @@ import { RestartFile } from '../asterisk/storage/restart-file.ts'
 import type { Log } from '../cluster/environment.ts'
 
 /**
- * Shortest restart time to announce. A busy server can need 10 s to start Node.js and open the
- * store.
+ * Minimum time that the other servers are asked to wait for this node to restart. A busy server can
+ * need 10 s to start Node.js and open the store.
  */
 const minRestartMs = 15_000
-/** Longest restart time that a node announces to the other servers. */
+/** Maximum time that the other servers are asked to wait for this node to restart. */
 const maxRestartMs = 60_000
 /** Multiplier for the last measured restart time, because the machine may be busier next time. */
 const safetyFactor = 2
@@ -25,7 +25,8 @@ export class RestartTimer {
     this.#file = new RestartFile({
       path: join(dataDirectory, 'restart'),
       describeFailure: () => 'the duration of the restart cannot be measured',
-      // Demote warnings, because the node's start already reports an unusable data directory.
+      // Log failures to access this file at debug level only, because the node already reports an
+      // unusable data directory when it starts.
       log: { ...log, warn: log.debug },
     })
   }
@@ -40,8 +41,8 @@ export class RestartTimer {
   }
 
   /**
-   * Resolves to true if this process was started by a planned restart, until `finishRestart` is
-   * called.
+   * Resolves to true if this process was started by a planned restart. Call it before
+   * `finishRestart`, which deletes the record of the restart.
    */
   async isPlanned(): Promise<boolean> {
     return (await this.#file.read(elapsedMsIfRecent)) !== undefined

@@ -38,14 +38,14 @@ const reconnectTimeoutMs = 1000
 const stopGracePeriodMs = 5000
 
 /**
- * How long a final stop (not a restart) may spend withdrawing states from Asterisk. This runs
- * concurrently with the grace period for hooks.
+ * How long a stop (but not a restart) may spend clearing the device states that the node sent to
+ * Asterisk. This runs concurrently with the grace period for hooks.
  */
 const withdrawTimeoutMs = 6000
 
 /**
- * How long a final stop then waits for peers to acknowledge this node's lasting values, which must
- * outlive the server that wrote them.
+ * How long a stop (but not a restart) waits for peers to confirm that they have this node's lasting
+ * values. Those are values that must remain in the cluster after their writer has left.
  */
 const handoffTimeoutMs = 3000
 
@@ -175,8 +175,8 @@ export class Service {
         if (await this.#restartTimer.isPlanned()) await this.#changeHook.resume()
       },
       reload: async ({ hooks }) => configureHooks(hooks),
-      // On a final stop, wait for running hooks only in `close`, after the node has left the
-      // cluster. A slow hook must not leave BLF lamps on.
+      // Unless this is a restart, wait for running hooks only in `close`, after the node has left
+      // the cluster. Otherwise a slow hook would keep this server's BLF lamps on.
       finish: async ({ isRestart, deadline }) => {
         if (!isRestart) return configureHooks(undefined)
         alarmHook.configure(undefined)
@@ -191,8 +191,8 @@ export class Service {
     const node = this.#node
     return {
       start: async (signal) => {
-        // Check the abort signal only after the bridge has prepared. The bridge uses the node until
-        // then, so the node must not be stopped any earlier.
+        // If a stop was requested during startup, abort only after `bridge.prepare` has finished.
+        // That call uses the node, so the node must not be stopped while it runs.
         const prepare = async (): Promise<void> => {
           await this.#bridge?.prepare()
           signal.throwIfAborted()

@@ -11,7 +11,10 @@ export interface ConfigProblem {
   readonly sentence: string
 }
 
-/** One `key = value` line of a configuration file. The section and key are lower-cased. */
+/**
+ * One `key = value` line of a configuration file. The section and key are lower-cased, and hyphens
+ * in the key become underscores.
+ */
 export interface ConfEntry {
   readonly section: string
   readonly key: string

@@ -199,8 +199,9 @@ export const resolveConfigFile = ({ config }: Flags, env: NodeJS.ProcessEnv): st
   typeof config === 'string' ? config : env['LAMPFIELD_CONFIG'] || systemConfFile
 
 /**
- * Reads the entries of the configuration file, and reports unknown or obsolete settings. Event
- * lines from an old `ais.conf` or `res_corosync.conf` are accepted as `[general]` settings.
+ * Reads the entries of the configuration file, and reports unknown or obsolete settings.
+ * `publish_event` and `subscribe_event` are accepted in any section, so that lines from Asterisk's
+ * `ais.conf` or `res_corosync.conf` work unchanged.
  */
 function readEntries(
   file: string,
@@ -263,7 +264,8 @@ function readEntries(
   if (subscribe !== undefined && publish === undefined) {
     entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
   }
-  // Drop the `ping` and `cluster_discovery` events, which only Asterisk's modules needed.
+  // A file copied from Asterisk's `res_corosync.conf` may list the `ping` and `cluster_discovery`
+  // events. Lampfield has no use for them, so drop those lines.
   return entries.filter(
     ({ key, value }) => !(isEventKey(key) && /^(ping|cluster_discovery)$/i.test(value)),
   )

@@ -33,7 +33,10 @@ export interface Setting<Value> {
   readonly read: (rawValues: readonly RawValue[], errors: ConfigProblem[]) => Value
 }
 
-/** An unparsed setting value and its source: `FILE:LINE`, a flag or an environment variable. */
+/**
+ * An unparsed setting value and its source: `FILE:LINE`, a flag, an environment variable or
+ * `default`.
+ */
 export interface RawValue {
   readonly text: string
   readonly source: string
@@ -538,11 +541,13 @@ function parseProgramPath(text: string, directory: string): string {
 }
 
 /**
- * Returns the service's data directory for root and wherever that directory exists, and a per-user
- * directory otherwise. systemd passes the service's directory in `STATE_DIRECTORY`.
+ * Returns the default data directory. This is the system service's directory if it exists or if the
+ * user is root, and a per-user directory otherwise. systemd passes the service's directory in
+ * `STATE_DIRECTORY`.
  *
- * Other users default to it too, so that their commands reach the service's node. A second node on
- * this server would have the same entity ID, and would replace the service's states.
+ * Ordinary users prefer the service's directory so that their commands reach the service's node. It
+ * also stops them from starting a second node by accident, which would have the same entity ID and
+ * would replace the service's states.
  */
 function defaultDataDirectory(): string {
   const serviceDirectory = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
