@@ -114,7 +114,7 @@ export interface NodeOptions {
    */
   readonly heartbeatMs?: number
   /**
-   * The maximum number of entries in the cluster. Each entry takes about 900 bytes of memory. Once
+   * The maximum number of entries in the cluster, which guards against running out of memory. Once
    * the cluster is above 90% of the limit, nodes that have more than their share cannot add keys.
    * Nodes below their share still can, so a node may have to store up to twice the limit. A member
    * that exceeds the limit on its own is ignored. Default: 250,000.

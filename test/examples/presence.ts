@@ -13,7 +13,7 @@ await node.start()
 const server = new WebSocketServer({ port: Number(process.env['PORT'] ?? 8080) })
 server.on('connection', (socket, { url = '' }) => {
   const user = url.slice(1)
-  // A name can be too long, for example.
+  // `set` rejects an invalid key, such as an empty or overlong user name.
   node.set(online, user, (node.own(online, user) ?? 0) + 1).catch(() => socket.close())
   socket.on('error', console.error)
   socket.on('close', () => {

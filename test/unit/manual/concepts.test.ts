@@ -30,46 +30,45 @@ describe('the concepts in the manual', () => {
     expect(combineDeviceStates(states.slice(0, -1))).toBe(states.at(-1))
   })
 
-  test.for(readTable(page, 'What survives'))(
-    'say which restarts a value survives if it is %s',
-    async ([kind = '', , ...expected]) => {
-      const channel = defineChannel({
-        name: 'values',
-        value: isFiniteNumber,
-        persistent: kind.includes('persistent'),
-        lasting: kind.includes('lasting'),
-      })
+  test.for([
+    { persistent: false, lasting: false, kept: true },
+    { persistent: true, lasting: false, kept: true },
+    { persistent: true, lasting: false, kept: false },
+    { persistent: false, lasting: true, kept: true },
+    { persistent: true, lasting: true, kept: true },
+  ])(
+    'say what a value survives with persistent: $persistent, lasting: $lasting, kept: $kept',
+    async ({ persistent, lasting, kept }) => {
+      const channel = defineChannel({ name: 'values', value: isFiniteNumber, persistent, lasting })
       const cluster = new VirtualCluster({ seed: 1 })
       const servers = await cluster.add(2, { channels: [channel] })
       const [writer, reader] = [servers[0]!, servers[1]!]
       const write = async (): Promise<void> => {
         await waitUntilAllAlive(cluster)
-        await writer.node.set(channel, 'key', 1, { kept: !kind.includes('kept: false') })
+        await writer.node.set(channel, 'key', 1, { kept })
         await cluster.pass(2000)
       }
-      const observed: string[] = []
-      const recordVisibility = async (): Promise<void> => {
+      const isVisible = async (): Promise<boolean> => {
         await cluster.pass(5000)
-        observed.push(reader.node.get(channel, 'key') === 1 ? 'shown' : 'gone')
+        return reader.node.get(channel, 'key') === 1
       }
+      const isSaved = persistent && kept
 
       await write()
       await cluster.letRun(writer.node.stop({ returnMs: 15_000 }))
-      await recordVisibility()
+      expect(await isVisible(), 'during a planned restart').toBe(true)
       await writer.start()
 
       await write()
       writer.kill()
-      await recordVisibility()
+      expect(await isVisible(), 'while its server is dead').toBe(lasting)
       await writer.start()
-      await recordVisibility()
+      expect(await isVisible(), 'after its node restarts').toBe(isSaved || lasting)
 
       await write()
       for (const server of servers) server.kill()
       for (const server of servers) await server.start()
-      await recordVisibility()
-
-      expect(observed).toEqual(expected)
+      expect(await isVisible(), 'after all nodes restart').toBe(isSaved)
     },
   )
 })

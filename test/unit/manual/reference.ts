@@ -40,22 +40,35 @@ const formatTable = (head: string[], body: string[][]): string =>
         .map((cells) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`)
         .join('\n')
 
-const formatFlagTable = (flags: Readonly<Record<string, string>>): string =>
-  formatTable(
-    ['flag', 'meaning'],
-    Object.entries(flags).map(([flag, meaning]) => [inlineCode(flag), escapeMarkdown(meaning)]),
+const formatList = (items: string[]): string => items.map((item) => wrap(item, '- ')).join('\n')
+
+const formatFlags = (flags: Readonly<Record<string, string>>): string =>
+  formatList(
+    Object.entries(flags).map(
+      ([flag, meaning]) => `${inlineCode(flag)}: ${escapeMarkdown(meaning)}`,
+    ),
   )
+
+/** Formats the flags of `start`, without those that the page of the settings describes. */
+function formatStartFlags(flags: Readonly<Record<string, string>>): string {
+  const settingFlags = allSettings.map(({ key }) => `--${key.replaceAll('_', '-')}`)
+  const otherFlags = Object.entries(flags).filter(
+    ([flag]) => !settingFlags.includes(flag.split(' ')[0]!),
+  )
+  return `${formatFlags(Object.fromEntries(otherFlags))}
+- a flag for each [setting](settings.md#general) of \`[general]\`, such as \`--key-file <file>\` for \`key_file\``
+}
 
 export function commandsPage(): string {
   return formatPage(
     'Commands',
     wrap(`Most commands query the node that runs on this machine, and must run as root or as its user. The exit code is 0, 1 if there is
       a problem, or 2 for a usage error. Every command takes these flags:`),
-    formatFlagTable(commonFlags),
+    formatFlags(commonFlags),
     ...commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
       `## ${inlineCode(usage)}`,
       wrap(escapeMarkdown(help)),
-      formatFlagTable(options),
+      usage === 'start' ? formatStartFlags(options) : formatFlags(options),
       examples.length === 0
         ? ''
         : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
@@ -112,48 +125,54 @@ export function settingsPage(): string {
     'Settings',
     wrap(`Settings are in \`/etc/lampfield/lampfield.conf\`, as \`name = value\` below their section. A comment begins with \`;\`. An
       environment variable overrides the file. A setting of \`[general]\` is also a flag of \`lampfield start\`, which overrides both: \`key_file\`
-      is \`--key-file\`. A list can span several lines. A path is relative to the directory of the file.`),
+      is \`--key-file\`. A list can span several lines. A path is relative to the directory of the file.
+      A change needs a restart, unless the setting is marked as reloadable.`),
     ...[...new Set(allSettings.map(({ section }) => section))].flatMap((section) => [
       `## [${section}]`,
-      formatTable(
-        ['setting', 'default', 'meaning', 'takes effect at', 'variable'],
+      formatList(
         allSettings
           .filter((row) => row.section === section)
-          .map(({ key, placeholder, isList, defaultText, help, isReloadable, envVariable }) => [
-            inlineCode(`${key} = ${placeholder}`) + (isList ? ' (list)' : ''),
-            inlineCode(defaultText),
-            escapeMarkdown(help),
-            isReloadable ? 'reload' : 'restart',
-            inlineCode(envVariable),
-          ]),
+          .map(({ key, placeholder, isList, defaultText, help, isReloadable, envVariable }) => {
+            const properties = [
+              ...(isList ? ['list'] : []),
+              `default ${inlineCode(defaultText)}`,
+              ...(isReloadable ? ['reloadable'] : []),
+              inlineCode(envVariable),
+            ]
+            return `${inlineCode(`${key} = ${placeholder}`)} (${properties.join(', ')}): ${escapeMarkdown(help)}`
+          }),
       ),
     ]),
   )
 }
 
+/** The OpenAPI document repeats this sentence for every path parameter. The page states it once. */
+const slashNote = / ?A slash [^.]*%2F\./
+
+function formatParameter({ name, description = '', schema }: any): string {
+  const defaultNote =
+    schema.default === undefined ? '' : ` (default ${inlineCode(String(schema.default))})`
+  const meaning = escapeMarkdown(description.replace(slashNote, ''))
+  return `${inlineCode(name)}${defaultNote}${meaning === '' ? '' : `: ${meaning}`}`
+}
+
 export function httpPage({ paths }: any): string {
   const routes = Object.entries<any>(paths).flatMap(([path, methods]) =>
-    Object.entries<any>(methods).map(([method, { summary, parameters = [] }]) => [
-      inlineCode(`${method.toUpperCase()} ${path}`),
-      escapeMarkdown(summary),
-      parameters
-        .map(({ name, description, schema }: any) => {
-          const defaultNote =
-            schema.default === undefined ? '' : ` (default ${inlineCode(String(schema.default))})`
-          return `${inlineCode(name)}${defaultNote}${description === undefined ? '' : `: ${escapeMarkdown(description)}`}`
-        })
-        .join('<br>'),
+    Object.entries<any>(methods).flatMap(([method, { summary, parameters = [] }]) => [
+      wrap(`${inlineCode(`${method.toUpperCase()} ${path}`)}: ${escapeMarkdown(summary)}`, '- '),
+      ...parameters.map((parameter: any) => wrap(formatParameter(parameter), '  - ')),
     ]),
   )
   return formatPage(
     'HTTP',
     wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-web-ui). Any address but loopback
       needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
-      interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every answer.`),
+      interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every response.
+      In \`{name}\`, a slash can be written as it is or as \`%2F\`.`),
     wrap(`A body is JSON or form data, in UTF-8 or in the \`charset\` of its \`Content-Type\`. A body that is declared as Latin-1 but is valid
       UTF-8 is read as UTF-8. An empty body, and \`null\` for an optional parameter, are the same as none. Send a shared value as a string:
       a number that would be rounded is refused.`),
-    formatTable(['route', 'meaning', 'parameters'], routes),
+    routes.join('\n'),
   )
 }
 
@@ -167,13 +186,12 @@ export function metricsPage(exposition: string): string {
   ]
   return formatPage(
     'Metrics',
-    wrap(`\`/metrics\` has these for Prometheus, and the usual \`process_\` and \`nodejs_\` ones. Those of another server have the labels \`member\`
-      and \`entity\`. Those of Asterisk exist while the bridge is on. [Monitoring](../monitoring.md#prometheus) has rules for alerts.`),
-    formatTable(
-      ['metric', 'type', 'meaning'],
+    wrap(`\`/metrics\` serves these metrics, and the usual \`process_\` and \`nodejs_\` ones. Metrics about another server have the labels \`member\`
+      and \`entity\`. The Asterisk metrics exist only while the bridge is on. [Monitoring](../monitoring.md#prometheus) has rules for alerts.`),
+    formatList(
       metrics
-        .map(([, name, help, type]) => [inlineCode(name!), type!, escapeMarkdown(help)])
-        .sort((a, b) => (a[0]! < b[0]! ? -1 : 1)),
+        .map(([, name, help, type]) => `${inlineCode(name!)} (${type}): ${escapeMarkdown(help)}`)
+        .toSorted(),
     ),
   )
 }
@@ -181,7 +199,7 @@ export function metricsPage(exposition: string): string {
 export function libraryPage(): string {
   return formatPage(
     'Library API reference',
-    'All that the package exports. [The library](../library.md) shows how to begin.',
+    'This page lists all exports of the package. [The library](../library.md) is an introduction.',
     ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(
       ([name, path]) => [
         `## ${inlineCode(name)}`,
@@ -246,6 +264,12 @@ const isPublic = (member: ts.NamedDeclaration): boolean =>
   member.name?.getText().startsWith('#') !== true &&
   !ts.getJSDocTags(member).some(({ tagName }) => tagName.text === 'internal')
 
+/**
+ * Interfaces that only a test implements. The reference describes their purpose, and leaves their
+ * members to the type declarations.
+ */
+const testInterfaces = new Set(['Identity', 'Network', 'NetworkHandlers', 'Storage'])
+
 function formatDeclaration(
   declaration: Declaration,
   index: number,
@@ -262,17 +286,19 @@ function formatDeclaration(
       formatUnionMembers(declaration).join('\n'),
     ]
   }
+  if (testInterfaces.has(declaration.name.text)) {
+    return [title, wrap(`${commentOf(declaration)} The type declarations document its members.`)]
+  }
   const members = [...declaration.members].filter(isVisibleSignature).filter(isPublic)
   const head = declaration
     .getSourceFile()
     .text.slice(declaration.getStart(), declaration.members.pos - 1)
+  const signature = normalizeSignature(head)
   return [
     title,
-    wrap(inlineCode(normalizeSignature(head))),
+    signature === `interface ${declaration.name.text}` ? '' : wrap(inlineCode(signature)),
     wrap(commentOf(declaration)),
-    members
-      .map((member) => wrap(`${inlineCode(signatureOf(member))} ${commentOf(member)}`, '- '))
-      .join('\n'),
+    formatList(members.map((member) => `${inlineCode(signatureOf(member))} ${commentOf(member)}`)),
   ]
 }
 
@@ -328,5 +354,7 @@ const normalizeSignature = (source: string): string =>
 
 const commentOf = (node: ts.Node): string =>
   escapeMarkdown(
-    ts.getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment),
+    ts
+      .getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment)
+      ?.replaceAll(/\{@link (\S+?)\s*\}/g, '`$1`'),
   )
