@@ -22,13 +22,13 @@ export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel
   if (tokens.size === 0 && !loopbackPattern.test(hostName)) {
     return createProblem(
       'forbidden',
-      'without a token, only localhost and 127.0.0.1 are served: set http_token_file to use another name',
+      'without a token, only localhost and 127.0.0.1 are served: set http_token_file to use another host name',
     )
   }
   if (isCrossOrigin(headers)) {
     return createProblem(
       'forbidden',
-      'requests from pages of other origins are refused: a proxy must pass on the header Host',
+      'cross-origin requests are refused: a reverse proxy must forward the Host header',
     )
   }
   if (tokens.size === 0) return 'write'
@@ -37,7 +37,10 @@ export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel
   const isHealthCheck = /^\/(healthz|readyz)(\?|$)/.test(url)
   const access = isHealthCheck ? 'read' : authenticate(headers, tokens)
   if (access === undefined) {
-    return createProblem('unauthorized', 'give the token as a bearer token or as the password')
+    return createProblem(
+      'unauthorized',
+      'send the token as a bearer token, or as the password of HTTP Basic authentication',
+    )
   }
 
   const isRead = method === 'GET' || method === 'HEAD'

@@ -208,7 +208,11 @@ function toOpenApiSchema(schema: FastifySchema, method: string): FastifySchema {
     ...(params && { params: Type.Object({ name: params.properties['*']! }) }),
     ...(querystring && { querystring: { ...querystring, required: acceptsBody ? [] : required } }),
     ...(acceptsBody && {
-      body: { ...querystring, required, description: 'The same as the query.' },
+      body: {
+        ...querystring,
+        required,
+        description: 'The same parameters as in the query string.',
+      },
       consumes: ['application/json', 'application/x-www-form-urlencoded'],
     }),
   }
@@ -218,7 +222,10 @@ function toProblem(error: FastifyError | LampfieldError): Problem {
   if (error instanceof LampfieldError) return createProblem(error.code, error.message)
   const { statusCode = 500, validation, message } = error
   if (statusCode >= 500) {
-    return createProblem('internal', 'the node failed to answer: its log has the reason')
+    return createProblem(
+      'internal',
+      'the node failed to handle the request: see its log for the reason',
+    )
   }
   const allowedValues = validation?.[0]?.params['allowedValues'] as readonly string[] | undefined
   const detail = allowedValues === undefined ? message : `${message}: ${allowedValues.join(', ')}`

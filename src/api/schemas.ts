@@ -24,7 +24,7 @@ const isoTime = Type.String({ description: 'ISO 8601, in UTC.' })
 const messageCount = Type.Integer({ minimum: 0, maximum: maxMessageCount })
 const channelValue = Type.Unknown({
   description:
-    'Device states are text, mailboxes are `{newMessages, oldMessages}`. Null: no live server reports the key.',
+    'Device states are text, mailboxes are `{newMessages, oldMessages}`. Null if the key has no value.',
 })
 const reportedAt = Type.Number({
   description: 'When the server reported it, in milliseconds since 1970 by its clock.',
@@ -59,7 +59,7 @@ export const NodeInfo = titledObject('NodeInfo', {
   peer: text,
   name: text,
   cluster: text,
-  keyed: Type.Boolean({ description: 'False: everyone on the network can join the cluster.' }),
+  keyed: Type.Boolean({ description: 'If false, everyone on the network can join the cluster.' }),
   status: Type.Enum(['idle', 'starting', 'running', 'stopping', 'stopped']),
   addresses: listOf(text),
   dataDirectory: text,
@@ -68,7 +68,7 @@ export const NodeInfo = titledObject('NodeInfo', {
   startedAt: isoTime,
   joined: Type.Optional(Type.Boolean({ description: 'Whether its initial sync is complete.' })),
   waitingFor: Type.Optional(
-    Type.String({ description: 'What it waits for, until it has joined.' }),
+    Type.String({ description: 'What the node is waiting for, until it has joined.' }),
   ),
   conditions: Type.Optional(listOf(Condition)),
   missing: Type.Optional(
@@ -76,7 +76,9 @@ export const NodeInfo = titledObject('NodeInfo', {
       Type.Array(text, { description: 'Known servers that are down, and not listed as members.' }),
     ),
   ),
-  page: Type.Optional(nullable(Type.String({ description: 'Where it serves HTTP over TCP.' }))),
+  page: Type.Optional(
+    nullable(Type.String({ description: 'The address at which the node serves HTTP over TCP.' })),
+  ),
   problems: Type.Immutable(
     Type.Array(text, {
       description: 'What is wrong between this node and its Asterisk, with the remedy.',
@@ -132,7 +134,7 @@ export const Progress = titledObject('Progress', {
   ),
   unchanged: Type.Optional(
     Type.Integer({
-      description: 'Values of a replacement that are skipped because they are the same.',
+      description: 'Values of a replacement that are skipped because they are unchanged.',
     }),
   ),
 })
@@ -141,7 +143,7 @@ export type Progress = Static<typeof Progress>
 export const ttlMs = Type.Optional(
   Type.Integer({
     minimum: 1,
-    description: 'It expires after this many milliseconds, unless it is set again.',
+    description: 'The value expires after this many milliseconds, unless it is set again.',
   }),
 )
 
@@ -154,7 +156,7 @@ const Alarm = titledObject('Alarm', {
   kind: text,
   subject: Type.String({ description: 'Distinguishes alarms of the same kind.' }),
   cause: Type.Optional(
-    Type.String({ description: 'Of the kind `alone`: why the server is isolated.' }),
+    Type.String({ description: 'For alarms of the kind `alone`: why the server is isolated.' }),
   ),
   sentence: text,
 })
@@ -166,14 +168,16 @@ export const Member = titledObject('Member', {
   status: MemberStatus,
   reason,
   standby: Type.Optional(
-    Type.Boolean({ description: 'Whether its node stands by, because its Asterisk does not run.' }),
+    Type.Boolean({
+      description: 'Whether the node is on standby because its Asterisk is not running.',
+    }),
   ),
   connected: flag,
   connections: Type.Optional(
     Type.Immutable(
       Type.Array(text, {
         description:
-          'The peer IDs of its direct connections. Among more than 9 servers, only those with this node.',
+          'The peer IDs of its direct connections. In a cluster of more than 9 servers, only connections to this node are listed.',
       }),
     ),
   ),
@@ -184,26 +188,29 @@ export const Member = titledObject('Member', {
   heardAgoMs: milliseconds,
   roundTripMs: nullable(milliseconds),
   distance: Type.Optional(
-    Type.Enum(['near', 'far'], { description: 'far: it is across a WAN link.' }),
+    Type.Enum(['near', 'far'], { description: '`far` if the member is across a WAN link.' }),
   ),
   silenceMaxMs: Type.Optional(
-    Type.Number({ description: 'How long it can be silent before its states are discarded.' }),
+    Type.Number({
+      description: 'How long the member can be silent before its states are discarded.',
+    }),
   ),
   complete: Type.Boolean({ description: 'Whether this node has all updates of the member.' }),
   entries: count,
   alarms: listOf(text),
   alarmDetails: Type.Optional(
-    Type.Immutable(Type.Array(Alarm, { description: 'The same alarms as data.' })),
+    Type.Immutable(Type.Array(Alarm, { description: 'The same alarms in structured form.' })),
   ),
   version: nullable(
     Type.String({
-      description: 'The version of its daemon. Null: release 0.2.0 does not report it.',
+      description: 'The version of its daemon. Null for release 0.2.0, which does not report it.',
     }),
   ),
-  page: nullable(Type.String({ description: 'The address of its own page.' })),
+  page: nullable(Type.String({ description: 'The URL of its web UI.' })),
   asterisk: nullable(
     Type.Enum(['connected', 'silent'], {
-      description: 'Whether its Asterisk answers. Null: it has no bridge, or is older.',
+      description:
+        'Whether its Asterisk answers. Null if the member has no bridge, or runs a release that does not report this.',
     }),
   ),
 })
@@ -216,7 +223,8 @@ export const Channel = titledObject('Channel', {
   keys: count,
   lastingValues: Type.Optional(
     Type.Integer({
-      description: 'Lasting values that this node holds. Absent without these and deletions.',
+      description:
+        'The number of lasting values on this node. Absent if there are neither lasting values nor deletions.',
     }),
   ),
   deletions: Type.Optional(
@@ -263,7 +271,9 @@ export const Explanation = titledObject('Explanation', {
   key: text,
   value: channelValue,
   entries: listOf(EntryView),
-  rule: Type.String({ description: 'The rule that decided, as a sentence.' }),
+  rule: Type.String({
+    description: 'A human-readable description of the rule that decided the value.',
+  }),
   setBy: Type.Optional(
     Type.String({ description: 'For a lasting value: the entity that set it.' }),
   ),

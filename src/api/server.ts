@@ -173,13 +173,13 @@ export class ApiServer {
     this.#tcpServer = undefined
     const unfinished = await Promise.all(listeners.map((listener) => listener.close(deadline)))
     for (const request of unfinished.flat().filter((candidate) => !isEventStream(candidate))) {
-      this.options.log.warn(`the stop cut off the request ${request.method} ${pathOf(request)}`)
+      this.options.log.warn(`shutdown interrupted the request ${request.method} ${pathOf(request)}`)
     }
   }
 
   *#collectSymptoms(): Generator<Symptom> {
     if (this.#tcpError === undefined) return
-    const message = `The setting http is on, but HTTP is not served: ${this.#tcpError.message}.`
+    const message = `The http setting is enabled, but HTTP is not served: ${this.#tcpError.message}.`
     yield { kind: 'http', message }
   }
 

@@ -9,6 +9,8 @@ import type { Symptom } from '../model/condition.ts'
 /** Generic remedy for problems whose cause the node cannot determine. */
 export const setupRemedy = 'To check its configuration, run "lampfield asterisk setup".'
 const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
+const publishRefusedRemedy =
+  'Run "lampfield asterisk setup". For 401, compare username and password in lampfield.conf with the auth section of Asterisk. For 489, load res_pjsip_publish_asterisk.so.'
 
 /**
  * The kinds of problem that raise the `asterisk` alarm. The manual's list is generated from this
@@ -25,12 +27,11 @@ export const problemKinds = {
   },
   'asterisk-devicestate-refused': {
     meaning: 'Asterisk refuses the device states of this node. The message has the SIP status.',
-    remedy:
-      'Run "lampfield asterisk setup". For 401, compare username and password in lampfield.conf with the auth section of Asterisk. For 489, load res_pjsip_publish_asterisk.so.',
+    remedy: publishRefusedRemedy,
   },
   'asterisk-mwi-refused': {
     meaning: 'Asterisk refuses the message counts of this node.',
-    remedy: 'Proceed as for refused device states.',
+    remedy: publishRefusedRemedy,
   },
   'entity-conflict': {
     meaning: 'Asterisk and this node have different entity IDs, so they exchange no states.',
@@ -42,19 +43,20 @@ export const problemKinds = {
     remedy: 'Check the disk of its data directory.',
   },
   'no-dialplan': {
-    meaning: 'The dialplan for the setting follow does not answer.',
+    meaning: 'The dialplan for the "follow" setting does not answer.',
     remedy: 'Run "lampfield asterisk setup".',
   },
   'astdb-mismatch': {
     meaning:
       'A do-not-disturb or forwarding key in AstDB differs from its lamp or from the cluster.',
     remedy:
-      'For a wrong lamp, run the command in the message. If the value has characters other than digits, letters, +, * and #, change it. If Asterisk does not write the key, see its log.',
+      'For a wrong lamp, run the command in the message. If the value has characters other than digits, letters, +, * and #, change it. If Asterisk failed to write the key, see its log.',
   },
   'insecure-feature': {
     meaning:
       'Call forwarding is not replicated, because a cluster key or a SIP password is missing.',
-    remedy: 'If there is no key, run "lampfield invite". Then run "lampfield asterisk setup".',
+    remedy:
+      'Run "lampfield asterisk setup". If there is no cluster key, first create one with "lampfield invite".',
   },
 } as const
 

@@ -23,7 +23,7 @@ const maxLineLength = 500
 const dropReasonPhrases = {
   undecodable: 'it cannot be decoded',
   signature: 'its signature is invalid',
-  hash: 'its updates do not have the hash in its head',
+  hash: 'its updates do not match the hash in its feed head',
   limit: 'its author has too many entries, or too many waiting messages',
 }
 export type DropReason = keyof typeof dropReasonPhrases
@@ -98,7 +98,9 @@ export class Telemetry {
     if (count > maxLinesPerMinute[kind]) return
 
     let line = message.slice(0, maxLineLength).replaceAll(/\p{Cc}+/gu, ' ')
-    if (count === maxLinesPerMinute[kind]) line += ' (similar lines are suppressed in this minute)'
+    if (count === maxLinesPerMinute[kind]) {
+      line += ' (similar lines are suppressed for up to a minute)'
+    }
 
     if (stack === undefined) this.log.debug(line)
     else this.log.error(line, { stack })

@@ -70,7 +70,7 @@ export function waitUntil<Result>(
     settled.signal.addEventListener('abort', every(clock, conditionPollIntervalMs, evaluate))
     onAbort(signal, settled.signal, () => fail(abortedError(signal)))
     onAbort(leaving, settled.signal, () => {
-      fail(new LampfieldError('not-running', 'the node stopped before the condition held'))
+      fail(new LampfieldError('not-running', 'the node stopped before the condition was met'))
     })
     evaluate()
   })

@@ -14,11 +14,11 @@ export const severities = {
   pending: {
     failsCheck: true,
     meaning:
-      'This is normal after a start or a reboot. If it still holds 90 seconds after the start, it becomes an alarm.',
+      'This is normal after a start or a reboot. If it persists 90 seconds after the start, it becomes an alarm.',
   },
   maintenance: {
     failsCheck: false,
-    meaning: 'States replicate, but an administrator has work to do.',
+    meaning: 'Replication works, but an administrator needs to act.',
   },
   note: { failsCheck: false, meaning: 'Information that may need no action.' },
 } as const
@@ -55,7 +55,7 @@ const note = (meaning: string, remedy: string): ConditionDefinition => ({
 const libraryConditionKinds = {
   alone: alarm(
     'This server cannot reach any of the servers that it knows.',
-    'The message has the cause: a firewall, a wrong peer address, or another cluster key or name.',
+    'The message names the cause: a firewall, a wrong peer address, or a different cluster key or name.',
   ),
   stalled: alarm(
     'A connection opens, but no states arrive. A tunnel or router probably drops large packets.',
@@ -91,7 +91,7 @@ const libraryConditionKinds = {
   ),
   'channel-differs': alarm(
     'Two servers have different reducers, or different latest patterns.',
-    'Configure both alike.',
+    'Use the same reducers and latest patterns on both servers.',
   ),
   'value-refused': alarm(
     'Another server publishes a value that this one does not accept.',
@@ -99,7 +99,7 @@ const libraryConditionKinds = {
   ),
   unheard: note(
     'No other server was discovered, so this one may be the only one.',
-    'If there is one elsewhere, configure its address: peer = pbx2.example.com',
+    'If there is a server on another network, configure its address: peer = pbx2.example.com',
   ),
 }
 
@@ -125,7 +125,7 @@ export const conditionKinds = {
     'Correct the configuration, and run "systemctl reload lampfield".',
   ),
   http: alarm(
-    'The setting http is on, but the node cannot serve that address.',
+    'The http setting is enabled, but the node cannot serve HTTP on that address.',
     'Correct the address or its token file, and run "systemctl reload lampfield".',
   ),
   ...libraryConditionKinds,
@@ -140,13 +140,13 @@ export const conditionKinds = {
   setup: {
     severity: 'maintenance',
     meaning:
-      'The configuration of Asterisk has changed, or is from an earlier release. Only commands that root runs on this server can see it.',
+      'The configuration of Asterisk has changed, or is from an earlier release. This is only detected by commands run as root on this server.',
     remedy: 'Run "lampfield asterisk setup".',
   },
   corosync: {
     severity: 'maintenance',
     meaning:
-      'Asterisk still shares states through res_corosync, which turns lamps off when corosync stops. Only commands that root runs on this server can see it.',
+      'Asterisk still shares states through res_corosync, which turns lamps off when corosync stops. This is only detected by commands run as root on this server.',
     remedy:
       'Disable the module, and restart Asterisk: see "Move each server" in the migration guide.',
   },

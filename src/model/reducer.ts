@@ -132,7 +132,7 @@ function createLatestReducer<Value>(compare: (a: Value, b: Value) => number): Re
     explain: (entries) =>
       entries.length === 1
         ? 'Only one server reports it.'
-        : `The newest report wins: that of ${newest(entries).entity}.`,
+        : `The newest report wins: it is from ${newest(entries).entity}.`,
   }
 }
 

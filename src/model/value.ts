@@ -50,7 +50,7 @@ export function valueErrorMessage(
   value: unknown,
 ): string | undefined {
   try {
-    return isValue(value) ? undefined : (valueFault?.(value) ?? 'its validator refuses it')
+    return isValue(value) ? undefined : (valueFault?.(value) ?? 'its validator rejects it')
   } catch (error) {
     return `its validator throws "${messageOf(error)}"`
   }

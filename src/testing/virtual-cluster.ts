@@ -103,7 +103,9 @@ export class VirtualCluster {
   async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
     const elapsedMs = await this.until(condition, limitMs)
     if (elapsedMs === undefined) {
-      assert.fail(`this did not hold within ${limitMs} ms of virtual time: ${String(condition)}`)
+      assert.fail(
+        `the condition was not met within ${limitMs} ms of virtual time: ${String(condition)}`,
+      )
     }
   }
 

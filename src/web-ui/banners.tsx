@@ -22,13 +22,12 @@ export function Banners({ live }: { readonly live: LiveCluster }): JSX.Element {
     <section id="notices" aria-label="Notices">
       {connection === 'lost' && (
         <p role="alert" class="banner" data-tone="bad">
-          <b>Connection lost</b> The page shows the states of {formatTime(lastSeenAt)}, and tries to
-          reconnect.
+          <b>Connection lost</b> Showing the states as of {formatTime(lastSeenAt)}. Reconnecting…
         </p>
       )}
       {connection === 'refused' && (
         <p role="alert" class="banner" data-tone="bad">
-          <b>The token was changed</b> The page shows the states of {formatTime(lastSeenAt)}.{' '}
+          <b>The token was changed</b> Showing the states as of {formatTime(lastSeenAt)}.{' '}
           <button type="button" onClick={() => location.reload()}>
             Log in again
           </button>

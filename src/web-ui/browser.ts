@@ -7,7 +7,7 @@ export function readLocalStorage(name: string): string | undefined {
   try {
     return localStorage.getItem(name) ?? undefined
   } catch (error) {
-    logFailure('the browser refuses its storage', error)
+    logFailure('browser storage is unavailable', error)
     return undefined
   }
 }
@@ -16,7 +16,7 @@ export function writeLocalStorage(name: string, value: string): void {
   try {
     localStorage.setItem(name, value)
   } catch (error) {
-    logFailure('the browser refuses its storage', error)
+    logFailure('browser storage is unavailable', error)
   }
 }
 

@@ -106,7 +106,7 @@ function App(): JSX.Element {
           <HintsCard live={live} search={search} onChoose={setExplainedDevice} />
         </div>
       </main>
-      <nav aria-label="Parts of the page">
+      <nav aria-label="Sections">
         <a href="#lamps">Lamps</a>
         <a href="#servers">Servers</a>
         <a href="#feed">Feed</a>

@@ -539,7 +539,7 @@ async function* readEvents(
   if (signal?.aborted === true) return
   throw new LampfieldError(
     'peer-unreachable',
-    'the event stream broke: the node died, or this reader was too slow',
+    'the event stream broke: the node died, or this client read too slowly',
     { cause },
   )
 }

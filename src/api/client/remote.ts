@@ -59,7 +59,7 @@ export function remoteUnreachableError(
   }
   const reason =
     reasonByErrorCode[code] ??
-    `cannot be reached (${message}): its node must run there with the setting http`
+    `cannot be reached (${message}): check that a node is running there with the "http" setting enabled`
   return new LampfieldError('not-running', `${url.origin} ${reason}`, { cause })
 }
 
@@ -90,11 +90,11 @@ export function remoteStatusError({ url, token }: RemoteNode, status = 0): Lampf
     case 504:
       return new LampfieldError(
         'not-running',
-        `${proxy} gets no answer from its node (HTTP ${status}): check that the node runs, and that the proxy has the address of its setting http`,
+        `${proxy} gets no answer from its node (HTTP ${status}): check that the node is running, and that the proxy forwards to the address in its "http" setting`,
       )
     default:
       return invalidArgument(
-        `no Lampfield node answers at ${url.href} (HTTP ${status}): use the address of its page`,
+        `no Lampfield node answers at ${url.href} (HTTP ${status}): use the address of its web UI`,
       )
   }
 }

@@ -8,7 +8,8 @@ import type { NodeEvents } from '../../cluster/views.ts'
 import type { EventHistory } from '../events/history.ts'
 
 const metricName = 'lampfield_change_seconds'
-const metricHelp = 'From a change on another server to its arrival here, by the clocks of both.'
+const metricHelp =
+  'Time from a change on another server to its arrival here, measured with the clocks of both servers.'
 /** Upper bounds of the histogram buckets. */
 const bucketBoundsMs = [
   5,

@@ -20,17 +20,17 @@ const counterHelp: Readonly<Record<string, string>> = {
   bytes_in: 'Bytes received in gossip messages and sync responses, without encryption and framing.',
   bytes_out: 'Bytes published in gossip messages, times the number of neighbours.',
   questions: 'Requests sent to other servers, for missing updates and for comparisons.',
-  syncs_completed: 'Syncs with another server that were completed.',
-  syncs_failed: 'Syncs with another server that failed. The debug log has the causes.',
-  dials_connected: 'Attempts to connect with another server that succeeded.',
-  dials_failed: 'Attempts to connect with another server that failed.',
-  dropped_undecodable: 'Messages of other servers that could not be decoded.',
-  dropped_signature: 'Messages of other servers with an invalid signature.',
-  dropped_hash: 'Messages of other servers whose updates had the wrong hash.',
+  syncs_completed: 'Completed syncs with other servers.',
+  syncs_failed: 'Failed syncs with other servers. The debug log has the causes.',
+  dials_connected: 'Successful attempts to connect to other servers.',
+  dials_failed: 'Failed attempts to connect to other servers.',
+  dropped_undecodable: 'Messages from other servers that could not be decoded.',
+  dropped_signature: 'Messages from other servers with an invalid signature.',
+  dropped_hash: 'Messages from other servers whose updates had the wrong hash.',
   dropped_limit: 'Messages dropped because their server has too many entries or waiting messages.',
   internal_errors: 'Internal errors. The log has their stack traces.',
-  hook_runs: 'Runs of the hook.',
-  hook_failures: 'Runs of the hook that failed or exceeded their time limit.',
+  hook_runs: 'Hook executions.',
+  hook_failures: 'Hook executions that failed or exceeded their time limit.',
   hook_changes_dropped: 'Changes for which the hook did not run, because too many were waiting.',
   asterisk_received: 'States received from Asterisk.',
   asterisk_published: 'States published to Asterisk.',
@@ -45,7 +45,7 @@ const counterHelp: Readonly<Record<string, string>> = {
 const gaugeHelp: Readonly<Record<string, string>> = {
   members_alive: 'Servers that are alive, including this one.',
   connections: 'Servers with a direct connection to this one.',
-  entries: 'States that all live servers report together.',
+  entries: 'Total number of states reported by all live servers.',
   own_entries: 'States that this server reports.',
   alarms: 'Current alarms of this node. "lampfield status" prints them.',
   asterisk_problems: 'Current problems with Asterisk. "lampfield asterisk status" prints them.',
@@ -81,7 +81,9 @@ export function addMetricsRoute(
         for (const [labels, value] of samples) gauge.set(labels, value)
       }
       const { name, entity, cluster, keyed } = node
-      addGauge('info', 'This node.', [[{ name, entity, cluster, version: daemon.version }, 1]])
+      addGauge('info', 'Information about this node, in the labels.', [
+        [{ name, entity, cluster, version: daemon.version }, 1],
+      ])
       addGauge('open_cluster', '1 if everyone on the network can join the cluster.', [
         [{}, keyed ? 0 : 1],
       ])

@@ -48,7 +48,8 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
       pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
       server: Type.Optional(
         Type.String({
-          description: 'Its name or entity ID. If it is dead, these are its last known states.',
+          description:
+            'The name or entity ID of a server. For a dead server, its last known states are returned.',
         }),
       ),
     }),

@@ -45,7 +45,9 @@ async function putValue(
 ): Promise<void> {
   if (isCallTargetKey(key)) {
     const [family] = key.split('/')
-    throw invalidArgument(`the family ${family} has the forwardings of users: set them in Asterisk`)
+    throw invalidArgument(
+      `the family ${family} holds users' call forwarding settings: set them in Asterisk`,
+    )
   }
   await node.set(channel, key, value, options)
 }
@@ -119,7 +121,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
     },
   ).schema
   const valueResponse = plainTextResponse(
-    'The text and nothing else. It is empty if there is no such key, as with the function DB.',
+    'The value as plain text. Empty if the key does not exist, as with Asterisk’s DB() function.',
   )
   app.get(
     '/db/*',
@@ -129,7 +131,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
   )
   const writeSchema = describeRoute(
     'putValueText',
-    'Sets the shared value of a key from a dialplan. An empty one deletes the key',
+    'Sets the shared value of a key from a dialplan. An empty value deletes the key',
     Type.String(),
     putValueRequest,
   ).schema
@@ -178,7 +180,7 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
     },
   }
   const summary =
-    'Sets many shared values on all servers, or none if one is refused. It skips expired ones and the family CF'
+    'Sets many shared values on all servers, or none if any is rejected. Skips expired values and the CF family'
   const writeSchema = describeRoute('importValues', summary, Progress).schema
   app.post(
     `${apiRoot}/db`,

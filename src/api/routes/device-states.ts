@@ -27,7 +27,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
   const setRequest = {
     params,
     querystring: Type.Object({
-      deviceState: Type.String({ description: 'Such as INUSE, in any case.' }),
+      deviceState: Type.String({ description: 'A device state such as INUSE. Case-insensitive.' }),
       ttlMs: schemas.ttlMs,
     }),
   }
@@ -84,7 +84,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
     '/deviceStates/*',
     describeNoContentRoute(
       'unsetDeviceState',
-      'Withdraws what this server reports for a device. Under `latest`, deletes its state on all servers',
+      'Withdraws what this server reports for a device. If the device matches a `latest` pattern, deletes its state on all servers',
       {
         params,
       },

@@ -21,16 +21,16 @@ export function addEventRoute(app: App, { streams }: RouteDependencies): void {
     }),
     snapshot: Type.Boolean({
       default: false,
-      description: 'Whether the cluster state comes first.',
+      description: 'Whether the stream starts with a snapshot of the cluster state.',
     }),
     gatherMs: Type.Integer({
       default: 8,
       minimum: 0,
       maximum: 1000,
-      description: 'Events within this time are sent together.',
+      description: 'Events within this many milliseconds are sent as one batch.',
     }),
     lastEventId: Type.Optional(
-      Type.String({ maxLength: 64, description: 'The same as the header Last-Event-ID.' }),
+      Type.String({ maxLength: 64, description: 'The same as the Last-Event-ID header.' }),
     ),
     past: Type.Integer({
       default: 0,
@@ -41,14 +41,13 @@ export function addEventRoute(app: App, { streams }: RouteDependencies): void {
     reader: Type.Optional(
       Type.String({
         maxLength: 64,
-        description:
-          'Identifies the client. Of the streams with the same string, only the newest 4 stay open.',
+        description: 'Identifies the client. Only the newest 4 streams of a client stay open.',
       }),
     ),
   })
   const summary =
-    'Server-sent events until the node stops: change, entry, member, alarm, snapshot, reset, end. With the ID of the last event that it has ' +
-    'seen, a reader gets what it missed, or `reset` and the cluster state'
+    'Server-sent events until the node stops: change, entry, member, alarm, snapshot, reset, end. A client that sends the ID of its last ' +
+    'event receives the events that it missed, or `reset` and the cluster state'
   const eventSchema = Type.Union([
     schemas.ChangeEvent,
     schemas.EntryEvent,

@@ -8,15 +8,19 @@ import { describeRoute, type App, type RouteDependencies } from './route.ts'
 
 export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
   const statusSchema = Type.Object({ status: Type.String() })
-  app.get('/healthz', describeRoute('getHealth', 'Whether the node answers', statusSchema), () => ({
-    status: node.status,
-  }))
+  app.get(
+    '/healthz',
+    describeRoute('getHealth', 'Liveness check: whether the node responds', statusSchema),
+    () => ({
+      status: node.status,
+    }),
+  )
 
   app.get(
     '/readyz',
     describeRoute(
       'getReadiness',
-      'Whether the node has the states of the other servers',
+      'Readiness check: whether the node has the states of the other servers',
       statusSchema,
     ),
     () => {

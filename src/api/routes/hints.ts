@@ -10,7 +10,11 @@ import { describeRoute, resolveKey, type App, type RouteDependencies } from './r
 export function addHintRoutes(app: App, { node, streams, daemon }: RouteDependencies): void {
   app.get(
     '/hints',
-    describeRoute('listHints', 'Extensions, and what phones show for them', listOf(schemas.Hint)),
+    describeRoute(
+      'listHints',
+      'The hints, and the extension state that phones show for each',
+      listOf(schemas.Hint),
+    ),
     () =>
       [...daemon.hints()].map(([extension, { devices }]) => {
         const names = devices.map((name) => resolveKey(node, 'device_state', name))

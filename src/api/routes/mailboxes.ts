@@ -44,7 +44,7 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
       const name = parseMailbox(params['*'])
       const counts = node.get('mwi', name)
       if (counts !== undefined) return toMailboxResponse(name, counts)
-      throw notFoundError(`no live server reports the mailbox ${name}`)
+      throw notFoundError(`no server reports the mailbox ${name}`)
     },
   )
 

@@ -18,7 +18,7 @@ export function addNodeRoutes(
 ): void {
   const { dataDirectory, version, settings, logLevel, asterisk } = daemon
 
-  app.get('/node', describeRoute('getNode', 'This node', schemas.NodeInfo), () => {
+  app.get('/node', describeRoute('getNode', 'The status of this node', schemas.NodeInfo), () => {
     const { entity, peer, name, cluster, keyed, status } = node
     return {
       entity,

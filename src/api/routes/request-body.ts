@@ -103,7 +103,7 @@ function decodeBody(bytes: Buffer, charset: string): string {
   } catch (cause) {
     throw new LampfieldError(
       'invalid-argument',
-      `the body is not ${decoder.encoding.toUpperCase()}: send UTF-8, or declare its encoding in the header Content-Type, such as "; charset=iso-8859-1"`,
+      `the body is not ${decoder.encoding.toUpperCase()}: send UTF-8, or declare its encoding in the Content-Type header, such as "; charset=iso-8859-1"`,
       { cause },
     )
   }
@@ -161,7 +161,7 @@ function refuseRoundedFractions(json: string): void {
   for (const [, digits = ''] of json.matchAll(/"value"\s*:\s*(-?(?=[\d.]{17})\d+\.\d+)/g)) {
     const isExact = String(Number(digits)) === digits.replace(/\.0+$|(?<=[1-9])0+$/, '')
     if (!isExact) {
-      throw invalidArgument('a value has more digits than a number holds: send it as a string')
+      throw invalidArgument('a value has too many digits for a JSON number: send it as a string')
     }
   }
 }

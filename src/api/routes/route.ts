@@ -78,7 +78,7 @@ interface RequestSchemas {
 
 export const errorResponse = {
   description:
-    'It failed. For /where and /db the body is empty, unless the header Accept asks for JSON.',
+    'The request failed. For /where and /db the body is empty, unless the Accept header asks for JSON.',
   content: { 'application/problem+json': { schema: schemas.Problem } },
 }
 

@@ -37,7 +37,7 @@ async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean):
     if (isReady()) return true
     if (performance.now() - startedAt < joinTimeoutMs) return false
 
-    const message = `the node still waits for ${node.readiness.waitingFor}: try again in a minute`
+    const message = `the node is still waiting for ${node.readiness.waitingFor}: try again in a minute`
     throw new LampfieldError('not-running', message)
   }
   await node.until(checkReady, { signal })

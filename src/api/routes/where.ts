@@ -78,12 +78,12 @@ export function addWhereRoutes(app: App, { node }: RouteDependencies): void {
   )
   const textResponse = {
     description:
-      'Names of servers, the best one first, separated by commas: `pbx2,pbx3`. `none` if the device can be reached nowhere.',
+      'Names of servers, the best one first, separated by commas: `pbx2,pbx3`. `none` if the device cannot be reached on any server.',
     content: { 'text/plain': { schema: Type.String() } },
   }
   const { schema } = describeRoute(
     'whereIsDeviceText',
-    'The same as text, for a dialplan',
+    'The servers where a device can be reached, as plain text for a dialplan',
     Type.String(),
     locateRequest,
   )

@@ -318,13 +318,13 @@ export class UserKeyReconciler {
   #raiseNoDialplan(): void {
     this.options.problems.raise('no-dialplan', {
       message:
-        'The dialplan for the setting follow does not answer, so do not disturb and forwarding are not replicated.',
+        'The dialplan for the "follow" setting does not answer, so do not disturb and forwarding are not replicated.',
     })
   }
 }
 
 const writeFailedProblem = (key: string): Problem => ({
-  message: `Asterisk does not write ${key}, so it differs from the other servers.`,
+  message: `Asterisk failed to write ${key}, so it differs from the other servers.`,
   remedy: 'See the Asterisk log.',
 })
 

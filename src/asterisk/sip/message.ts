@@ -69,9 +69,7 @@ export const isInitialPublish = (request: SipRequest): boolean =>
  */
 export function parseSip(data: Buffer): SipRequest | SipResponse {
   if (data.length > maxMessageBytes) {
-    throw invalidArgument(
-      `a SIP message has ${data.length} bytes: at most ${maxMessageBytes} are read`,
-    )
+    throw invalidArgument(`a SIP message has ${data.length} bytes: the limit is ${maxMessageBytes}`)
   }
   const headersEnd = data.indexOf('\r\n\r\n')
   if (headersEnd < 0) throw invalidArgument('a SIP message has no empty line after its headers')

@@ -101,7 +101,9 @@ export class DeviceReconciler implements Reconciler {
     }
     const { pendingCount } = link.publisher
     if (pendingCount > 0) {
-      log.warn(`the stop cut off the withdrawal of ${pendingCount} device states from Asterisk`)
+      log.warn(
+        `shutdown timed out before ${pendingCount} device states were withdrawn from Asterisk`,
+      )
     }
   }
 

@@ -19,7 +19,7 @@ type Advice = Pick<Condition, 'message' | 'remedy'>
 const offlineAdvice: Advice = {
   message: 'Other servers cannot reach this one: it has only a loopback address.',
   remedy:
-    'Check the cable, the setting listen, and that a network interface is up and has an IP ' +
+    'Check the cable, the "listen" setting, and that a network interface is up and has an IP ' +
     'address; a link-local one (fe80:…) is not enough.',
 }
 
@@ -65,7 +65,7 @@ function adviceFor(cause: IsolationCause): Advice {
     case 'firewall':
       return {
         message: `${formatPeerAddress(cause.address)} was discovered but cannot be reached.`,
-        remedy: `Its firewall must let TCP port ${portOf(cause.address)} through.`,
+        remedy: `Open TCP port ${portOf(cause.address)} in the firewall of that server.`,
       }
     case 'unanswered':
       return {
@@ -76,20 +76,21 @@ function adviceFor(cause: IsolationCause): Advice {
     case 'port-taken':
       return {
         message: 'Another program uses UDP port 5353 exclusively, so mDNS discovers no server.',
-        remedy: 'Stop that program, or list the other servers in the setting peer.',
+        remedy: 'Stop that program, or list the other servers in the "peer" setting.',
       }
     case 'cluster-key':
       return {
-        message: `${cause.host} has another cluster key, or only one of the two servers has a key.`,
+        message: `${cause.host} has a different cluster key, or only one of the two servers has a key.`,
         remedy:
-          'Give both the same key_file. "lampfield invite" on one and "lampfield join" on the other do so.',
+          'Give both servers the same key_file: run "lampfield invite" on one and "lampfield join" on the other.',
       }
     case 'no-node':
       return {
         message:
           `${cause.host} accepts connections and closes them at once: no node runs behind its port ` +
           'forward, or the node there has no cluster key and admits only hosts that it knows.',
-        remedy: 'Then run "lampfield invite" there.',
+        remedy:
+          'Check the port forward. If a node without a cluster key runs on that host, run "lampfield invite" there.',
       }
     case 'cluster-name': {
       const { host, cluster } = cause
@@ -97,7 +98,7 @@ function adviceFor(cause: IsolationCause): Advice {
         cluster === undefined ? 'another cluster' : `the cluster ${JSON.stringify(cluster)}`
       return {
         message: `${host} belongs to ${name}.`,
-        remedy: 'If both belong together, give them the same cluster name.',
+        remedy: 'If both servers should be in one cluster, give them the same cluster name.',
       }
     }
   }

@@ -61,7 +61,7 @@ export function describeFinding(finding: Finding): string {
     case 'left':
       return 'it has just left the cluster'
     case 'restarts':
-      return 'it is restarting as planned, and its states stay meanwhile'
+      return 'it is restarting as planned, and its states are kept until it returns'
     case 'relayed':
       return 'it is alive, and its states arrive through other servers: run the check there to compare it'
     case 'only-found':
@@ -81,7 +81,7 @@ export function describeFinding(finding: Finding): string {
     case 'unknown-servers':
       return `it uses the states of servers that this node does not know (${finding.count})`
     case 'lasting-values':
-      return `it has other lasting values in ${finding.channel} than this node`
+      return `its lasting values in ${finding.channel} differ from this node's`
     case 'shows-other':
       return `it shows a different value from this node for ${formatKeyAlternatives(finding.keys)} in ${finding.channel}`
     case 'shows': {

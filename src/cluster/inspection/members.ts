@@ -15,7 +15,7 @@ import type { InspectedNode } from './inspected.ts'
 const statusReasonPhrases: Readonly<Record<HealthVerdict['reason'], string | undefined>> = {
   unheard: undefined,
   heard: undefined,
-  restarts: 'it restarts as planned',
+  restarts: 'it is restarting as planned',
   'may-refute': 'it has missed a ping',
   'relay-restarts': 'the server that relays it is restarting',
   'relay-has-not-answered': 'the server that relays it has not answered',

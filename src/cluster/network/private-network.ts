@@ -43,7 +43,7 @@ export function createPrivateNetwork(
     onWrongKey(host)
     if (loggedHosts.has(host)) return
 
-    log.warn(`${host} tried to connect without the cluster key or with another one`)
+    log.warn(`${host} tried to connect without the cluster key or with a different one`)
     if (loggedHosts.size < maxLoggedHosts) loggedHosts.add(host)
   }
 

@@ -34,7 +34,7 @@ const pollIntervalMs = 25
  */
 const resyncIntervalMs = 200
 
-/** The description of each join blocker, worded to follow "this node waits for". */
+/** The description of each join blocker, worded to follow "this node is waiting for". */
 const blockerPhrases: Readonly<Record<JoinBlocker['reason'], (servers: string) => string>> = {
   values: (servers) => `the shared values of ${servers}`,
   feeds: (servers) => `the states of ${servers}`,
@@ -81,7 +81,7 @@ export class Readiness {
   }
 
   /**
-   * Describes what this node is waiting for, worded to follow "this node waits for". Undefined once
+   * Describes what this node is waiting for, worded to follow "is waiting for". Undefined once
    * it has joined.
    */
   get waitingFor(): string | undefined {
@@ -156,7 +156,7 @@ export class Readiness {
       return
     }
     if (this.#blocker.reason !== previousBlocker?.reason) {
-      telemetry.debug(`this node waits for ${this.waitingFor}`)
+      telemetry.debug(`this node is waiting for ${this.waitingFor}`)
     }
     this.#resyncWithSources(this.#blocker)
   }

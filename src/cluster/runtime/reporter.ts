@@ -95,8 +95,8 @@ export class Reporter {
 
     log.warn(
       `this node was in the cluster "${previousCluster}", and brings its lasting values (${values}) and ` +
-        `deletions (${deletions}) to "${cluster}", where the later write of each key wins. To begin ` +
-        `empty, a node must start without its store in ${dataDirectory ?? 'the data directory'}`,
+        `deletions (${deletions}) to "${cluster}", where the later write of each key wins. To start ` +
+        `empty instead, start the node without its store in ${dataDirectory ?? 'the data directory'}`,
     )
   }
 
@@ -106,7 +106,7 @@ export class Reporter {
     if (count === 0) return
 
     const writes = count === 1 ? '1 write' : `${count} writes`
-    const message = `this node stops with ${writes} that no other node has confirmed`
+    const message = `this node is stopping with ${writes} that no other node has confirmed`
     if (store.persistsLastingValues) {
       settings.log.warn(`${message}: its next start will send them`)
       return

@@ -77,7 +77,7 @@ export class SelfDescription {
       this.#metadata = toMemberMetadata(role.getMetadata())
       this.#isMetadataFailing = false
     } catch (error) {
-      const message = `the function given to introduce throws "${messageOf(error)}": the earlier facts stay`
+      const message = `the introduce callback threw "${messageOf(error)}": its previous result stays in use`
       if (!this.#isMetadataFailing) settings.log.warn(message)
       this.#isMetadataFailing = true
     }

@@ -204,8 +204,8 @@ class LevelStorage implements Storage {
     if (bytes > 0) {
       this.loss =
         `the store in ${directory} was damaged, and ${bytes} bytes of its latest changes are ` +
-        'lost: check the disk, and republish the states that programs had set on this server. A ' +
-        'restart of the node ends this alarm'
+        'lost: check the disk, and republish the states that programs had set on this server. ' +
+        'Restart the node to clear this alarm'
     }
 
     if (!this.#isFormatFileCurrent) await writeFormatFile(join(directory, formatFile))
@@ -305,10 +305,10 @@ function formatDamageMessage(directory: string, names: readonly Buffer[]): strin
   const loss =
     names.length === 0
       ? 'records are missing'
-      : `it left out ${names.length} (${examples.join(', ')})`
+      : `skipped ${names.length} of them (${examples.join(', ')})`
   return (
     `the store in ${directory} has damaged records, and ${loss}: check the disk. Other servers ` +
     'restore shared values and mailboxes; republish the Custom: states that programs had set on ' +
-    'this server. A restart of the node ends this alarm'
+    'this server. Restart the node to clear this alarm'
   )
 }

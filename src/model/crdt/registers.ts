@@ -188,7 +188,9 @@ export class Registers {
         if (!versions.every((other) => other === version || ties(other))) {
           yield `${key} has versions that do not tie`
         }
-        if (this.#isSuperseded(version)) yield `${key} has the retired version ${writer}:${serial}`
+        if (this.#isSuperseded(version)) {
+          yield `${key} has the superseded version ${writer}:${serial}`
+        }
 
         if (kind === 'deletion') deletions.set(key, time)
         else keysByDot.set(writer, (keysByDot.get(writer) ?? new Map()).set(serial, key))

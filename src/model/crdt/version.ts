@@ -134,7 +134,7 @@ export function createExpiryTombstone(key: string, { entity, time }: ValueVersio
 }
 
 function neverCalled(): never {
-  throw new Error('a deletion has no time to live')
+  throw new Error('a deletion cannot have a time to live')
 }
 
 /** Converts a version back to an entry. This is the inverse of `createVersion`. */

@@ -58,8 +58,8 @@ function ServerItem({
         {hasWebUi && (
           <>
             {' · '}
-            <a href={page} aria-label={`Page of ${name}`}>
-              Page
+            <a href={page} aria-label={`Web UI of ${name}`}>
+              Web UI
             </a>
           </>
         )}
@@ -93,7 +93,7 @@ function formatMemberDetails(member: Member): string[] {
   const details = [formatCount(member.entries, 'state')]
 
   if (!isLiveMember(member)) {
-    details.push(`last heard at ${formatShortTime(Date.now() - member.heardAgoMs)}`)
+    details.push(`last seen at ${formatShortTime(Date.now() - member.heardAgoMs)}`)
   } else if (status === 'self') details.push(`up for ${formatDuration(statusForMs)}`)
   else {
     details.push(`${status} for ${formatDuration(statusForMs)}`)

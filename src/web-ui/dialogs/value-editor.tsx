@@ -76,7 +76,7 @@ export function ValueEditor({
         </label>
         {replacesUnseenValue && (
           <p class="rule">
-            Saving replaces its present value: <IsolatedText>{currentValue}</IsolatedText>
+            Saving replaces its current value: <IsolatedText>{currentValue}</IsolatedText>
           </p>
         )}
         {expiresAt !== undefined && (

@@ -164,7 +164,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
 
       await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
       await a.run('systemctl stop lampfield; kill -CONT $(cat /run/asterisk/asterisk.pid)')
-      expect(await a.run('cat /var/log/lampfield')).toContain('the stop cut off the withdrawal')
+      expect(await a.run('cat /var/log/lampfield')).toContain(
+        'device states were withdrawn from Asterisk',
+      )
       expect(await Promise.all(devices.map((device) => a.device(device)))).toContain('INUSE')
 
       for (const device of devices) await b.console(`devstate change ${device} NOT_INUSE`)

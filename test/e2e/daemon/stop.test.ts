@@ -138,7 +138,9 @@ describe('a stop', () => {
     const upload = await server.beginUpload()
 
     await Promise.all([once(upload, 'error'), daemon.stop()])
-    await expect.poll(daemon.log).toContain('the stop cut off the request PUT /api/v1/db/desk/1')
+    await expect
+      .poll(daemon.log)
+      .toContain('shutdown interrupted the request PUT /api/v1/db/desk/1')
   })
 })
 

@@ -34,12 +34,12 @@ const cases: [
   [
     'another key',
     [{ clusterKey: keys[0] }, { clusterKey: keys[1] }],
-    /10\.77\.0\.\d has another cluster key/,
+    /10\.77\.0\.\d has a different cluster key/,
   ],
   [
     'a key on one side',
     [{ clusterKey: keys[0] }, {}],
-    /10\.77\.0\.\d has another cluster key, or only one/,
+    /10\.77\.0\.\d has a different cluster key, or only one/,
   ],
   [
     'another key, without multicast',
@@ -47,7 +47,7 @@ const cases: [
       { mdns: false, clusterKey: keys[0], peers: ['10.77.0.2'] },
       { mdns: false, clusterKey: keys[1] },
     ],
-    /10\.77\.0\.\d has another cluster key/,
+    /10\.77\.0\.\d has a different cluster key/,
   ],
   [
     'another cluster name',
@@ -200,7 +200,12 @@ describe('an isolated server', () => {
       other?: NodeProcessOptions,
       prepare?: (host: string) => unknown,
     ][] = [
-      [/10\.77\.0\.2 has another cluster key/, ['--key-file', keyFile], 1, { clusterKey: keys[1] }],
+      [
+        /10\.77\.0\.2 has a different cluster key/,
+        ['--key-file', keyFile],
+        1,
+        { clusterKey: keys[1] },
+      ],
       [
         /10\.77\.0\.2 belongs to the cluster "shop"/,
         ['--cluster', 'office'],

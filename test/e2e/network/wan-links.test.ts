@@ -320,7 +320,7 @@ describe
           String.raw`10\.77\.0\.1 .*no node runs behind its port forward`,
         )
         t.expect(await branch.run(({ warnings }) => warnings.join())).not.toMatch(
-          /another cluster key/,
+          /a different cluster key/,
         )
       },
     )

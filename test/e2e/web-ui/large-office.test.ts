@@ -125,7 +125,7 @@ describe('the web UI of an office with 150 phones', () => {
     expect(await dialog.getByRole('alert').innerText()).toContain('write a family and a key')
 
     await dialog.getByLabel('Family and key').fill('cidname/4930100')
-    await expect.poll(() => dialog.innerText()).toContain('replaces its present value: Customer 0')
+    await expect.poll(() => dialog.innerText()).toContain('replaces its current value: Customer 0')
   })
 
   test('switches a Custom: lamp, with a note if another server overrules it', async () => {

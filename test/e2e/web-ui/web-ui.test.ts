@@ -218,7 +218,7 @@ describe('the web UI', () => {
     await page.locator('#servers [data-status=alive]', { hasText: 'gamma' }).first().waitFor()
     const link = page
       .locator('#servers li', { hasText: 'Asterisk does not answer' })
-      .getByRole('link', { name: 'Page of gamma' })
+      .getByRole('link', { name: 'Web UI of gamma' })
     expect(await link.getAttribute('href')).toBe('https://gamma.example/')
     await page.locator('#search').fill('Custom:door')
     await page.getByLabel('Group by').selectOption('Server')

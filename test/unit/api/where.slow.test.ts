@@ -40,7 +40,7 @@ describe('the routes for the dialplan', () => {
     }
     expect(await ask('/where/PJSIP/101', 'wrong', 'application/json')).toEqual([
       401,
-      expect.stringContaining('give the token'),
+      expect.stringContaining('send the token'),
     ])
     expect(await ask('/where/PJSIP/101?ringing=maybe', token, 'application/json')).toEqual([
       400,
@@ -49,7 +49,7 @@ describe('the routes for the dialplan', () => {
     expect(await ask('/where', token)).toEqual([404, ''])
     expect(await ask('/api/v1/where/PJSIP/101', 'wrong')).toEqual([
       401,
-      expect.stringContaining('give the token'),
+      expect.stringContaining('send the token'),
     ])
   })
 })

@@ -166,7 +166,7 @@ describe('stopping the bridge', () => {
     site.asterisk.isOverloaded = true
     await site.stopNode()
 
-    expect(site.warnings).toContainEqual(expect.stringContaining('cut off the withdrawal of 1'))
+    expect(site.warnings).toContainEqual(expect.stringContaining('shutdown timed out before 1 '))
   })
 })
 

@@ -192,7 +192,7 @@ describe('a day/night switch', () => {
     await cluster.pass(6000)
     expect(b.asterisk.database.get('DAYNIGHT/C0')).toBe('NIGHT')
     expect(b.bridge!.status().problems).toEqual([
-      expect.stringMatching(/follow does not answer.*lampfield asterisk setup/),
+      expect.stringMatching(/"follow" setting does not answer.*lampfield asterisk setup/),
     ])
     b.asterisk.hasFollowDialplan = true
     await cluster.pass(6000)
@@ -257,7 +257,7 @@ describe('an AstDB key of a user', () => {
     a.asterisk.setSwitch('dnd', '104', 'YES')
     await cluster.pass(20_000)
     expect(b.bridge!.status().problems).toContainEqual(
-      expect.stringContaining('Asterisk does not write DND/104'),
+      expect.stringContaining('Asterisk failed to write DND/104'),
     )
     b.asterisk.isLocked = false
     await cluster.pass(10_000)

@@ -69,7 +69,7 @@ describe('SIP messages', () => {
     [publishRequest.replace('Content-Length:   103', 'Content-Length: -1'), 'Content-Length "-1"'],
     [publishRequest.replace(/Call-ID.*\r\n/, ''), 'no call-id header'],
     [publishRequest.replace('Expires: 60', 'Expires'), 'the header line "Expires" without a name'],
-    [publishRequest + 'x'.repeat(8192), 'at most 8192 are read'],
+    [publishRequest + 'x'.repeat(8192), 'the limit is 8192'],
   ])('malformed message %# is rejected with its reason', (text, error) => {
     expect(() => parseSip(Buffer.from(text))).toThrow(error)
   })

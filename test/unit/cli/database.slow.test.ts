@@ -385,7 +385,7 @@ describe('the console', () => {
       ['database del cidname 5551234', 'Database entry does not exist.'],
       [
         'database put CF 104 0900123',
-        'the family CF has the forwardings of users: set them in Asterisk',
+        "the family CF holds users' call forwarding settings: set them in Asterisk",
       ],
       ['database put desk 104', 'Usage: database put <family> <key> <value>'],
       ['database show a b c', 'Usage: database show [family] [keytree]'],

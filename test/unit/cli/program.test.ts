@@ -158,7 +158,7 @@ describe('the command line', () => {
       code: 1,
       out: '',
       err: expect.stringMatching(
-        /^lampfield: http:\/\/127\.0\.0\.1:1 cannot be reached .*: its node must run there with the setting http\n$/,
+        /^lampfield: http:\/\/127\.0\.0\.1:1 cannot be reached .*: check that a node is running there with the "http" setting enabled\n$/,
       ),
     })
   })

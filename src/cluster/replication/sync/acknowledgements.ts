@@ -73,12 +73,12 @@ export class Acknowledgements {
   /** Describes each violated invariant. Only tests call this. */
   *invariantViolations(members: readonly Member[]): Generator<string> {
     const max = this.#maxAcknowledged
-    if (max > this.#writeCount) yield `${max} of ${this.#writeCount} writes are confirmed`
+    if (max > this.#writeCount) yield `${max} of ${this.#writeCount} writes are acknowledged`
 
     for (const member of members) {
       const count = this.#acknowledgedCounts.get(member) ?? 0
       if (count > max) {
-        yield `${member.peer} has confirmed ${count} writes, and the maximum is ${max}`
+        yield `${member.peer} has acknowledged ${count} writes, and the maximum is ${max}`
       }
     }
   }

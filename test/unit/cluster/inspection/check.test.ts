@@ -45,7 +45,7 @@ describe('check() reports', () => {
 
     const findings = await runFailingCheck(a)
     expect(findings).toContain('it lacks 1 update of server1')
-    expect(findings).toContain('it has other lasting values in mwi than this node')
+    expect(findings).toContain("its lasting values in mwi differ from this node's")
   })
 
   test('the updates that this node lacks', async () => {

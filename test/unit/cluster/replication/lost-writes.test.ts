@@ -104,7 +104,7 @@ describe('invariant 8: a clean stop with default options', () => {
     wanLink.isOut = true
     await writeValues(job, 7)
     await job.stop()
-    expect(warnings).toEqual([expect.stringMatching(/stops with 7 writes .* may be lost/)])
+    expect(warnings).toEqual([expect.stringMatching(/is stopping with 7 writes .* may be lost/)])
   })
 
   test('warns if all servers left before a job wrote', async () => {
@@ -118,7 +118,7 @@ describe('invariant 8: a clean stop with default options', () => {
 
     await writeValues(job, 3)
     await job.stop()
-    expect(warnings.join()).toContain('stops with 3 writes')
+    expect(warnings.join()).toContain('is stopping with 3 writes')
   })
 
   test('delivers across a WAN link in a test that does not advance the clock', async () => {
@@ -194,7 +194,7 @@ describe('a job with more entries than the server accepts', () => {
   test('warns when it stops', async () => {
     const { job, warnings } = await startOversizedJob()
     await job.stop()
-    expect(warnings).toEqual([expect.stringMatching(/stops with \d+ writes .* may be lost/)])
+    expect(warnings).toEqual([expect.stringMatching(/is stopping with \d+ writes .* may be lost/)])
   })
 
   test('gets a report of the difference from settled()', async () => {

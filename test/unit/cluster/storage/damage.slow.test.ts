@@ -129,7 +129,9 @@ describe('a damaged store', () => {
     await using node = createNodeIn(dataDirectory)
     await node.start()
     expect(valuesOf(node)).toEqual(phoneNumbers)
-    expect(await damageAlarmsOf(node)).toEqual([expect.stringContaining('left out 1 ("entity")')])
+    expect(await damageAlarmsOf(node)).toEqual([
+      expect.stringContaining('skipped 1 of them ("entity")'),
+    ])
   })
 
   test('ensures that a changed bit does not reach a healthy server (invariant 17)', async () => {
