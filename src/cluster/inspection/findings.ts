@@ -14,7 +14,7 @@ export type Finding =
   | { readonly kind: 'only-found' }
   | { readonly kind: 'no-answer'; readonly error: string }
   | { readonly kind: 'inactive-there'; readonly server: string }
-  /** The server ignores this node's feed, because the feed exceeds the server's entry limit. */
+  /** The server ignores the entries of this node, because there are more than its limit allows. */
   | { readonly kind: 'over-limit' }
   | { readonly kind: 'inactive-here'; readonly server: string }
   | { readonly kind: 'behind-there'; readonly server: string; readonly updates: number }
@@ -34,8 +34,8 @@ export type Finding =
     }
 
   /**
-   * The checksum of a slot differs, but the values of these keys in it are too long to be sent in
-   * full and compared.
+   * The two nodes disagree on at least one of these keys, as a checksum shows. The check cannot
+   * tell on which, because the values are too long to be sent in full.
    */
   | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
 
@@ -47,8 +47,9 @@ export const isHarmless = ({ kind }: Finding): boolean =>
   kind === 'relayed' || kind === 'restarts' || kind === 'left'
 
 /**
- * Whether a finding is about the computed cluster state. Different validators or reducers can cause
- * this even when both nodes have the same entries.
+ * Whether a finding is about the values that two nodes compute, rather than the data that they have
+ * received. Nodes with the same entries can compute different values if they validate or combine
+ * them differently.
  */
 export const isClusterStateDifference = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'

@@ -10,7 +10,8 @@ import { alarmsOf } from './alarms.ts'
 import type { InspectedNode } from './inspected.ts'
 
 /**
- * The explanation for each verdict reason, worded to follow "pbx2 is suspect:" or "pbx2 is dead:".
+ * The text for each reason that the failure detector gives for a member's status, worded to follow
+ * "pbx2 is suspect:" or "pbx2 is dead:".
  */
 const statusReasonPhrases: Readonly<Record<HealthVerdict['reason'], string | undefined>> = {
   unheard: undefined,
@@ -77,8 +78,9 @@ function lastingCountsOf(
 }
 
 /**
- * Returns the incarnation that represents an entity in listings: the active one, or else one that
- * is alive, or else any. `name` selects one server of a standby pair.
+ * Returns the member that represents an entity ID in listings. After a restart there can be
+ * several, one per process (incarnation). Prefers the one whose entries are in use, then one that
+ * is alive. `name` selects one server of a standby pair, whose two servers share an entity ID.
  */
 export function activeIncarnationOf(
   memberlist: Memberlist,

@@ -65,7 +65,7 @@ export interface ReadinessDependencies {
 }
 
 export class Readiness {
-  /** When this node's network had started, so that it could connect to other nodes. */
+  /** When this node's network came up, on the monotonic clock. Infinite until then. */
   #startedAt = Number.POSITIVE_INFINITY
   /** When this node last repeated its syncs with the neighbours that it is waiting for. */
   #lastResyncAt = Number.NEGATIVE_INFINITY
@@ -94,9 +94,9 @@ export class Readiness {
   }
 
   /**
-   * Whether this node has the newest lasting values that it can currently get. That can be before
-   * it has joined: the values restored from disk are good enough once a missing far (WAN) server
-   * has had time to connect.
+   * Whether reads can be served, because this node has the newest values that it can currently get.
+   * That can be before it has joined. If it is only waiting for a server at another site, the
+   * values restored from disk are good enough once that server has had time to connect.
    */
   get isReadable(): boolean {
     const { store, clock } = this.deps
@@ -107,8 +107,9 @@ export class Readiness {
   }
 
   /**
-   * Returns the join stage to report to a neighbour. That neighbour is ignored as a source, because
-   * the two nodes could otherwise wait for each other.
+   * Returns how far this node has got with joining, for a sync response to `requester`. Data that
+   * it expects from the requester itself does not count, or the two nodes could wait for each
+   * other.
    */
   stageFor(requester: string): JoinStage {
     return this.hasJoined ? 'joined' : joinStageOf(this.#collectJoinInputs(requester))
@@ -125,9 +126,9 @@ export class Readiness {
   }
 
   /**
-   * Persists what the next incarnation needs for joining: that the store is complete, and which
-   * members are far (WAN). Behind NAT, a node must wait for those members to connect to it, and has
-   * no other way of knowing that they will.
+   * Persists two facts for the next start: that the store has a complete copy of the cluster's
+   * values, and which members are at other sites. A node behind NAT must wait for those members to
+   * connect to it, and has no other way of knowing that they will.
    */
   persist(): void {
     const { memberlist, detector, syncClient, store } = this.deps
@@ -165,9 +166,10 @@ export class Readiness {
     const { scheduler, clock } = this.deps
     if (reason === 'feeds' || clock.now() < this.#lastResyncAt + resyncIntervalMs) return
 
-    // This node has all feeds by now, so it can sync with far neighbours in parallel without
-    // downloading anything twice. If it also waits for a near neighbour, the syncs take turns, so
-    // as not to compete with that neighbour for the WAN link.
+    // Syncs normally take turns, so that nothing is downloaded twice. If this node is only waiting
+    // for its neighbours to finish joining, it already has their updates, so it can ask WAN
+    // neighbours in parallel. It does not if it also waits for a LAN neighbour, which may need the
+    // WAN link for its own download.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
     const areFar = members.every(({ health }) => health.link?.isNear === false)
     const isParallel = reason === 'neighbours' && areFar
@@ -227,26 +229,28 @@ export class Readiness {
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
     if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
 
-    // Even a node with restored values waits for a retry at first, because the network may come up
-    // seconds after the node.
+    // A node that has restored its values from disk need not wait for all connection retries. It
+    // still waits briefly, because the network may come up seconds after the node.
     const canUseDisk = store.isRestored && clock.now() >= this.#startedAt + handshakeTimeoutMs
     return seeds.isConnecting && !canUseDisk ? 'retrying' : 'tried'
   }
 
   /**
-   * Returns the members that are worth waiting for. Dead, departed, stalled and unconnected ignored
-   * members are excluded, because their states will not arrive.
+   * Returns the members that a joining node should wait for. It leaves out those whose states will
+   * not arrive: members that are dead or have left, whose connection is stalled, or that exceed the
+   * entry limit and are not connected.
    */
   #reachableMembers(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
     const stalled = diagnosis.stalledMembers()
-    // The feed of a member that has stopped for a restart arrives with the first sync, or not at
-    // all.
+    // A member that is down for a planned restart cannot send its own data. Either the first sync
+    // with another node delivers that data, or it will not arrive at all.
     const isLost = (member: Member): boolean =>
       member.health.restartDeadline !== undefined &&
       !isDescribed(member) &&
       syncClient.syncedWith !== 'none'
-    // A connected member still sends its lasting values in a sync, even if its feed is ignored.
+    // This node ignores the updates of a member that exceeds the entry limit. If that member is
+    // connected, a sync still fetches the values that it stores for the cluster.
     const canSend = ({ feed, isConnected }: Member): boolean => isConnected || !feed.isIgnored
 
     return memberlist
@@ -257,8 +261,8 @@ export class Readiness {
 }
 
 /**
- * Describes a member as an input for the join decision. `completeEntities` are the entities for
- * which this node has a complete, active feed.
+ * Describes a member as an input for the join decision. `completeEntities` are the IDs of the
+ * servers whose entries this node has fully received and is using.
  */
 function sourceOf(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
@@ -266,8 +270,9 @@ function sourceOf(member: Member, completeEntities: ReadonlySet<string>): Member
     member,
     link: linkOf(member),
     stage: sync.stage,
-    // After an interrupted sync, keep waiting while the member is connected or suspect. Give up
-    // once it is dead, or reachable only through a relay.
+    // If a sync was interrupted before it had fetched all of the member's values, keep waiting
+    // while the member is connected or suspect. Give up once it is dead, or reachable only through
+    // a relay.
     isAhead: sync.isAhead && (isConnected || status === 'suspect'),
     isFeedMissing:
       !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),

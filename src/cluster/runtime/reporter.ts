@@ -53,8 +53,9 @@ export class Reporter {
   }
 
   /**
-   * Reports a change in the status of a member's server. The status is that of the server's active
-   * incarnation, so an old incarnation that dies after being replaced is not reported.
+   * Reports a change in the status of a member's server. After a restart, the old and the new
+   * process are both members for a while. Only the current one counts, so the death of the replaced
+   * process is not reported.
    */
   reportMember(member: Member): void {
     const { memberlist } = this.deps
@@ -62,7 +63,8 @@ export class Reporter {
     if (!isDescribed(member) || server === serverIdOf(memberlist.self)) return
 
     const { entity, name } = member.description
-    // A forgotten member is no longer listed among the servers, so fall back to the member itself.
+    // A member that was removed with `forget` is no longer listed among the servers, so fall back
+    // to the member itself.
     const isForgotten = member.health.verdict.reason === 'forgotten'
     const activeIncarnation =
       activeIncarnationOf(memberlist, entity, name) ?? (isForgotten ? member : undefined)
@@ -75,15 +77,18 @@ export class Reporter {
   }
 
   /**
-   * Reports that a server was forgotten which was only in the persisted list of known servers, and
-   * not a current member.
+   * Reports the removal (by `forget`) of a server that this node knew only from its persisted list
+   * of servers, and not as a current member.
    */
   reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
     const from = this.#reportedStatuses.get(`${entity} ${name}`) ?? 'dead'
     this.#reportStatus({ entity, name, from, to: 'left' })
   }
 
-  /** Warns if the data directory holds lasting values from a cluster with a different name. */
+  /**
+   * Warns if the data directory holds values from a cluster with a different name, because this
+   * node will spread them to its new cluster.
+   */
   reportClusterChange(previousCluster: string | undefined): void {
     const { cluster, dataDirectory, log } = this.deps.settings
     if (previousCluster === undefined || previousCluster === cluster) return
@@ -100,7 +105,7 @@ export class Reporter {
     )
   }
 
-  /** Warns that this node is stopping with lasting writes that no other node has acknowledged. */
+  /** Warns that this node is stopping with writes that no other node has acknowledged. */
   reportUnacknowledgedWrites(count: number): void {
     const { settings, store, readiness } = this.deps
     if (count === 0) return

@@ -1,6 +1,6 @@
 /**
- * Keeps this node's description (its name, addresses, channels and metadata) up to date in its
- * feed.
+ * Publishes this node's description (its name, addresses, channels and metadata) to the other
+ * nodes, and keeps it up to date.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { messageOf } from '../../model/error.ts'
@@ -29,7 +29,9 @@ export interface ApplicationRole {
   getMetadata: () => MemberMetadata
 }
 
-/** The entity ID and incarnation number under which this node currently runs. */
+/**
+ * Identifies the running node: its entity ID, and an incarnation number that grows at each start.
+ */
 export interface IncarnationIdentity {
   readonly entity: EntityId
   readonly incarnation: number

@@ -1,13 +1,14 @@
 /**
- * Tracks which lasting writes of this incarnation have reached other nodes. Gossip has no
- * acknowledgements, but each sync response reports how much of this node's feed the responder has.
+ * Tracks which of this process's lasting writes (which must outlive it) have reached other nodes.
+ * Gossip has no acknowledgements, but each sync response reports how much of this node's feed (its
+ * log of changes) the responder has.
  */
 import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Member } from '../../membership/member.ts'
 
 /**
- * A point in this node's feed: a copy with `length` updates contains at least `writeCount` lasting
- * writes.
+ * A point in this node's feed (its log of changes). A peer that has the first `length` updates has
+ * received at least `writeCount` of the writes that need an acknowledgement.
  */
 export interface FeedPosition {
   readonly length: number
@@ -40,8 +41,8 @@ export class Acknowledgements {
   }
 
   /**
-   * The current end of this node's feed. While changes are uncommitted, it is unknown which writes
-   * the feed contains, so `writeCount` is 0.
+   * The current length of this node's feed, and the number of tracked writes that it contains. That
+   * number is unknown while changes are still waiting to be appended, so 0 is reported then.
    */
   get position(): FeedPosition {
     return {
@@ -59,8 +60,9 @@ export class Acknowledgements {
   }
 
   /**
-   * Records the length of a member's copy of this node's feed, from a sync response. `position`
-   * must have been read before the request was sent.
+   * Handles a sync response in which a member reports having `length` updates of this node's feed.
+   * If that reaches `position`, the writes up to there count as acknowledged. `position` must have
+   * been read before the request was sent.
    */
   onFeedLength(member: Member, length: number, position: FeedPosition): void {
     if (length < position.length) return
