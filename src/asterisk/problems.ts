@@ -64,8 +64,8 @@ export type ProblemKind = keyof typeof problemKinds
 export type Problem = Pick<Symptom, 'message' | 'remedy' | 'severity'>
 
 /**
- * Removes the generic remedies from a message. The setup command prints messages this way, because
- * it has just talked to Asterisk and the advice to start or set it up would be wrong.
+ * Removes the generic advice to start Asterisk or to run the setup from a problem's message. The
+ * setup command uses this, because it has just talked to Asterisk and that advice would be wrong.
  */
 export const stripRemedies = (message: string): string =>
   message.replace(` ${setupRemedy}`, '').replace(` ${startRemedy}`, '')
@@ -110,8 +110,8 @@ export class ProblemTracker {
 }
 
 /**
- * Yields a symptom for each other server whose Asterisk is down, unless its standby partner may
- * have taken over.
+ * Yields a symptom for each other server whose Asterisk is down. A server in a failover pair is
+ * skipped if Asterisk may be running on the other server of the pair.
  */
 export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
   const otherServers = node
@@ -133,8 +133,8 @@ export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
       entity,
       server: name,
     } as const
-    // An alarm that is already raised stays raised while the remote node restarts, even though that
-    // node then reports its Asterisk as still booting.
+    // A remote node that has just restarted describes its unresponsive Asterisk as `booting`. If
+    // the alarm about that Asterisk was already raised, keep it raised.
     if (state === 'silent' || node.monitor.isRaised(condition)) {
       yield { ...condition, message: `Asterisk on ${name} does not respond.` }
     } else if (state === 'booting') {
@@ -144,8 +144,9 @@ export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
 }
 
 /**
- * Returns whether Asterisk is running on the other server of this node's standby pair. A partner
- * whose node is restarting is assumed to be active.
+ * Returns whether this server is in a failover pair (two servers with one entity ID) and Asterisk
+ * is running on the other server. If the other node is restarting, its Asterisk is assumed to be
+ * running.
  */
 export function hasActivePartner(node: Node): boolean {
   const isActivePartner = (member: MemberView): boolean =>

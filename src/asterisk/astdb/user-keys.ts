@@ -37,7 +37,8 @@ const astDbFlushDelayMs = 5000
 /**
  * The reason for checking an AstDB key. It determines the timestamp of any change that is found.
  *
- * - `lamp`: the key's BLF lamp announced a change, so the change happened just now.
+ * - `lamp`: the key's BLF lamp has just changed, or a mismatch is being rechecked. The change is
+ *   treated as having happened just now.
  * - `comparison`: a poll or the cluster disagrees with the known value, so the change happened at
  *   some time since the previous read.
  */
@@ -66,14 +67,14 @@ export class UserKeyReconciler {
    * lamp, for example because a filter in pjsip.conf hides it.
    */
   readonly #isLampOnByKey = new Map<string, boolean>()
-  /** The reason for each queued check, by AstDB key. A missing entry means `comparison`. */
+  /** Why each queued read or write of AstDB was requested, by key. The default is `comparison`. */
   readonly #checkTriggers = new Map<string, CheckTrigger>()
   /** The wall-clock time at which each AstDB key was last read. */
   readonly #lastReadAtMs = new Map<string, number>()
 
   constructor(private readonly options: UserKeyReconcilerOptions) {}
 
-  // Events that trigger a check of an AstDB key
+  // The methods below handle the events that make the node read or write an AstDB key.
 
   reconcile(key: string): void {
     const { cluster, ledger, link } = this.options
@@ -96,8 +97,9 @@ export class UserKeyReconciler {
         return ledger.update(key, { syncedTime: clusterTime })
       case 'send':
       case 'await':
-        // Check the key even if the write was already sent, because only the reply to a check can
-        // acknowledge that write.
+        // The node writes to AstDB with a compare-and-set, called a check. Queue one even if the
+        // value was already sent, because only the reply to a check confirms that the write took
+        // effect.
         return this.#ensureCheck(key, 'comparison')
       case 'leave':
         return
@@ -105,8 +107,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Handles a device state report by queuing a check of the AstDB key behind that lamp. Devices
-   * that are not the BLF lamp of a user feature are ignored.
+   * Handles a device state from Asterisk. If the device is the BLF lamp of a user feature, such as
+   * do not disturb, the feature's AstDB key may have changed too, so a check of the key is queued.
    */
   onLampReport(device: string, { value, isLive }: Report): void {
     const { features, mismatches } = this.options
@@ -122,8 +124,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Polls every key that currently holds a call target, plus a rotating share of all known keys. A
-   * forwarding target can change while its lamp stays on, so it is read every time.
+   * Reads AstDB to find changes that no BLF lamp revealed. Active call forwardings are read every
+   * time, because the target number can change while the lamp stays on. The other keys take turns.
    */
   poll(): void {
     const { ledger, poller } = this.options
@@ -138,8 +140,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Handles the polled value of a key. A differing value only triggers a check and is never
-   * published directly, because a write may have overtaken the poll's reply.
+   * Handles the value that a poll read for an AstDB key. An unexpected value is read again instead
+   * of being published, because a write may have overtaken the poll's reply.
    */
   #onPolled(key: string, value: string | undefined): void {
     const { ledger, link, clock } = this.options
@@ -154,8 +156,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Prepares for AstDB having lost its most recent writes in a crash. Each key's recent values
-   * become expected echoes, so that a reverted key is not mistaken for a new change.
+   * Handles a restart of Asterisk, which may have crashed and lost its last writes to AstDB. If a
+   * key goes back to one of its recent values, that value must not be published as a user's change.
+   * The recent values are therefore treated as if this node had sent them.
    */
   onAsteriskRestart(): void {
     const { ledger } = this.options
@@ -167,7 +170,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Checks every known key, because any of them may have changed while the link was not in step.
+   * Rereads every known AstDB key once the node has caught up with Asterisk, because any of them
+   * may have changed unnoticed in the meantime.
    */
   onCaughtUp(): void {
     const { ledger, cluster } = this.options
@@ -175,7 +179,10 @@ export class UserKeyReconciler {
     for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'comparison')
   }
 
-  /** Queues a check of `key`, unless one is already queued. A queued check retains its trigger. */
+  /**
+   * Queues a check (a compare-and-set) of an AstDB key. If one is already queued, it stays as it
+   * is, with its original `trigger`.
+   */
   #ensureCheck(key: string, trigger: CheckTrigger): void {
     const userKey = this.#parseKey(key)
     if (userKey !== undefined && !this.options.queue.has(key)) this.#enqueueCheck(userKey, trigger)
@@ -187,7 +194,7 @@ export class UserKeyReconciler {
     this.options.queue.add({ key, isUrgent: false, send: (done) => this.#sendCheck(userKey, done) })
   }
 
-  // Checking a key with a compare-and-set
+  // The methods below read and write an AstDB key with a single compare-and-set request.
 
   #sendCheck(userKey: UserKey, done: () => void): RequestAttempt {
     const { ledger, dialplan, link } = this.options
@@ -195,7 +202,8 @@ export class UserKeyReconciler {
     const trigger = this.#checkTriggers.get(key) ?? 'comparison'
     this.#checkTriggers.delete(key)
 
-    // If the key has never been read, send equal old and new values, which makes this a pure read.
+    // A compare-and-set needs the key's current value. If the key has never been read, pass the
+    // same value as old and new, so that the request only reads.
     const { observed } = ledger.get(key)
     const oldValue = observed ?? offValue
     const newValue = observed === undefined ? offValue : (this.#desiredValueOf(key) ?? observed)
@@ -209,7 +217,8 @@ export class UserKeyReconciler {
         if (!isAccepted) this.#raiseNoDialplan()
       },
       onReply: (value) => {
-        // The write failed. Do not call `done`, so that the queue retries it after its timeout.
+        // If AstDB still has the old value, the write failed. Do not call `done`, so that the queue
+        // retries the request after its timeout.
         if (isWrite && value === oldValue) return this.#recordMismatch(key, writeFailedProblem(key))
         this.#onCheckResult(userKey, value, trigger)
         done()
@@ -234,7 +243,8 @@ export class UserKeyReconciler {
     if (value !== ledger.get(key).observed) mismatches.clear(key)
     this.#compareLamp(userKey, value)
 
-    // The change is also live if the lamp announced it while this check was in flight.
+    // A change counts as live (made just now) if the key's BLF lamp changed, either before this
+    // request was sent or while it was in flight.
     const isLive = trigger === 'lamp' || this.#checkTriggers.get(key) === 'lamp'
     const notBeforeMs = this.#lastReadAtMs.get(key)
     this.#lastReadAtMs.set(key, clock.wallMs())
@@ -244,7 +254,8 @@ export class UserKeyReconciler {
   #applyReport(key: string, report: Report): void {
     const { cluster, ledger, log } = this.options
     const record = ledger.get(key)
-    // If a lamp announces a feature that was never seen before, assume that it was off until now.
+    // If the BLF lamp has just changed but the key has never been read, assume that the feature was
+    // off until now.
     const observed = report.isLive ? (record.observed ?? offValue) : record.observed
     const verdict = classifyReport(report, { ...record, observed })
     logReport(log, key, report.value, verdict)
@@ -286,7 +297,7 @@ export class UserKeyReconciler {
     return parseUserKey(this.options.features, 'key', key)
   }
 
-  // Mismatches between a key and its lamp
+  // The methods below handle an AstDB key that disagrees with its BLF lamp.
 
   #compareLamp(userKey: UserKey, value: string): void {
     const { key } = userKey
@@ -302,8 +313,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Returns whether the next check should also set the BLF lamp to match its AstDB key. A lamp that
-   * uses the `latest` reducer is never corrected here, because the cluster decides its state.
+   * Returns whether a BLF lamp has disagreed with its AstDB key for so long that the next request
+   * should correct the lamp. A lamp that uses the `latest` reducer is never corrected here, because
+   * the cluster decides its state.
    */
   #mustCorrectLamp({ key, lamp }: UserKey): boolean {
     const { settings, isLatest, mismatches } = this.options

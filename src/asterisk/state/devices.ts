@@ -1,7 +1,7 @@
 /**
- * The reconciler for device states. Asterisk stores one state per device and server, and combines
- * them in the same way as the cluster. This file routes each event to `LocalDevices` for this
- * server's states, or to `RemoteDevices` for those of other servers.
+ * Keeps device states the same in Asterisk and in the cluster. Asterisk stores one state per device
+ * and server, and combines them in the same way as the cluster. This file routes each event to
+ * `LocalDevices` for this server's states, or to `RemoteDevices` for those of other servers.
  */
 import { sleep, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -17,7 +17,10 @@ import { DeviceFilter, noState, type DeviceContext } from './device-context.ts'
 import { LocalDevices } from './local-devices.ts'
 import { RemoteDevices } from './remote-devices.ts'
 
-/** How often a stopping bridge checks whether Asterisk has accepted all withdrawals. */
+/**
+ * During a stop, how often to check whether Asterisk has accepted the requests that clear the
+ * device states it was sent.
+ */
 const withdrawalPollIntervalMs = 10
 
 export interface DeviceReconcilerOptions {
@@ -124,8 +127,8 @@ export class DeviceReconciler implements Reconciler {
   }
 
   onCaughtUp(reportedDevices: ReadonlySet<string>): void {
-    // If Asterisk reported nothing, its entity ID is still unknown, and the states of other servers
-    // may have been withheld until now. Send them.
+    // In Docker, the states of other servers are held back until a report reveals Asterisk's entity
+    // ID. If Asterisk has reported nothing by now, stop waiting and send them.
     if (reportedDevices.size === 0) this.#remoteDevices.resync()
     this.#localDevices.onCaughtUp(reportedDevices)
   }
