@@ -137,7 +137,9 @@ export interface NodeOptions {
   readonly storage?: () => Promise<Storage>
   /** Replaces the key pair and peer ID that the node generates at each start, for tests. */
   readonly identity?: () => Identity
-  /** @internal Overrides how many tombstones are retained per channel, for tests. */
+  /**
+   * @internal Overrides how many deleted keys (tombstones) are remembered per channel, for tests.
+   */
   readonly deletionsMax?: number
 }
 
@@ -147,8 +149,9 @@ export interface OpenChannel {
   readonly publish: boolean
   readonly subscribe: boolean
   /**
-   * Describes how the channel combines entries: its `rule`, or else the name of its reducer. Nodes
-   * compare this string to detect mismatched channel definitions.
+   * Names the way in which the channel combines the values of several servers: its `rule`, or else
+   * the name of its reducer function. Nodes compare this string to detect mismatched channel
+   * definitions.
    */
   readonly rule: string
 }

@@ -12,11 +12,14 @@ import { withJoinedWrites } from './workarounds/fewer-writes.ts'
 import { limits } from './limits.ts'
 
 /**
- * Length of the key ID that a dialling node sends first. The ID is a hash, so it reveals nothing
- * about the key.
+ * A dialling node first sends an ID that says which cluster key it uses. This is the ID's length.
+ * The ID is a hash, so it reveals nothing about the key.
  */
 const keyIdBytes = 16
-/** Limit on the hosts with a wrong key that are remembered, so that each is logged only once. */
+/**
+ * Hosts that connect with a wrong cluster key are remembered, so that each is logged only once.
+ * This limits how many are remembered.
+ */
 const maxLoggedHosts = 1000
 
 interface DerivedKey {
