@@ -49,8 +49,8 @@ const note = (meaning: string, remedy: string): ConditionDefinition => ({
 })
 
 /**
- * The kinds of condition that the library also reports as an `Alarm`. This set is part of the
- * public API, and applications rely on it.
+ * The kinds of health condition that applications also receive through the library's `Alarm` type.
+ * This set is part of the public API, and applications rely on it.
  */
 const libraryConditionKinds = {
   alone: alarm(
@@ -181,8 +181,9 @@ export interface Condition {
 }
 
 /**
- * A condition as reported by a detection rule. If omitted, the severity and remedy come from
- * `conditionKinds`, and the affected server is the local one.
+ * A health problem as reported by the rule that detects it, before defaults are filled in. The
+ * severity and remedy default to those in `conditionKinds`, and the affected server to the local
+ * one.
  */
 export type Symptom = Pick<Condition, 'kind' | 'message'> & Partial<Condition>
 

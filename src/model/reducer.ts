@@ -41,16 +41,16 @@ export interface Reducer<Value, Summary = Value> {
   /** Returns one sentence that explains the result, for `Node.explain`. */
   explain?(entries: Entries<Value>): string
   /**
-   * Breaks ties between two values of a lasting key that have the same timestamp. Return a positive
-   * number if `a` should win, and a negative number if `b` should. Default: the value from the
+   * Breaks the tie between two values of a last-writer-wins (`lasting`) key with the same
+   * timestamp. Return a positive number if `a` wins, and a negative one if `b` does. Default: the
    * higher entity ID wins.
    */
   compare?(a: Value, b: Value): number
 }
 
 /**
- * Returns whether entry `a` wins against entry `b` of a lasting key. The later timestamp wins, and
- * ties are broken by the reducer's `compare`, then the entity ID, then the value's JSON.
+ * Returns whether entry `a` wins against entry `b` under last-writer-wins. The later timestamp
+ * wins, and ties are broken by the reducer's `compare`, then the entity ID, then the value's JSON.
  */
 function isNewer<Value>(
   { compare }: Reducer<Value, any>,
@@ -114,9 +114,9 @@ export interface LatestReducer {
 }
 
 /**
- * Picks the newest report for a mailbox, as Asterisk does. Reports with the same timestamp only
- * differ when several servers report a mailbox for the first time, and then the report with the
- * most waiting messages wins.
+ * Picks the newest report for a mailbox, as Asterisk does. Timestamps can tie when several servers
+ * report a mailbox for the first time. The report with the most new messages then wins, followed by
+ * the most old ones.
  */
 export const mailboxReducer: Reducer<MailboxCounts> = createLatestReducer(
   (a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages,

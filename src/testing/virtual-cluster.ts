@@ -163,9 +163,9 @@ async function awaitRealIo<Result>(promise: Promise<Result>): Promise<Result> {
 }
 
 /**
- * Advances the clock while a call is pending, unless the test is already advancing it. A test that
- * advances the clock never yields to the event loop, so if the time is unchanged after one turn of
- * the loop, nothing else is driving the clock.
+ * Advances the virtual clock while a call is pending, unless the test is already advancing it. To
+ * find out, this waits for one turn of the event loop. A test that advances the clock does so
+ * within microtasks, so an unchanged time means that nothing else is driving the clock.
  *
  * A killed or suspended node cannot finish the call, so in that case the promise resolves without
  * waiting for it.
@@ -205,8 +205,8 @@ function makeAwaitable(node: Node, network: VirtualNetwork): void {
       return advanceWhilePending(network, stop(options))
     }
 
-    // Skip the handoff on a killed or suspended node. Its timers do not fire, so it would wait for
-    // acknowledgements forever.
+    // A stopping node normally waits for its peers to acknowledge its last writes. Skip that on a
+    // killed or suspended node, whose timers do not fire, so that it does not wait forever.
     return stop({ handOverMs: 0, ...(typeof options === 'object' ? options : {}) })
   }
 }

@@ -79,13 +79,16 @@ class LevelStorage implements Storage {
    * because LevelDB refuses further writes until it is reopened.
    */
   #level: Level | undefined
-  /** Whether the FORMAT file already names this release. */
+  /**
+   * Whether the store's FORMAT file, which records the release that last wrote the store, already
+   * names this release.
+   */
   #isFormatFileCurrent: boolean
   /** Values waiting to be written in the next batch. */
   #pendingValues = new Map<string, unknown>()
   /**
-   * The damaged records and the correct total checksum, as found by `read`. Cleared once a batch
-   * has deleted those records and written the new total.
+   * The repair that the next write must make after `read`: delete the damaged records, and store
+   * the correct checksum over all records. Undefined once that write has succeeded.
    */
   #pendingRepair: Pick<StoreContent, 'total' | 'damaged'> | undefined
   /** The most recently scheduled batch, which settles after all earlier ones. */
@@ -146,8 +149,8 @@ class LevelStorage implements Storage {
   }
 
   async close(): Promise<void> {
-    // Wait until no new batch has been scheduled. A write can arrive during the wait, and its batch
-    // would reopen the store.
+    // Wait until all batches have been written, including any that are scheduled during the wait. A
+    // batch that ran after the close would reopen the database.
     for (let awaited; awaited !== this.#lastBatch;) {
       awaited = this.#lastBatch
       await Promise.allSettled([awaited])
@@ -227,9 +230,9 @@ class LevelStorage implements Storage {
  */
 async function checkStoreFiles(directory: string): Promise<string | undefined> {
   const files = await readdir(directory)
-  // Without a CURRENT file, LevelDB would treat the directory as empty and delete the remaining
-  // data. The first manifest alone is not data: it is written before CURRENT, so a crash during
-  // creation can leave it behind.
+  // LevelDB treats a directory without a CURRENT file as empty, and deletes the data in it, so
+  // refuse to open such a store. MANIFEST-000001 does not count as data: LevelDB writes it before
+  // CURRENT, so a crash while creating the store can leave it behind.
   const hasData = files.some((file) => /^MANIFEST-(?!000001$)|\.(ldb|log)$/.test(file))
   if (hasData && !files.includes('CURRENT')) {
     throw damagedStoreError(directory, 'its file CURRENT is missing')

@@ -1,7 +1,7 @@
 /**
- * The lasting keys of one channel, as a CRDT map of last-writer-wins registers. The state consists
- * of the newest versions of each key and a causal context, the grow-only set of superseded dots
- * (write IDs).
+ * The lasting keys of one channel (whose values outlive the server that wrote them), as a CRDT map
+ * of last-writer-wins registers. The state consists of the newest versions of each key and a causal
+ * context, the grow-only set of superseded dots (write IDs).
  *
  * A version that loses to another is superseded, and can never take effect again. The absence of a
  * version carries no meaning, so any part of one state can be merged into another, and a node with
@@ -10,7 +10,7 @@
  * A tombstone is a version too, so it also beats older writes that the deleting node never saw. A
  * tombstone can eventually be discarded, because the writes that it beat remain superseded:
  *
- * 1. A writes `night` with the dot A:1. C stores the value, and is switched off.
+ * 1. A writes the key `night` with the dot A:1. C stores the value, and is switched off.
  * 2. B deletes the key. The tombstone wins, and A:1 is superseded.
  * 3. After 10,000 newer tombstones, all running nodes discard this tombstone.
  * 4. C returns with `night`. The others reject A:1, and C drops it on receiving their causal
@@ -30,8 +30,9 @@ import {
 import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
 /**
- * A pseudo-writer under which the causal context records discarded tombstones. Its "serial numbers"
- * are tombstone timestamps, so a single range covers all tombstones up to a given time.
+ * A reserved writer ID for recording that old tombstones have been discarded. Obsolete writes are
+ * recorded as ranges of serial numbers per writer. For this writer the numbers are timestamps
+ * instead, so a single range covers all tombstones up to a given time.
  */
 export const tombstoneWriter = '-'
 
@@ -41,27 +42,30 @@ export const tombstoneWriter = '-'
  */
 export class Registers {
   /**
-   * The Merkle tree, which also stores the versions. Callers must not modify it.
+   * Stores the newest versions of each key, with checksums for comparing them with other nodes.
+   * Callers must not modify the tree.
    *
-   * Invariant: all versions of a key are tied, meaning that they are different values with the same
+   * Invariant: a key has several versions only if they are different values with the same
    * timestamp.
    *
-   * Invariant: the tree contains no superseded version, except while `supersedeRange` is paused.
+   * Invariant: the tree contains no version that is known to be superseded, except while
+   * `supersedeRange` is paused.
    */
   readonly merkleTree: MerkleTree = new MerkleTree()
   /**
-   * The dots of all superseded writes.
+   * The dots (write IDs) of all writes that have been superseded, meaning overwritten or deleted.
    *
-   * Invariant: `merkleTree` contains exactly the same ranges, so that a sync can find and send
-   * them.
+   * Invariant: `merkleTree` contains exactly the same ranges of dots, so that a sync can find and
+   * send them.
    */
   readonly #causalContext = new CausalContext()
   /**
-   * An index from each value's dot (writer, then serial number) to its key.
+   * Finds a key from the dot (writer, then serial number) of its value. Other nodes report
+   * overwritten values only by their dots.
    *
    * Invariant: the index lists exactly the values in `merkleTree`, and has no writer without
-   * values. A value missing from the index would survive being superseded, and a stale item would
-   * leak memory.
+   * values. A value missing from the index would never be removed, and a stale item would leak
+   * memory.
    */
   readonly #keysByDot = new Map<string, Map<number, string>>()
   /**
@@ -73,8 +77,8 @@ export class Registers {
   #rangeMerges: RangeMerge[] = []
 
   /**
-   * The timestamp up to which tombstones have been discarded. A new write must have a later
-   * timestamp, or it could lose to a forgotten version that another node still has.
+   * The timestamp up to which old tombstones have been discarded. A new write must have a later
+   * timestamp, or it could lose to a discarded tombstone that another node still has.
    */
   get tombstoneHorizon(): number {
     return this.#causalContext.lastSerialOf(tombstoneWriter) ?? Number.NEGATIVE_INFINITY
@@ -101,8 +105,8 @@ export class Registers {
   }
 
   /**
-   * Returns the range to supersede in order to discard all but the newest `maxTombstones`
-   * tombstones, or undefined if the limit is not exceeded.
+   * Limits the number of stored tombstones. If there are more than `maxTombstones`, returns a range
+   * that covers the timestamps of the oldest ones. Passing it to `supersedeRange` discards them.
    */
   excessTombstoneRange(maxTombstones: number): DotRange | undefined {
     if (this.#tombstoneTimes.size <= maxTombstones) return undefined
@@ -130,8 +134,9 @@ export class Registers {
     const losers = currentVersions.filter((existing) => !tied.includes(existing))
     for (const loser of losers) this.#supersedeLoser(loser, version)
 
-    // An already superseded version is not stored, but it still removes older versions, because the
-    // write that superseded it is newer than both.
+    // The incoming version may already be known to have been overwritten. It is then not stored,
+    // but it still removes older versions, because the write that overwrote it is newer than those
+    // too.
     const isSuperseded = this.#isSuperseded(version)
     if (isSuperseded && losers.length === 0) return false
 
@@ -142,8 +147,8 @@ export class Registers {
   }
 
   /**
-   * Adds a range to the causal context and removes the versions that it covers. Yields each key
-   * that lost a version.
+   * Records that the writes in a range of dots (write IDs) have been overwritten or deleted, and
+   * removes any of them that are still stored. Yields each key that lost a version.
    */
   *supersedeRange(range: DotRange): Generator<string> {
     const merge = this.#addToCausalContext(range)
@@ -160,8 +165,8 @@ export class Registers {
   }
 
   /**
-   * Returns and clears the changes made to the causal context since the last call, so that the
-   * caller can persist them.
+   * Returns and clears the changes to the set of superseded write IDs since the last call, so that
+   * the caller can save them to disk.
    */
   drainRangeMerges(): RangeMerge[] {
     const merges = this.#rangeMerges
@@ -169,7 +174,10 @@ export class Registers {
     return merges
   }
 
-  /** Yields a message for each field invariant that is violated. Only used by tests. */
+  /**
+   * Checks the invariants documented on this class's fields, and yields a message for each
+   * violation. Only tests call this.
+   */
   *invariantViolations(): Generator<string> {
     yield* this.#causalContext.invariantViolations()
 
@@ -204,9 +212,10 @@ export class Registers {
 
   #supersedeLoser(loser: Version, winner: Version): void {
     if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
-    // A version without write metadata has a hash as its serial number, so superseding it costs a
-    // whole range. A node on an older release that keeps writing would add such ranges without
-    // bound, so only record the loser if the winner has metadata.
+    // Writes from releases up to 0.4 have no write ID, so a hash serves as their serial number.
+    // Hashes are not consecutive, so each one that is recorded as superseded takes a range of its
+    // own. Skip recording it if the winner has no ID either, or an old node that keeps writing
+    // would add ranges without bound.
     if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
 
     this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })
@@ -229,8 +238,8 @@ export class Registers {
   }
 
   /**
-   * Yields every key that has a version newly covered by a merged range, and possibly some other
-   * keys.
+   * After a range of write IDs was marked as superseded, yields every key that holds one of those
+   * writes, and possibly some other keys.
    */
   *#keysAffectedBy(merge: RangeMerge): Generator<string> {
     const { writer } = merge.merged
@@ -246,8 +255,9 @@ export class Registers {
 
     const keys = this.#keysByDot.get(writer) ?? new Map<number, string>()
     for (const { first, last } of newlyCoveredRanges(merge)) {
-      // Iterate over the range or over the writer's known dots, whichever is smaller, because
-      // either can be far larger than the other.
+      // Find the stored writes whose serial numbers are in the range. Iterate over the range or
+      // over the writer's stored writes, whichever is smaller, because either can be far larger
+      // than the other.
       const serials = last - first < keys.size ? serialsBetween(first, last) : [...keys.keys()]
       for (const serial of serials) {
         const key = first <= serial && serial <= last ? keys.get(serial) : undefined
@@ -286,8 +296,9 @@ export class Registers {
 }
 
 /**
- * Returns whether two versions are copies of the same write. Copies can differ in their entity ID,
- * in how precisely their expiry is known, or in lacking write metadata.
+ * Returns whether two versions are copies of the same write that arrived by different routes.
+ * Copies can differ in their entity ID and in how precisely their expiry is known, and one that
+ * passed through an old release can lack the write ID.
  */
 function isSameWrite(loser: Version, winner: Version): boolean {
   if (loser.writer === unknownWriter) return loser.hash === winner.hash

@@ -1,18 +1,21 @@
 /**
- * Versions of lasting keys, and their last-writer-wins ordering. A version is a single write:
- * either a value or a tombstone.
+ * Versions of lasting keys (whose values outlive the server that wrote them), and their
+ * last-writer-wins ordering. A version is a single write: either a value or a tombstone.
  */
 import { hash } from 'node:crypto'
 import type { EntityId } from '../entity-id.ts'
 
-/** The longest allowed time to live. It is 24 days because a Node.js timer cannot run for 25. */
+/**
+ * The longest allowed time to live. It is 24 days because a Node.js timer overflows just before 25
+ * days.
+ */
 export const maxTtlMs: number = 24 * 86_400_000
 
 /** The unique ID of one write: who wrote it, and that writer's serial number for it. */
 export interface Dot {
   /**
-   * Identifies the node incarnation that made the write. Starts with the hexadecimal digits of the
-   * node's entity ID.
+   * Identifies the node that made the write, and changes with every restart. Starts with the
+   * hexadecimal digits of the node's entity ID.
    */
   readonly writer: string
   readonly serial: number
@@ -31,28 +34,34 @@ export interface Ttl {
   readonly expiresAt: number | undefined
 }
 
-/** The metadata that an entry of a lasting key carries in addition to its value and timestamp. */
+/**
+ * The write ID and lifetime that an entry carries in addition to its value and timestamp. Only
+ * lasting keys, whose values outlive the server that wrote them, have this metadata.
+ */
 export interface WriteMetadata extends Dot {
   readonly ttl: Ttl | undefined
   /**
-   * Whether the value is bound to the incarnation that wrote it (it was set with a `signal`), and
-   * must be deleted once that incarnation has ended.
+   * Whether the value must be deleted once the node process that wrote it has ended. This is true
+   * of values that were set with the `signal` option.
    */
   readonly isBound: boolean
 }
 
 /**
- * An entry in the form in which its author wrote it. For a lasting key, the value `null` marks a
- * deletion.
+ * An entry in the form in which its author wrote it. For a lasting (last-writer-wins) key, the
+ * value `null` marks a deletion.
  */
 export interface WrittenEntry {
   readonly value: unknown
   readonly time: number
-  /** Undefined for keys that are not lasting, and for entries written by release 0.4 or earlier. */
+  /**
+   * The write's ID and time to live. Only lasting (last-writer-wins) keys have this metadata, and
+   * releases up to 0.4 never write it.
+   */
   readonly metadata: WriteMetadata | undefined
 }
 
-/** What this node knows about when a lasting value expires. */
+/** What this node knows about when a value with a time to live expires. */
 export interface Expiry {
   readonly ttlMs: number
   /**
@@ -66,9 +75,9 @@ export interface Expiry {
    */
   readonly upperBoundAt: number
   /**
-   * Whether `upperBoundAt` is only a loose bound: this node did not know the value's age on
-   * receiving it, and so allowed a full time to live from then. A copy of the same write with a
-   * precise bound replaces a loose one.
+   * Whether `upperBoundAt` may be much later than the real expiry. That is the case if this node
+   * did not know the value's age when it arrived, and so counted the full time to live from then. A
+   * copy of the same write with a precise bound replaces this one.
    */
   readonly isLoose: boolean
 }
@@ -95,12 +104,15 @@ export interface Tombstone extends VersionBase {
 export type Version = ValueVersion | Tombstone
 
 /**
- * The placeholder writer for versions that have no write metadata. Such versions use a hash of
- * their content as the serial number.
+ * The placeholder writer ID for writes that came without one, such as those from releases up to
+ * 0.4. Such a write uses a hash of its content as its serial number.
  */
 export const unknownWriter = ''
 
-/** Converts an entry to a version. `expiryOf` is only called if the value has a time to live. */
+/**
+ * Converts an entry, as its author wrote it, to the `Version` (value or tombstone) that a
+ * last-writer-wins register stores. `expiryOf` is only called if the value has a time to live.
+ */
 export function createVersion(
   key: string,
   entity: EntityId,
@@ -121,8 +133,8 @@ export function createVersion(
 
 /**
  * Creates the tombstone that replaces a value once it has certainly expired. Every node derives the
- * same tombstone. Its timestamp is the value's plus 1, so it cannot beat a later write: that write
- * has at least the same timestamp, and a tombstone loses a tie against a value.
+ * same tombstone. Its timestamp is 1 ms after the value's, so it beats that value but no later
+ * write: in a tie, a value wins against a tombstone.
  */
 export function createExpiryTombstone(key: string, { entity, time }: ValueVersion): Version {
   return createVersion(
@@ -164,7 +176,9 @@ export function matchesEntry(version: Version, entry: WrittenEntry | undefined):
  */
 export type VersionComparison = 'wins' | 'loses' | 'same' | 'tie'
 
-/** Returns whether `a` wins or loses against `b`, another version of the same key. */
+/**
+ * Compares two versions of the same key by last-writer-wins order, and returns the outcome for `a`.
+ */
 export function compareVersions(a: Version, b: Version): VersionComparison {
   if (a.time !== b.time) return a.time > b.time ? 'wins' : 'loses'
   if (a.kind !== b.kind) return a.kind === 'value' ? 'wins' : 'loses'
