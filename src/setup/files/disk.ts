@@ -220,8 +220,9 @@ function resolveSymlinks({
     if (recheckedLink?.ino !== link.ino || recheckedLink.ctimeNs !== link.ctimeNs) {
       throw new Error(`${path} was changed by another process`)
     }
-    if (linkOwners.push(Number(link.uid)) > maxSymlinks)
+    if (linkOwners.push(Number(link.uid)) > maxSymlinks) {
       throw new Error('its symbolic links form a loop')
+    }
     remainingSegments.unshift(...target.split('/'))
     path = target.startsWith('/') ? '/' : dirname(path)
   }
