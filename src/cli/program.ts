@@ -43,8 +43,8 @@ const { version } = JSON.parse(
 ) as { readonly version: string }
 
 /**
- * A flag of `lampfield start` for each setting in `[general]`, except for `--data-dir`, which all
- * commands already accept.
+ * The flags of `lampfield start`: one for each setting in the `[general]` section of
+ * lampfield.conf. `--data-dir` is left out, because all commands already accept it.
  */
 const settingFlags = Object.fromEntries(
   allSettings

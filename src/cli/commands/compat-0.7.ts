@@ -28,7 +28,8 @@ function* deriveSymptoms(node: NodeInfo, members: readonly Member[]): Generator<
 
   for (const { name, entity, alarms, alarmDetails = [] } of members) {
     for (const [index, message] of alarms.entries()) {
-      // The earliest releases send only an alarm's message, without the details that give its kind.
+      // The earliest releases send only an alarm's message and not its kind. Treat such an alarm as
+      // `alone`, which means that no other server can be reached.
       const kind = (alarmDetails[index]?.kind ?? 'alone') as ConditionKind
       yield { kind, server: name, entity, message, remedy: '' }
     }

@@ -15,7 +15,6 @@ import type { Terminal } from '../../user-io/terminal.ts'
 /** A console command that uses Asterisk's syntax, such as `core show hints`. */
 interface ConsoleCommand extends CompletableCommand {
   readonly help: string
-  /** Runs the command and returns its output lines. */
   readonly run: (client: ApiClient, args: readonly string[]) => Promise<readonly string[]>
 }
 
@@ -23,8 +22,8 @@ const thickSeparator = '='.repeat(61)
 const thinSeparator = `=== ${'-'.repeat(57)}`
 
 /**
- * Formats a titled list in the banner layout of Asterisk's `res_ais` module, because administrators
- * may have scripts that parse this layout.
+ * Formats a titled list inside `===` borders, exactly as Asterisk's old clustering module `res_ais`
+ * did. Administrators may have scripts that parse this layout.
  */
 const formatBanner = (title: string, sections: readonly (readonly string[])[]): string[] => [
   '',

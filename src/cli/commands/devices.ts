@@ -96,8 +96,9 @@ export const deviceCommands: readonly Command[] = [
     help: 'Withdraws the state that this server reports for a device. The states that other servers report are not affected. If the device matches the "latest" setting, however, its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device], terminal }) {
-      // `setBy` is only present for a lasting state, which unsetting deletes on all servers. The
-      // lookup fails on a node that does not subscribe to device states, and that is not an error.
+      // Find out first what unsetting will do. Normally it only withdraws this server's state, but
+      // if the last write wins for this device (`setBy` is present), it deletes the state on all
+      // servers. The lookup may fail harmlessly if the node does not subscribe to device states.
       const { setBy } = await client
         .explain('device_state', device)
         .catch(ifUnsubscribed({ setBy: undefined }))
@@ -128,7 +129,10 @@ interface ReportedDevice {
   readonly state: string
   /** When the server began to report this state. Only present with `--server`. */
   readonly time?: number
-  /** Member status of the reporting server, such as `dead`. Only present with `--server`. */
+  /**
+   * Whether the server named with `--server` is `alive`, `dead` and so on. Absent without that
+   * flag.
+   */
   readonly status?: string
 }
 

@@ -37,8 +37,8 @@ export const explainAndWatchCommands: readonly Command[] = [
     ],
     async request({ client, args: [name], options: { channel: chosenChannel, since } }) {
       const channel = chosenChannel ?? (await guessChannel(name, client))
-      // Leave the letter case of a device name as typed. Only the node knows which spellings exist,
-      // so the node corrects the name itself.
+      // Normalise the name that the user typed. `() => true` leaves the letter case of a device
+      // name as it is, because only the node knows which spellings exist and can correct it.
       const key = findBuiltInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined
@@ -107,9 +107,9 @@ export const explainAndWatchCommands: readonly Command[] = [
 ]
 
 /**
- * Guesses which channel a key belongs to when the user gave no `--channel`. Device names start with
- * a driver or provider, as in `PJSIP/100` and `Custom:door`, and a mailbox such as `100@default`
- * has neither. A shared value such as `desk/104` looks like a device, so it has to be looked up.
+ * Guesses whether a name means a device, a mailbox or a shared value, when the user gave no
+ * `--channel`. Devices look like `PJSIP/100` or `Custom:door`, and mailboxes like `100@default`. A
+ * shared value such as `desk/104` also looks like a device, so the node is asked what exists.
  */
 async function guessChannel(name: string, client: ApiClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
@@ -121,8 +121,8 @@ async function guessChannel(name: string, client: ApiClient): Promise<string> {
 }
 
 /**
- * Formats the history of a key: what each server reported, and the resulting changes of the cluster
- * state.
+ * Formats the history of a device, mailbox or shared value: what each server reported, and how the
+ * cluster-wide state changed as a result.
  */
 function formatHistory({ since, events }: History, output: Output): string[] {
   return [

@@ -104,8 +104,8 @@ export async function findSetupConditions(
 }
 
 /**
- * The result of `lampfield check`, plus the node's conditions, which determine the severity that
- * each problem is printed with.
+ * The result of `lampfield check`. The report describes problems only as text, so the node's
+ * structured alarms and notes (`conditions`) are added to look up the severity of each one.
  */
 interface CheckResult extends Check {
   readonly conditions: readonly Condition[]
@@ -118,8 +118,8 @@ async function runCheck(
 ): Promise<CheckResult> {
   const { client, options } = context
   const report = await client.check()
-  // Fetch the node's conditions only after the check, because the check waits for a node that is
-  // still starting.
+  // Query the node only after `client.check()`, which waits for a starting node to become ready. An
+  // earlier query could return problems that only exist during startup.
   const [node, bridge] = await Promise.all([client.node(), fetchBridgeStatus(client)])
 
   const requiredCount = parseWholeNumber(options.others ?? '0', 0, 1000)
@@ -128,7 +128,8 @@ async function runCheck(
     agreeingCount < requiredCount
       ? [`${requiredCount} other servers should agree, ${agreeingCount} did`]
       : []
-  // Add `node.problems`, because up to release 0.7 the check report omits problems with Asterisk.
+  // Add the node's problems with Asterisk (`node.problems`), because releases up to 0.7 leave them
+  // out of the check report.
   const problems = [...node.problems, ...quorumProblems]
   const setup = await findSetupConditions(node, bridge, context)
 
@@ -142,8 +143,9 @@ async function runCheck(
 }
 
 /**
- * Counts the servers that satisfy `--others`. A live server behind a relay cannot be compared
- * directly, but is included because its states reach this node.
+ * Counts the servers whose states agree with this node's, for `check --others N`. A live server
+ * that is only reachable through another node cannot be compared. It is counted anyway, because its
+ * states do reach this node.
  */
 async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
   const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
@@ -166,13 +168,13 @@ function formatCheck(result: CheckResult, output: Output): string {
       `${name} (${entity}) ${colourize(output, verdict)}`,
       ...findings.map((finding) => `  ${finding}`),
     ]),
-    // The only alarm that a passing check can have says that this server may be the only one in the
-    // cluster, so print it as a note.
+    // A check can pass with one alarm, which says that no other server was discovered. That is
+    // normal for a single server, so print it as a note.
     ...alarms.map((alarm) =>
       agreed ? `note: ${alarm}` : formatProblemLine(output, alarm, conditions),
     ),
-    // Maintenance tasks arrive as notes because they do not fail a check, but they are printed with
-    // their own severity.
+    // The report's notes include maintenance tasks, which need an administrator but do not fail the
+    // check. Label those as maintenance rather than as plain notes.
     ...notes.map((note) =>
       severityOf(note, conditions) === 'maintenance'
         ? formatProblemLine(output, note, conditions)

@@ -1,4 +1,7 @@
-/** The `members`, `channels` and `forget` commands, which list and manage the cluster's servers. */
+/**
+ * The `members`, `channels` and `forget` commands, which list the cluster's servers and event
+ * channels, and remove a decommissioned server.
+ */
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import type { Member } from '../../api/schemas.ts'
 import { formatDuration, colourize, formatTable, type Output } from '../../user-io/terminal.ts'
@@ -68,7 +71,8 @@ export const memberCommands: readonly Command[] = [
     help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If the server comes back, it rejoins as usual.',
     examples: ['forget pbx3'],
     async run({ client, args: [server], terminal }) {
-      // A node that does not subscribe to the mailbox channel is treated as having no mailboxes.
+      // Forgetting a server can delete mailboxes, so list them before and after to tell the user
+      // which. A node that does not subscribe to mailbox events yields an empty list.
       const fetchMailboxNames = async (): Promise<string[]> =>
         (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
       const mailboxesBefore = await fetchMailboxNames()
@@ -92,7 +96,8 @@ export const memberCommands: readonly Command[] = [
  * printed as a mere note, because the cluster may really consist of one server.
  */
 function formatAlarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
-  // Releases up to 0.5 send no `alarmDetails`, so none of their alarms becomes a note.
+  // Find the alarms to print as notes. Releases up to 0.5 send no `alarmDetails`, so all their
+  // alarms are printed as alarms.
   const notes = alarmDetails
     .filter(({ kind }) => kind === 'unheard')
     .map(({ sentence }) => sentence)

@@ -28,8 +28,8 @@ interface StatusReport {
   readonly values: number
   readonly page: string | null
   /**
-   * Messages about everything that needs attention, including pending conditions and maintenance
-   * tasks.
+   * Messages about everything that needs attention: real alarms, problems that are normal shortly
+   * after a start, and maintenance tasks for the administrator.
    */
   readonly alarms: readonly string[]
   readonly notes: readonly string[]

@@ -25,8 +25,9 @@ export const demoValueKey = 'desk/100'
  */
 const stepTimeoutMs = 60_000
 /**
- * How long to wait for the nodes to measure their round-trip times. A node pings a new neighbour at
- * least once within this time.
+ * How long the demo waits, before it partitions the network, for the nodes to measure the
+ * round-trip times between them. A node pings a newly connected peer at least once within this
+ * time.
  */
 const linkMeasurementTimeoutMs = 2500
 const pollIntervalMs = 50
@@ -36,8 +37,8 @@ export interface DemoStep {
   readonly description: string
   readonly action: () => void | Promise<void>
   /**
-   * The state of the demo device that each running server must show after the step. If omitted, the
-   * servers on each side of a partition only have to agree with each other.
+   * The state of the demo's lamp that each running server must show after the step, in server
+   * order. If omitted, it is enough that servers which can reach each other agree.
    */
   readonly expectedStates?: readonly DeviceState[]
 }
@@ -106,9 +107,10 @@ export class DemoCluster {
   }
 
   /**
-   * Waits until no node classifies a live peer as far (WAN). After a slow handshake, a link has the
-   * long WAN timeout until a ping has measured it, so a partition would be detected late. On a
-   * loaded machine the wait times out, and the demo continues anyway.
+   * Waits until every node treats its live peers as near (LAN) rather than far (WAN). A slow
+   * handshake makes a peer look far until a ping has measured the link. Far peers get a longer
+   * timeout, so the demo's partition would be detected late. If the wait times out, as on a loaded
+   * machine, the demo continues anyway.
    */
   async waitUntilLinksAreNear(): Promise<void> {
     const deadline = performance.now() + linkMeasurementTimeoutMs
@@ -159,8 +161,8 @@ async function fetchServerView(server: DemoServer): Promise<ServerView> {
 }
 
 /**
- * Whether every server sees exactly the servers on its own side of the partition as alive, and
- * shows the same device state and shared value as they do.
+ * Whether the servers have converged. Within each side of a network partition, all servers must
+ * show the same device state and shared value, and see only that side's servers as alive.
  */
 function eachSideAgrees(views: readonly ServerView[]): boolean {
   return views.every(({ server, state, value, liveNames }) => {

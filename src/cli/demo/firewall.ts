@@ -26,8 +26,9 @@ function installFirewall(): void {
   const trackSocket = (socket: Socket): void => {
     sockets.add(socket)
     socket.once('close', () => sockets.delete(socket))
-    // Defer the reset by one tick. Node.js announces an outgoing socket before connecting it, and
-    // connecting would undo an immediate reset.
+    // While the firewall is blocking, destroy each new socket, but only on the next tick. Node.js
+    // reports an outgoing socket before it connects, and connecting would revive a socket that was
+    // already destroyed.
     if (rules?.isBlocking === true) process.nextTick(resetSocket, socket)
   }
 

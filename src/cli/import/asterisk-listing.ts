@@ -20,16 +20,17 @@ export function formatAsteriskListing(values: readonly DatabaseValue[]): string[
 export const isListingValueLine = (line: string): boolean => /^\s*\/.*:(\s|$)/.test(line)
 
 /**
- * Whether a line can be the first line of a `database show` listing. A value that lacks its leading
- * slash also qualifies, so that it is not silently skipped as a title.
+ * Whether a line can be the first line of Asterisk's `database show` output. Text before that line
+ * is skipped as a title. A `family/key : value` line without its leading slash therefore qualifies
+ * too, so that it is reported as an error instead of being skipped.
  */
 export const beginsListing = (line: string): boolean =>
   isListingValueLine(line) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEndPattern.test(line)
 
 /**
- * Parses one or more `database show` listings, and compares the number of values in each with its
- * "N results found" line, because Asterisk drops output that is not read within 100 ms. People also
- * delete lines on purpose, so a mismatch is not treated as an outright error.
+ * Parses the output of one or more `database show` commands. Asterisk drops output that is not read
+ * within 100 ms, so the number of values is compared with each "N results found" line. A mismatch
+ * is normally just a warning, because people also delete lines on purpose.
  */
 export function readListing(lines: readonly string[], firstLine: number, onRow: RowHandler): void {
   const remedy = 'Asterisk drops lines that wait in a pipe, so write the listing to a file'
@@ -61,10 +62,9 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
 }
 
 /**
- * Splits a `/family/key : value` line into key and value. A key can contain colons, so the
- * separator is recognised by its position after the padded key column. Asterisk pads by bytes, so
- * the position is tried both in UTF-8 bytes and in characters (for files in a single-byte code
- * page).
+ * Splits a `/family/key : value` line into key and value. A key can contain colons too, so prefer
+ * the colon at the end of the padded key column. Asterisk pads to 50 bytes. That is 50 characters
+ * in a single-byte encoding but can be fewer in UTF-8, so both positions are tried.
  */
 function parseValueLine(text: string): DatabaseValue {
   const colonOffsets = Array.from(text.matchAll(separatorPattern), ({ index }) => index)

@@ -15,18 +15,18 @@ const monthPrefixes =
   'jan|ene|f[eé][bv]|m[aä]r|a[pvb]r|ma[yi]|ju[nli]|aug|aoû|ago|sep|o[ck]t|nov|d[eéi][cz]'
 
 /**
- * Patterns that add and remove the apostrophes which protect a cell from spreadsheets. A
- * spreadsheet would evaluate `=A1`, and convert `007`, `+4930123`, `may/1` and `true` to numbers,
- * dates and booleans. An apostrophe prevents that and survives saving. Where the text already has
- * apostrophes in such a position, the export adds one more, so that the import can always remove
- * exactly one.
+ * Patterns that escape a cell with an apostrophe on export, and remove the apostrophe on import.
+ * Without it, a spreadsheet would evaluate `=A1`, and convert `007`, `+4930123`, `may/1` and `true`
+ * to numbers, dates and booleans. The apostrophe survives saving. Text such as `'007` gets a second
+ * one, so that the import can always remove exactly one.
  */
 const spreadsheetEscapes: readonly (readonly [add: RegExp, remove: RegExp])[] = [
   ['^', String.raw`'*(?:[^\p{L}']|(?:${booleanWords})\s*$|(?:${monthPrefixes})\p{L}*[\s./-]*\d)`],
   // Escape a formula after a semicolon, because spreadsheets that split on semicolons start a new
   // cell there.
   ['(?<=;)', String.raw`'*\s*[=+@-]`],
-  // Protect trailing whitespace, because the import trims each cell.
+  // Put an apostrophe after trailing whitespace, which the import would otherwise trim from the
+  // cell.
   [String.raw`(?<=\s)`, "'*$"],
 ].map(([before, after]) => [
   new RegExp(`${before}(?=${after})`, 'giu'),
@@ -158,8 +158,8 @@ export function readRecords(
   delimiter: string,
   onRecord: (record: CsvRecord) => void,
 ): RowProblem | undefined {
-  // Check the line length here, because the parser's `max_record_size` ignores delimiters and
-  // spaces.
+  // Reject oversized lines before parsing. The parser's own limit, `max_record_size`, does not
+  // count delimiters and spaces, so a huge line of commas would pass it.
   const longLineIndex = lines.findIndex(({ length }) => length > maxRowBytes)
   if (longLineIndex >= 0) return { line: firstLine + longLineIndex, message: rowTooLongMessage }
 

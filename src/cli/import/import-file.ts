@@ -31,8 +31,8 @@ const maxColumnsShown = 200
 
 interface ImportFileOptions {
   /**
-   * Import only the keys in this family (key prefix). If no key in the file has a family, this one
-   * is prepended to every key.
+   * The family (key prefix) to import, such as `desk` for `desk/104`. Keys of other families are
+   * skipped. If no key in the file has a prefix, this one is added to every key.
    */
   readonly family: string | undefined
   readonly encoding: string | undefined
@@ -102,8 +102,9 @@ export async function readImportFile(
 }
 
 /**
- * Returns a hint to append to a "no such family" message if one of `keys` has that family in a
- * different letter case. Returns an empty string otherwise.
+ * Returns a hint for a user who typed a family (key prefix) in the wrong letter case, such as
+ * `DESK` when `keys` contains `desk/104`. The hint is appended to the "no such family" message, and
+ * is empty if no key is similar.
  */
 export function formatFamilyCaseHint(family: string, keys: readonly string[]): string {
   const similarKey = keys.find((key) => isInFamily(key.toLowerCase(), family.toLowerCase()))
@@ -129,10 +130,10 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
 }
 
 /**
- * Returns a hint that lists the file's columns and shows how to import it as a phone book, provided
- * that a table starts within the unrecognised lines at the top. The table may continue beyond those
- * lines, because a contact's note such as `Tel/Fax: 030` can be mistaken for the start of an
- * Asterisk listing.
+ * Returns a hint for a file that failed to import but looks like a CSV phone book: its columns, and
+ * the command that imports it. The table only has to start within the unrecognised lines at the
+ * top. Later rows may have been mistaken for `database show` output, because of a note such as
+ * `Tel/Fax: 030`.
  */
 function formatColumnsHint(text: string, unrecognisedLineCount: number, command: string): string[] {
   const record = findLikelyHeader(text)

@@ -115,8 +115,8 @@ function sampleDelimiters(text: string): DelimiterSample[] {
   const splitShareOf = ({ records }: DelimiterSample): number =>
     records.filter(hasSeveralCells).length / Math.max(1, records.length)
 
-  // Reverse the list so that the comma loses a tie, because every name may contain a comma, as in
-  // `Smith, Jo;5551234`.
+  // Try the comma last, so that another delimiter wins if both split the lines equally well. In
+  // `Smith, Jo;5551234`, the comma is just part of the name.
   const samples = delimiters.toReversed().map((delimiter) => {
     const records: CsvRecord[] = []
     // Ignore syntax errors, because the sample may end in the middle of a quoted cell.
@@ -175,7 +175,8 @@ const distinctIndexesOf = (names: readonly string[], header: CsvRecord): number[
  */
 function findColumnIndexes(name: string, header: CsvRecord): number[] {
   const exact = exactIndexesOf(name, header)
-  // Do not apply wildcards to a row with a single cell, which may be a title above the real header.
+  // While searching for the header, do not match wildcards against a row with a single cell. Such a
+  // row is probably a title above the table.
   const isTitle = header.cells.filter(Boolean).length < 2
   if (exact.length > 0 || isTitle) return exact
 

@@ -7,8 +7,9 @@
 const callerIdPattern = /^(\+\d{1,15}|(00|011)?[\d*#]{1,15})$/
 
 /**
- * Minimum number of digits for the text next to a slash or comma to be a phone number of its own.
- * Anything shorter is an area code, an extension or a PIN.
+ * A cell is split into several phone numbers at a slash, comma or semicolon only if each part has
+ * at least this many digits. A shorter part is an area code, an extension or a PIN, as in
+ * `030/5550101`.
  */
 const minCompleteNumberDigits = 8
 

@@ -14,8 +14,8 @@ export class RowCollector {
   readonly #rowsByKey = new Map<string, ImportRow>()
   readonly #problems: RowProblem[] = []
   /**
-   * Rows whose key has no family. They are held back until `finish`, because they are only valid if
-   * no other key in the file has a family.
+   * Rows whose key has no family prefix, such as `104` instead of `desk/104`. They get the prefix
+   * that the user chose, but only if no key in the file has one, so they wait here until `finish`.
    */
   readonly #rowsWithoutFamily: ImportRow[] = []
   #hasFamilies = false
@@ -63,8 +63,9 @@ export class RowCollector {
   }
 
   /**
-   * Resolves the rows without a family, and returns all values and problems. Call this once, after
-   * the last row.
+   * Returns all values and problems. Call this once, after the last row. If no key in the file has
+   * a family prefix such as `desk/`, the family that the user chose is added to every key now.
+   * Otherwise, each key without a prefix is reported as a problem.
    */
   finish(): { values: DatabaseValue[]; problems: RowProblem[] } {
     for (const row of this.#rowsWithoutFamily) {
@@ -136,8 +137,9 @@ function conflictErrorMessage(firstRow: ImportRow, laterRow: ImportRow): string 
 }
 
 /**
- * Returns a warning for a row that looks correct, but whose key a dialplan would not find or whose
- * value it could not dial, because of invisible characters or punctuation.
+ * Returns a warning if a phone number looks correct but would not work in a dialplan. That happens
+ * if the key or value contains an invisible character, or if a caller ID key contains spaces or
+ * punctuation.
  */
 function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
   const invisibleInKey = findInvisibleCharacter(key.slice(key.lastIndexOf('/') + 1))
@@ -162,7 +164,8 @@ function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
  * right-to-left scripts and emoji need these characters.
  */
 function findInvisibleCharacter(text: string): string | undefined {
-  // Skip U+FEFF: it counts as whitespace, so the CSV parser trims it from the ends of a cell.
+  // Find the first invisible (format) character other than U+FEFF. That one counts as whitespace,
+  // so the CSV parser already trims it from the ends of a cell.
   const codePoint = /(?!\s)\p{Cf}/u.exec(text)?.[0].codePointAt(0)
   if (codePoint === undefined || parseCallerId(text) === undefined) return undefined
 

@@ -15,9 +15,9 @@ export interface RowProblem {
   /** Describes what is wrong with the row and how to fix it. */
   readonly message: string
   /**
-   * Without a severity, the problem is an error and the whole file is rejected. A `warning` is only
-   * printed. `incomplete` means that values may be missing from the file: it is normally a warning
-   * too, but an error with `--replace`, which would delete those values.
+   * How serious the problem is. By default it is an error, which rejects the whole file, while a
+   * `warning` is only printed. `incomplete` means that the import may be missing values. That is a
+   * warning too, except with `--replace`, which would delete the missing values from the cluster.
    */
   readonly severity?: 'warning' | 'incomplete'
 }
@@ -28,7 +28,10 @@ export interface RowProblem {
  */
 export type RowHandler = (row: ImportRow | RowProblem) => void
 
-/** How many lines at the top of a file are searched for a CSV header or the start of JSON. */
+/**
+ * How many lines at the top of a file are searched for a CSV header or the start of JSON. The data
+ * may be preceded by a title or other text.
+ */
 export const maxTitleLines = 100
 
 /**
@@ -88,8 +91,9 @@ export function parseRow(
 }
 
 /**
- * Parses an ISO 8601 date and time, or milliseconds since 1970. Returns NaN for anything else,
- * because a date such as 01/02 differs by country, and a time in seconds would look long expired.
+ * Parses an ISO 8601 date and time, or milliseconds since 1970, and returns NaN for anything else.
+ * Other formats are unsafe: 01/02 means different days in different countries, and seconds since
+ * 1970 would be read as a time long past.
  */
 function parseTimestamp(text: string): number {
   if (/^\d{13}(\.\d+)?$/.test(text)) return Number(text)

@@ -50,8 +50,8 @@ interface SetupContext {
 
 /**
  * Connects the Asterisk on this machine to its node, or disconnects it with `--undo`. Running it
- * again is safe. Resolves with false if nothing was changed, because the setup was rolled back or
- * the user declined.
+ * again is safe. Resolves with false if the user declined the plan, or if it failed and was rolled
+ * back.
  */
 export async function setUpAsterisk(context: SetupContext): Promise<boolean> {
   const nodeConf = new NodeConf(context.options, context.terminal.env)
@@ -145,8 +145,9 @@ function assertApplicable({ findings: { blockers } }: SetupPlan): void {
 }
 
 /**
- * Whether the user must confirm the plan. No confirmation is needed to update the setup's generated
- * files or lampfield.conf, because the consent to the first run covers that.
+ * Whether the user must be prompted before the plan is applied. A repeated setup that only updates
+ * its own generated files or lampfield.conf needs no confirmation, because the user agreed to those
+ * the first time. An open question about voicemail storage always needs the prompt.
  */
 function needsConfirmation(
   { pbx, draft, isStorageUnknown }: SetupPlan,

@@ -20,13 +20,13 @@ import { planSetup, type SetupPlan } from './plan/plan.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
 /**
- * Timeout for Asterisk's console during diagnosis. It can be short, because the node already
- * reports a hung Asterisk.
+ * How long a status command waits for Asterisk's console. Giving up early loses nothing, because
+ * the node itself reports an Asterisk that hangs.
  */
 const consoleTimeoutMs = 5000
 /**
- * How much of the end of Asterisk's log to search for the reason that it refuses the node. The node
- * retries every few seconds, so the reason is always recent.
+ * How many bytes at the end of Asterisk's log are searched to find out why Asterisk rejects the
+ * node's SIP requests. The node retries every few seconds, so the explanation is always recent.
  */
 const logLookbackBytes = 50_000
 
@@ -75,8 +75,9 @@ export async function findSetupAdvice(
 }
 
 /**
- * Warns if res_corosync is active next to a node in bridge mode. A node that only observes sends no
- * states to Asterisk, so res_corosync has none to delete.
+ * Warns if Asterisk also shares states through res_corosync. When corosync stops, that module
+ * deletes the states that the node has sent to Asterisk. A node in `observe` mode sends none, so it
+ * gets no warning.
  */
 function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
   return ifInspectable(async () => {
@@ -112,8 +113,8 @@ async function diagnoseConnection(
   nodeConf: NodeConf,
 ): Promise<string[]> {
   const isHealthy = status?.problems.length === 0
-  // Accept a working link that was configured by hand, even if it differs from what the setup would
-  // write.
+  // If the administrator connected Asterisk to the node by hand and it works, report nothing, even
+  // if the files differ from what the setup would write.
   if (isHealthy && !nodeConf.isSetUp) return []
 
   const running = await inspectAsterisk(consoleTimeoutMs)
@@ -142,10 +143,11 @@ function describeNeededSteps(
 ): string[] {
   const withoutPort = (content = ''): string => content.replace(/^(asterisk = \S+):\d+/m, '$1')
   const isNeeded = ({ file, before, after }: PlannedChange): boolean => {
-    // Ignore a change of Asterisk's port alone, because the node learns the new port from Asterisk.
+    // A new SIP port of Asterisk is no reason to run the setup again, because the node learns the
+    // port from Asterisk. Compare lampfield.conf without the port.
     if (isHealthy && file === nodeConf.file) return withoutPort(before) !== withoutPort(after)
-    // Ignore permission-only changes on FreePBX, which resets the permissions of Asterisk's files
-    // at every start.
+    // On FreePBX, wrong file permissions alone are no reason to run the setup again, because
+    // FreePBX resets them at every start.
     return before !== after || !pbx.isFreepbx
   }
 

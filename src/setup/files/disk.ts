@@ -56,8 +56,9 @@ export interface FileChange {
    */
   readonly templateFile?: string | undefined
   /**
-   * ID of a user who may have chosen this path, for example through an `#include`. The change is
-   * refused unless that user owns the file or its directory.
+   * ID of a user who controls which path is written, for example through an `#include` line. The
+   * change is refused unless that user owns the file or its directory, so that root cannot be
+   * tricked into editing another file.
    */
   readonly pathChosenByUid?: number | undefined
   /**
@@ -142,8 +143,9 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
         }
       } else {
         withOpenFile(name, O_NOFOLLOW, (oldDescriptor) => {
-          // Make sure that this is still the content that was planned with. The file may have been
-          // edited, or the plan may have read a different file through a symlink that is now gone.
+          // Make sure that the file still has the content on which the change was based. Someone
+          // may have edited it since, or swapped a symlink so that a different file was read during
+          // planning.
           if (readFileSync(oldDescriptor, 'latin1') !== before) {
             throw new Error(`${file} was changed by another process`)
           }
@@ -156,8 +158,8 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
       rmSync(temporaryPath, { force: true })
     }
   })
-  // Undo and commit skip the ownership check, because a deleted file no longer has an owner to
-  // check.
+  // Wraps a file operation so that it can run later, on undo or commit. The `[]` skips the check of
+  // who owns the file, which could fail once the file has been deleted.
   const deferInDirectory = (action: (name: string) => void) => (): void =>
     withPinnedDirectory(path, [], action)
   if (before === undefined) {
@@ -186,9 +188,9 @@ export function addDirectoryModeBits(directory: string, bits: number): void {
 }
 
 /**
- * Resolves the symlinks in a path. Also returns `requiredOwners`: the users, other than root and
- * the caller, who could influence where the path leads. If the file is to be deleted and is itself
- * a symlink, that link is not followed.
+ * Resolves the symlinks in a path. Also returns `requiredOwners`, the unprivileged users who could
+ * have redirected the path, for example because they own one of its symlinks. The current user is
+ * not listed. When a symlink itself is to be deleted, it is not followed.
  */
 function resolveSymlinks({
   file,
@@ -235,9 +237,10 @@ function resolveSymlinks({
 }
 
 /**
- * Opens the parent directory of a symlink-free `path`, and calls `action` with a name that goes
- * through the open descriptor, so that the directory cannot be swapped meanwhile. Throws unless
- * each of `requiredOwners` owns the directory or the file.
+ * Runs `action` on a file while holding its parent directory open, so that another user cannot swap
+ * the directory for a symlink. `action` gets a path of the form `/proc/self/fd/N/name`, where /proc
+ * is available. `path` must be free of symlinks. Throws unless each of `requiredOwners` owns the
+ * directory or the file.
  */
 function withPinnedDirectory(
   path: string,
@@ -279,8 +282,8 @@ function makeDirectory(
     undo: () => withPinnedDirectory(path, [], (name) => rmdirSync(name)),
     commit: () => {},
   })
-  // Make the directory searchable regardless of the umask, so that every user can reach the files
-  // that they may read.
+  // Add the search (x) permission for everyone, because a strict umask would stop other users from
+  // reaching even the world-readable files in the new directory.
   addDirectoryModeBits(path, 0o011)
 }
 
@@ -359,7 +362,8 @@ function withOpenFile<Result>(
 }
 
 /**
- * Whether a secret file is accessible to all users, or is not readable by the user who needs it.
+ * Whether a file that holds a secret has wrong permissions: either all users can access it, or
+ * `reader`, the user who needs it, cannot.
  */
 export function hasWrongPermissions(file: string, reader: FilePermissions): boolean {
   const { uid, gid, mode } = statSync(file)

@@ -37,8 +37,9 @@ export class Draft {
 
   constructor(
     /**
-     * A new file copies the owner and mode of the first of these files that exists in the same
-     * directory, so that Asterisk can read it and other users cannot.
+     * Existing files that serve as a model for permissions. A new file copies the owner and mode of
+     * the first one in its directory, so that it is exactly as accessible as Asterisk's other
+     * files.
      */
     private readonly templateFiles: readonly string[] = [],
   ) {}

@@ -150,8 +150,9 @@ function withSetting(
     .filter((value) => !entries.some((entry) => entry.value === value))
     .map((value) => `${key} = ${value.replaceAll(';', '\\;')}`)
   if (addedLines.length === 0) return lines.join('\n')
-  // Insert the lines after the first real header of the section. Each candidate is checked by
-  // parsing the result, because a header may be inside a block comment.
+  // Insert the new lines after the section's first header. A line that looks like that header may
+  // be inside a block comment, so try each `[...]` line and parse the result to see whether the
+  // setting takes effect.
   for (const [index, line] of lines.entries()) {
     if (!line.trim().startsWith('[')) continue
     const candidateText = lines.toSpliced(index + 1, 0, ...addedLines).join('\n')

@@ -9,11 +9,9 @@ export interface Invitation {
   readonly cluster: string
   /** The cluster keys. There is more than one only during a key rotation. */
   readonly keys: readonly Uint8Array[]
-  /**
-   * Values for the `peer` setting, in the syntax of lampfield.conf. `latest` likewise holds the
-   * values for the `latest` setting.
-   */
+  /** Addresses of cluster members, as they are written after `peer =` in lampfield.conf. */
   readonly peers: readonly string[]
+  /** Values for the `latest` setting: patterns of the devices for which the last write wins. */
   readonly latest: readonly string[]
 }
 
@@ -91,7 +89,8 @@ export function decodeInvitation(text: string): Invitation {
       return { cluster, keys, peers, latest }
     }
   } catch (error) {
-    // Replace a parse error with the generic one below, because its message could quote the secret.
+    // Swallow errors from malformed content, because their messages could quote part of the secret
+    // invitation. A generic error is thrown below instead.
     if (!(error instanceof SyntaxError || error instanceof TypeError)) throw error
   }
   throw damagedError

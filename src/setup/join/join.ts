@@ -58,8 +58,9 @@ const maxInvitationPeers = 8
  */
 const maxInputLength = 100_000
 /**
- * How long `join` waits to reach another server, depending on whether the node has raised an alarm.
- * Even an alarm is not trusted immediately, because a handshake over a slow link takes a while.
+ * How long `lampfield join` waits for the node to reach another server. It gives up sooner if the
+ * node has raised an alarm, for example about a firewall. It still waits a while then, because a
+ * handshake over a slow link may yet succeed.
  */
 const joinTimeoutsMs = { withAlarm: 15_000, withoutAlarm: 45_000 }
 
@@ -288,8 +289,9 @@ async function restartService(context: JoinContext, { cluster }: Invitation): Pr
 }
 
 /**
- * Waits until the node has synced with all servers that it discovers, or until a timeout. Returns
- * the servers reached, and the node's alarms as possible reasons for a failure.
+ * Waits until the node has synced with at least one other server and their number has stopped
+ * changing, or until a timeout. Returns the servers reached, and the node's alarms as possible
+ * reasons for a failure.
  */
 async function waitForServers(
   client: ApiClient,

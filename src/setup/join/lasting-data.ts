@@ -1,6 +1,6 @@
 /**
- * Builds the warning that a joining node will bring its lasting (persistent, cluster-wide) values
- * and its deletions into the new cluster, where they can overwrite existing values.
+ * Builds the warning for a server that joins a cluster with data of its own. Its stored values and
+ * deletions are merged into the new cluster, where they can overwrite or delete existing values.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -32,8 +32,8 @@ async function describeLastingData(
   storePath: string,
 ): Promise<string | undefined> {
   const channels = await client.channels().catch(ifUnreachable(undefined))
-  // Only a running node can count its values, so for a stopped node just check whether it has a
-  // store.
+  // The node is not running, so it cannot count its stored values. Warn if its database exists at
+  // all.
   if (channels === undefined) {
     return existsSync(storePath) ? 'any lasting values and deletions in its store' : undefined
   }

@@ -14,16 +14,18 @@ import { pollUntil } from '../../wait.ts'
  */
 const startTimeoutMs = 60_000
 /**
- * How long to wait for the restarted node to join the cluster. By then it has synced with all
- * running servers, although it may still be waiting for a server that is down.
+ * How long to wait for the restarted node to finish its initial sync. This is enough to sync with
+ * all running servers. The timeout is needed because the node may keep waiting for a server that is
+ * down.
  */
 const joinTimeoutMs = 10_000
 
 export interface OwnMailbox {
   readonly name: string
   /**
-   * Entity ID under which the counts were reported. It is recorded because the node's ID may change
-   * once the node runs without Asterisk.
+   * The entity ID (Asterisk's identifier for a server) under which this server reported the
+   * mailbox. It is saved before `--undo`, because the node may get a different ID once it is
+   * disconnected from Asterisk.
    */
   readonly entity: string
 }
@@ -42,8 +44,9 @@ export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]>
 }
 
 /**
- * Waits for the node to restart, then deletes each mailbox unless another server has reported it
- * since. Returns a note for the user if the node does not start.
+ * Waits for the node to restart, then deletes this server's mailboxes from the cluster. A mailbox
+ * is left alone if another server has reported newer counts for it. Returns a note for the user if
+ * the node does not start.
  */
 export async function withdrawMailboxes(
   client: ApiClient,
@@ -58,8 +61,8 @@ export async function withdrawMailboxes(
     ]
   }
 
-  // Let the node sync first, because another server may have reported a mailbox while the node was
-  // down.
+  // Let the node sync with the cluster before deleting anything. Another server may have reported
+  // newer counts for a mailbox while the node was down.
   await pollUntil(async () => (await client.node()).joined === true, joinTimeoutMs)
   for (const { name, entity } of mailboxes) {
     const newest = await fetchNewestEntry(client, name)

@@ -32,8 +32,9 @@ export async function reloadAsterisk({ pbx, draft }: SetupPlan): Promise<void> {
 }
 
 /**
- * Reloads the PJSIP modules, with each deleted file temporarily replaced by an empty one. Asterisk
- * retains the objects of a file that has disappeared, but drops those of a file that is empty.
+ * Reloads the PJSIP modules, with each deleted configuration file temporarily replaced by an empty
+ * one. If a file is simply missing, Asterisk retains the endpoints and other objects that it
+ * defined, whereas an empty file makes Asterisk drop them.
  */
 async function reloadPjsip(deletedFiles: readonly string[]): Promise<void> {
   const placeholders = new Draft()

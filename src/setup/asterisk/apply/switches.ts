@@ -14,8 +14,9 @@ import { undefinedIfUnavailable } from '../inspect/running-node.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 /**
- * Matches the BLF lamps that FreePBX manages, such as `Custom:DND101`. These lamps must match their
- * key in Asterisk's database, regardless of the cluster state.
+ * Matches the BLF lamps that FreePBX manages, such as `Custom:DND101`. Each one mirrors a setting
+ * in this server's Asterisk database (`DND/101`), so it must not be overwritten with the cluster's
+ * state.
  */
 const freepbxLampPattern = /^Custom:[A-Z]+\d/
 
@@ -36,8 +37,9 @@ export async function readSharedSwitches(
 }
 
 /**
- * Sets each switch with `devstate change`, so that Asterisk persists it. Call this only after
- * Asterisk is disconnected from the node, or Asterisk would publish these states as new changes.
+ * Makes Asterisk persist the states of cluster-wide switches such as night mode, by setting each
+ * with `devstate change`. Call this only after Asterisk is disconnected from the node, or Asterisk
+ * would publish the states to the cluster as new changes.
  */
 export async function storeSwitchesInAsterisk(
   pbx: Pbx,
@@ -56,8 +58,9 @@ export async function storeSwitchesInAsterisk(
 }
 
 /**
- * Returns the lamp state for each FreePBX day/night switch, derived from the database key that
- * FreePBX actually routes calls by.
+ * Returns the state that the lamp of each FreePBX day/night switch should show. The state is
+ * derived from the switch's entry in Asterisk's database, which decides how calls are actually
+ * routed.
  */
 async function readNightSwitches(): Promise<DeviceState[]> {
   const { keyPrefix, lampPrefix, modes } = nightSwitch

@@ -1,7 +1,7 @@
 /**
  * Applies a setup plan to Asterisk and its node as a transaction: write the files, verify the
- * result, then commit or roll back. Afterwards, either device states flow in both directions or all
- * files are restored.
+ * result, then commit or roll back. A setup therefore either ends with device states flowing in
+ * both directions, or restores all files.
  */
 import { formatAddress } from '../../../asterisk/settings.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
@@ -20,13 +20,15 @@ import { verifyRoundTrip, type RoundTripTimeouts } from '../verify/round-trip.ts
 import { reloadAsterisk } from './reload.ts'
 
 /**
- * Verification timeouts when systemd restarts the node. A restarted node connects within a few
- * seconds, and has made three attempts after `refusalTimeoutMs`.
+ * How long to wait for the node to connect to Asterisk after systemd has restarted it, which
+ * normally takes a few seconds. If Asterisk rejects the node's requests, the wait ends after
+ * `refusalTimeoutMs`, which allows three attempts.
  */
 const systemdTimeouts: RoundTripTimeouts = { timeoutMs: 30_000, refusalTimeoutMs: 12_000 }
 /**
- * Verification timeouts when the administrator restarts the node by hand. A refusal by Asterisk
- * does not end the wait early, because the old process may still be the one that is being refused.
+ * How long to wait for the node to connect to Asterisk when the administrator restarts it by hand.
+ * The wait does not end early if Asterisk rejects the node's requests, because they may still come
+ * from the old process with the old settings.
  */
 const manualRestartTimeouts: RoundTripTimeouts = { timeoutMs: 60_000, refusalTimeoutMs: 60_000 }
 
@@ -86,8 +88,9 @@ export class SetupTransaction {
   /** Disconnects Asterisk from the node by applying a plan from `planUndo`. */
   disconnect(): Promise<Problems> {
     return this.#commitOrRollBack(async () => {
-      // Stop the node before reconfiguring Asterisk. On shutdown the node withdraws the states of
-      // other servers, and Asterisk must still accept those messages.
+      // Stop the node before reconfiguring Asterisk. While shutting down, the node tells Asterisk
+      // to clear the states of other servers' devices, and Asterisk must still accept those
+      // messages.
       await this.#controlNode('stop')
       const hasStopped = await pollUntil(
         async () => !(await isNodeRunning(this.client)),
@@ -107,8 +110,8 @@ export class SetupTransaction {
   }
 
   async #controlNode(verb: UnitVerb): Promise<void> {
-    // Assume systemd before the call: if `controlUnit` throws, systemd does manage the node, and
-    // the rollback must use it too.
+    // Record systemd as the node's manager before calling it. `controlUnit` only throws if systemd
+    // does manage the node, and the rollback then has to use systemd too.
     this.#nodeManager = 'systemd'
     if (await controlUnit(verb)) return
 

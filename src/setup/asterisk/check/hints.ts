@@ -16,9 +16,9 @@ const devicePrefixes = ['PJSIP/', 'SIP/', 'IAX2/', 'DAHDI/', 'Custom:']
 const maxHintsListed = 10
 
 /**
- * Match devices that often have the same name on every server although they are unrelated: queues,
- * parking slots and conferences. A queue agent's pause state is excluded, because it does matter on
- * other servers.
+ * Patterns for queues, parking slots and conferences. These devices often have the same name on
+ * every server although they are unrelated. A queue agent's pause state is excluded, because it
+ * does matter on other servers.
  */
 const perServerDevicePatterns = [/^Queue:(?!.+_pause_)/, /^park:/, /^confbridge:/, /^meetme:/]
 
@@ -52,8 +52,9 @@ export function checkHintSpelling(
 }
 
 /**
- * Returns a note that lists the hints which would mix the states of unrelated devices with the same
- * name on different servers, such as parking slots.
+ * Returns a note that lists the hints which would wrongly show another server's state. For example,
+ * each server may have its own parking slot 71, and a call parked on one would light the lamp on
+ * all.
  */
 export function checkPerServerHints(
   hints: readonly DialplanHint[],

@@ -75,8 +75,9 @@ function checkDuplicateSections(pbx: Pbx, { sections }: AsteriskConf): string[] 
 }
 
 /**
- * Reports endpoints and transports that Asterisk has loaded but that are no longer in any file. The
- * setup's reload would drop them, and a rollback could not bring them back.
+ * Reports endpoints and transports that Asterisk is still running although they have been removed
+ * from its files. The setup reloads PJSIP, which would drop them, and a rollback could not bring
+ * them back.
  */
 function checkRemovedObjects(pbx: Pbx, before: AsteriskConf, after: AsteriskConf): string[] {
   const wizard = pbx.readConf('pjsip_wizard.conf')

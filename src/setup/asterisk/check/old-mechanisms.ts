@@ -14,8 +14,8 @@ const disableStepReference = 'see "Move each server" in the migration guide, ste
 const filterStepReference = 'see "Prepare" in the migration guide, step 4'
 
 /**
- * Maximum number of sections listed in a message. A full mesh of SIP publications has several
- * sections for every other server.
+ * Maximum number of pjsip.conf sections named in a warning. Servers that publish states directly to
+ * each other have several sections for every peer.
  */
 const maxSectionsListed = 6
 

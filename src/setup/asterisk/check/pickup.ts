@@ -48,9 +48,10 @@ export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string
 }
 
 /**
- * Finds a custom dialplan step that the pickup pattern `_**X.` in `context` would override. Only
- * the contexts searched after `context`, up to app-pickup, are at risk: earlier contexts take
- * precedence over the pattern, and later ones are already shadowed by FreePBX itself.
+ * Finds a step in the administrator's own dialplan that the generated pickup pattern `_**X.` would
+ * override. Asterisk uses the first match, so only contexts that it searches after the pattern's
+ * `context` are at risk. Those after app-pickup are ignored, because FreePBX's own pickup pattern
+ * already overrides them.
  */
 export function findShadowedStep(
   pbx: Pbx,
@@ -58,8 +59,8 @@ export function findShadowedStep(
   { code, hangupPriority }: PickupFeature,
 ): DialplanStep | undefined {
   const dialplan = new DialplanConf(pbx.readConf('extensions.conf'))
-  // Try every context as a starting point, because phones may use a context other than
-  // from-internal.
+  // Collect the contexts that Asterisk searches after `context`. The search order depends on where
+  // a call starts, and phones do not always start in from-internal, so try every starting context.
   const laterContexts = dialplan.contexts.flatMap((startContext) => {
     const order = dialplan.searchOrder(startContext)
     if (!order.includes(context)) return []

@@ -1,7 +1,8 @@
 /**
- * Translates the filters of existing SIP publications between Asterisk servers into equivalent
- * Lampfield settings. These settings name the direction from the node's point of view: states that
- * Asterisk publishes come "in", and states that Asterisk accepts go "out".
+ * Helps to migrate servers that publish states directly to each other over SIP, by translating
+ * their filters in pjsip.conf into Lampfield settings. The settings name directions from the node's
+ * point of view: `devices_in` filters what Asterisk publishes, and `devices_out` what Asterisk
+ * accepts.
  */
 import { decodeText } from '../../../user-io/text-file.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
@@ -13,7 +14,8 @@ export interface TranslatedFilter {
   /** The regular expression, escaped for lampfield.conf. Undefined if no filter is needed. */
   readonly pattern: string | undefined
   /**
-   * Whether Asterisk used different filters for different peers. If so, `pattern` is their union.
+   * Whether pjsip.conf has different filters for different peer servers. A Lampfield filter applies
+   * to all servers, so `pattern` then passes everything that any of them passed.
    */
   readonly differsByPeer: boolean
 }
@@ -69,8 +71,9 @@ function mergeFilters(
   if (nonBlockingFilters.length > 0) {
     return { setting, pattern: escapeValue(nonBlockingFilters.join('|')), differsByPeer }
   }
-  // If the configuration is only partly visible, a section that the setup cannot see may share
-  // these states, so do not advise blocking them.
+  // No section in the files shares these states, so advise blocking them. The exception is a
+  // configuration that is partly in a database or an `#exec`, where an unseen section may share
+  // them.
   return { setting, pattern: isComplete ? matchNone : undefined, differsByPeer }
 }
 

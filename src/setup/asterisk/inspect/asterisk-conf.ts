@@ -59,7 +59,7 @@ export const findVariable = ({ variables }: Section, name: string): Variable | u
 export const sectionsOfType = ({ sections }: AsteriskConf, type: string): Section[] =>
   sections.filter((section) => findVariable(section, 'type')?.value === type)
 
-/** Returns the variables of all sections that have the given lower-case name. */
+/** Returns the variables of every section called `name`, which must be given in lower case. */
 export const variablesIn = ({ sections }: AsteriskConf, name: string): Variable[] =>
   sections
     .filter((section) => section.name.toLowerCase() === name)

@@ -27,8 +27,9 @@ export async function readExtensions(context: string): Promise<Extension[]> {
 }
 
 /**
- * Returns the hints of all contexts. This dumps the whole dialplan, because `core show hints`
- * truncates long hints, so it is too expensive for monitoring to poll.
+ * Returns the hints of all contexts. `core show hints` truncates long hints, so this dumps the
+ * whole dialplan instead. That is expensive, so do not call it from commands that monitoring runs
+ * regularly.
  */
 export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
   const listing = await runAsteriskCommand('dialplan show', timeoutMs)

@@ -9,8 +9,8 @@ export interface FreepbxInfo {
   readonly pickup: PickupFeature | undefined
   readonly voicemailCode: string
   /**
-   * Maps a user's extension number to those of the user's devices that are not named after that
-   * number.
+   * Maps each user's extension number to the user's phones that are not named after it. For
+   * example, user 100 may have a second phone `PJSIP/555` in addition to `PJSIP/100`.
    */
   readonly nonStandardPhones: ReadonlyMap<string, readonly string[]>
 }
@@ -39,8 +39,9 @@ function findPickupFeature(extensions: readonly Extension[]): PickupFeature | un
   const hangupPriority = pattern && findHangupPriority(pattern)
   if (code === undefined || hangupPriority === undefined) return undefined
 
-  // Comparing the priority excludes the ring group's own pickup extension, which has extra steps to
-  // check who may pick up.
+  // Find the pickup extensions of ring group members, such as `**104`. A ring group's own
+  // extension, such as `**600`, looks the same. It has extra steps that check who may pick up, so
+  // the priority of its `Hangup()` tells it apart.
   const memberExtensions = extensions
     .filter((extension) => findHangupPriority(extension) === hangupPriority)
     .map(({ name }) => name)

@@ -35,8 +35,8 @@ export class LogTail {
       .flatMap(([file, offset]) => readTail(file, offset).split('\n'))
       .flatMap((line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.[1] ?? [])
       .filter((message) => searchTerms.some((term) => message.includes(term)))
-      // Strip the Call-ID, which differs for every request, so that repeated messages are
-      // deduplicated.
+      // Strip the SIP Call-ID, which differs for every request, so that repeats of one log message
+      // can be deduplicated.
       .map((message) => `Asterisk logs: ${message.replace(/ \(callid: [^)]*\)/, '')}`)
     return [...new Set(excerpts)].slice(-maxExcerpts)
   }

@@ -23,8 +23,8 @@ export class NodeConf {
   readonly settings: AsteriskSettings
   readonly isOff: boolean
   /**
-   * Whether a device is a shared switch such as night mode, meaning that it uses the `latest`
-   * reducer (the last write wins).
+   * Whether a device is a cluster-wide switch such as night mode. Such a device is listed in the
+   * `latest` setting, so the last write from any server decides its state.
    */
   readonly isSharedSwitch: (device: string) => boolean
   readonly #settingViews: readonly SettingView[]
@@ -48,16 +48,16 @@ export class NodeConf {
   }
 
   /**
-   * Whether the `follow` setting replicates a feature that redirects calls to a number, such as
-   * call forwarding.
+   * Whether the servers share a phone feature that redirects calls to another number, such as call
+   * forwarding. The `follow` setting lists the shared features.
    */
   get sharesCallTargets(): boolean {
     return findFeaturesByName(this.settings.follow).some(({ hasCallTarget }) => hasCallTarget)
   }
 
   /**
-   * Whether `lampfield asterisk setup` has run on this server, judging by its markers in
-   * lampfield.conf.
+   * Whether `lampfield asterisk setup` has run on this server. The setup tags each line that it
+   * writes to lampfield.conf with a comment, so this looks for such a line.
    */
   get isSetUp(): boolean {
     return this.#lines.some(isMarked)

@@ -27,8 +27,9 @@ export const publicationEvents = {
 } as const
 
 /**
- * Returns the publication sections that do not belong to Lampfield. Lampfield's sections are
- * recognised by `ownName` rather than by their file, because they may have been written by hand.
+ * Returns the pjsip.conf sections that exchange states with other Asterisk servers rather than with
+ * the node. The node's sections are recognised by their name (`ownName`) and not by their file,
+ * because they may have been written by hand.
  */
 export function findOldPublications(pbx: Pbx, ownName: string): OldPublications {
   const conf = pbx.readConf('pjsip.conf')

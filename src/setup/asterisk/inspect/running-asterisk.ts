@@ -85,8 +85,8 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
 }
 
 /**
- * Whether Asterisk has a PJSIP endpoint with this name. The endpoint is queried by name because
- * `pjsip list endpoints` omits endpoints behind a `memory_cache`.
+ * Whether Asterisk has a PJSIP endpoint with this name. The endpoint is queried by name, because
+ * `pjsip list endpoints` can omit database endpoints if sorcery.conf configures a `memory_cache`.
  */
 export async function hasEndpoint(name: string): Promise<boolean> {
   return /^ Endpoint: {2}[^<]/m.test(await runAsteriskCommand(`pjsip show endpoint "${name}"`))

@@ -29,8 +29,8 @@ const firstFallbackPort = 5770
 
 export interface TransportPlan {
   /**
-   * Name of the PJSIP transport that Asterisk must publish through. Omitted if Asterisk has no
-   * other transport that it could pick.
+   * Name of the PJSIP transport through which Asterisk must send states to the node. Omitted if the
+   * administrator's only transport is used, because Asterisk then cannot pick a wrong one.
    */
   readonly transport?: string
   /**
@@ -156,8 +156,9 @@ class AddressPlanner {
   }
 
   async #addTransport(): Promise<AsteriskAddressPlan> {
-    // Do not add a transport on FreePBX. Asterisk calls phones through the first UDP transport in
-    // its files, and on FreePBX that would be the node's, even after the administrator enables UDP.
+    // Asterisk has no usable UDP transport, so the setup would add one for the node. Refuse to do
+    // that on FreePBX. Asterisk calls phones through the first UDP transport in its files, and on
+    // FreePBX that would remain the node's, even after the administrator enables UDP.
     if (this.editor.pbx.isFreepbx) {
       this.#addBlocker(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +

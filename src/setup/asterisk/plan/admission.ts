@@ -68,8 +68,9 @@ function deniedNetworks({ variables }: Section): string[] {
 }
 
 /**
- * Excludes the node's address from the `identify` sections of other endpoints. When several
- * sections match an address, Asterisk may pick any of them.
+ * Stops Asterisk from mistaking the node for a trunk or phone. An `identify` section assigns source
+ * addresses to an endpoint, and Asterisk may pick any section that matches. The node's address is
+ * therefore excluded from the sections of other endpoints.
  */
 function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSettings): void {
   const { pbx, findings } = editor
@@ -83,8 +84,8 @@ function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSetti
   const toEdit: Section[] = []
   for (const identify of conflictingIdentifies) {
     const section = sections.find((candidate) => candidate.name === identify.name)
-    // Do not edit a section that matches exactly the node's IP address, because its trunk depends
-    // on that match.
+    // A section may list the node's exact IP address, rather than a network that contains it. Its
+    // trunk then really uses that address, and excluding it would break the trunk.
     const needsHost = identify.matches.includes(host)
     if (section === undefined || needsHost || !pbx.isEditable(section.endLocation.file)) {
       findings.possibleCauses.push(describeConflict(identify, section, exclusion))

@@ -59,7 +59,8 @@ export class ConfigEditor {
   }
 
   /**
-   * Writes the generated file for `parent`, and makes sure that `parent` includes it exactly once.
+   * Writes the setup's own file, such as pjsip_lampfield.conf, and makes sure that `parent`
+   * (pjsip.conf in this example) includes it exactly once.
    */
   writeGenerated(
     parent: ParentFile,
@@ -118,8 +119,8 @@ export class ConfigEditor {
 
   #addInclude(parent: ParentFile): void {
     const { pbx, draft } = this
-    // Prefer the `_custom.conf` file if the parent includes one, because FreePBX regenerates the
-    // parent and leaves only that file to administrators.
+    // On FreePBX, put the include line into the `_custom.conf` file, such as pjsip_custom.conf.
+    // FreePBX regenerates the main file, so a line added there would be lost.
     const customFile = pbx.pathOf(parent.replace('.conf', '_custom.conf'))
     const file = pbx.readConf(parent).files.includes(customFile) ? customFile : pbx.pathOf(parent)
     const line = `#tryinclude ${generatedFiles[parent]}`

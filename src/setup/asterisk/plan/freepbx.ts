@@ -49,8 +49,9 @@ export function planFreepbx(
 }
 
 /**
- * Regenerates the pickup dialplan with an explicit list of ring group members, if its default
- * pattern would override a step of one of the administrator's extensions.
+ * Makes sure that the generated pickup dialplan does not break the administrator's own extensions.
+ * By default it matches ring group members with the pattern `_**X.`. If that would override a step
+ * of an extension such as `**55`, the members are listed one by one instead.
  */
 function preserveCustomSteps(
   editor: ConfigEditor,
@@ -112,13 +113,13 @@ exten => _X.,hint,${devices}&${pauseDeviceOf(number)}
 }
 
 /**
- * Returns a dialplan context with hints for the voicemail keys of mailboxes on any server.
- * FreePBX's own hint looks up the mailbox's context, which only the mailbox's home server knows, so
- * this one uses the `@device` alias that every mailbox has.
+ * Returns a dialplan context with hints for voicemail BLF keys such as `*98102`, for mailboxes on
+ * any server. FreePBX's own hint needs the mailbox's voicemail context, which only its home server
+ * knows. This hint uses the alias `102@device` instead, which every mailbox has.
  */
 function formatVoicemailContext(name: string, code: string): string {
-  // With an all-digit feature code, the pattern would shadow the hints of extensions that start
-  // with the same digits.
+  // Generate no voicemail hints if the feature code has only digits. With the code `98`, the
+  // pattern `_98X.` would also replace the hint of an ordinary extension such as 9801.
   if (/^\d+$/.test(code)) return ''
   return `; Keys for mailboxes of any server.
 [from-internal-custom]

@@ -31,8 +31,8 @@ const requiredModules = [
 ]
 
 /**
- * Extra modules for the `follow` setting, whose dialplan reads and writes Asterisk's database
- * (AstDB).
+ * Extra modules that are needed to share do-not-disturb and call forwarding (the `follow` setting).
+ * The generated dialplan uses them to read and write Asterisk's database.
  */
 const followModules = [
   'res_pjsip_messaging.so',
@@ -66,16 +66,17 @@ export function planModules(editor: ConfigEditor, settings: AsteriskSettings): s
 }
 
 function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
-  // Without the digest authenticator, Asterisk would accept requests without asking for the
-  // password.
+  // If the node has a SIP password, load the digest authenticator. Without that module, Asterisk
+  // would accept requests without asking for the password.
   const authenticationModules =
     credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
   return [...requiredModules, ...authenticationModules, ...(follow.length > 0 ? followModules : [])]
 }
 
 /**
- * Handles a server that gets PJSIP only for the node's sake. Loading PJSIP must not activate
- * dormant sections of its configuration, or take WebSocket phones away from chan_sip.
+ * Guards against side effects on a server that does not use PJSIP yet, where the setup is about to
+ * load it. PJSIP must not activate leftover sections in its configuration files, or take WebSocket
+ * phones away from chan_sip.
  */
 function planPjsipForNodeOnly(editor: ConfigEditor): void {
   const { pbx, findings } = editor

@@ -53,8 +53,8 @@ export function planNodeSettings(
 export function planNodeSettingsRemoval(draft: Draft, { file, isSetUp }: NodeConf): void {
   if (!isSetUp) return
 
-  // Leave the [asterisk] header that the setup added if the administrator has put settings under
-  // it.
+  // `--undo` normally removes an [asterisk] header that the setup added. Leave the header in place
+  // if the administrator has since put settings under it.
   const currentLines = readConfLines(draft, file)
   const needsHeader = findManualKeys(file, currentLines).size > 0
   const lines = revertMarkedLines(

@@ -1,6 +1,6 @@
 /**
- * Plans a SIP password for the node, so that no other local program can use the node's dialplan to
- * set call forwarding and redirect calls.
+ * Plans a SIP password for the node. The node sets call forwarding by sending SIP messages to
+ * Asterisk, and without a password any local program could do the same and redirect calls.
  */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'

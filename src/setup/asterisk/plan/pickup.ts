@@ -1,12 +1,12 @@
 /**
- * Generates the FreePBX dialplan for picking up a call that rings on another server. Only trunks
- * with the context from-internal are assumed to lead to such a server.
+ * Generates the FreePBX dialplan for picking up a call that rings on another server. A trunk is
+ * assumed to lead to another of the company's servers only if its context is from-internal.
  */
 import type { PickupFeature } from '../inspect/freepbx.ts'
 
 /**
- * Seconds that a trunk has to answer a pickup attempt. When they expire, the attempt is cancelled
- * on every server that forwarded it.
+ * How many seconds another server has to answer when a call pickup is tried over a trunk. After
+ * that the attempt is cancelled, also on any further servers that it was forwarded to.
  */
 const attemptTimeoutS = 5
 
@@ -23,8 +23,9 @@ export type MemberMatch = 'pattern' | 'list'
 export const membersContext = (name: string): string => `${name}-pickup-code`
 
 /**
- * Whether the dialplan can safely match ring group members. With an all-digit pickup code, the code
- * plus a member's number could be a real number in another context.
+ * Whether it is safe to intercept the pickup of ring group members, such as `**104`, ahead of
+ * FreePBX's own contexts. It is not if the pickup code has only digits, because the code plus a
+ * member's number could then be a real phone number.
  */
 export const canMatchMembers = ({ code }: PickupFeature): boolean => !/^\d+$/.test(code)
 
@@ -55,10 +56,13 @@ exten => _${code}X.,${hangupPriority},${formatGotoSearch(name, code)}
 }
 
 /**
- * Returns the dialplan that handles ring group members with a single pattern. Asterisk looks up
- * every step afresh through all included contexts, so the pattern also intercepts this step of a
- * ring group's own extension, which is still checking the caller at that point. The original step
- * is then run as a subroutine, because `Pickup(600)` needs the call to stay in its context.
+ * Returns the dialplan that extends pickup of ring group members to other servers, using a single
+ * pattern. The pattern replaces the `Hangup()` step that follows an unsuccessful `Pickup()`.
+ *
+ * Asterisk looks up each step separately, so the pattern also catches that step number in a ring
+ * group's own extension, such as `**600`, which has not tried `Pickup()` yet. In that case
+ * FreePBX's original step is run, as a subroutine because `Pickup(600)` needs the call to stay in
+ * its context.
  */
 function formatMemberPattern(name: string, { code, hangupPriority }: PickupFeature): string {
   const pattern = `_${code}X.`
@@ -77,8 +81,9 @@ exten => ${pattern},${hangupPriority},StackPop()
 }
 
 /**
- * Returns the dialplan that handles ring group members with one literal extension each. Unlike a
- * pattern, these cannot override a step of any other extension.
+ * Returns the dialplan that extends pickup of ring group members to other servers, using one
+ * literal extension such as `**104` for each member. Unlike a pattern, these cannot override a step
+ * of any other extension.
  */
 function formatMemberList(
   name: string,
@@ -108,11 +113,10 @@ const formatGotoSearch = (name: string, code: string): string =>
  * over each internal trunk in turn, and never through an outbound route, which could lead to a
  * carrier.
  *
- * The call continues after the pickup and may be transferred, so no variable may be left on its
- * channels. The loop position is stored in the extension instead: `101*3` is the attempt to pick up
- * 101 over trunk 3. This also stops a second person's `Pickup(101)` from grabbing the trunk's
- * channel. `Dial()` would use that extension as the channel's caller ID, so its `o` option sets the
- * plain number.
+ * The loop stores its position in the extension: `101*3` is the attempt to pick up 101 over trunk
+ * 3. A channel variable would stay on the call and could affect a later transfer. The unusual
+ * extension also stops a second person's `Pickup(101)` from grabbing the trunk's channel. The `o`
+ * option of `Dial()` makes the caller ID show `101` rather than `101*3`.
  */
 function formatSearchContexts(name: string, code: string): string {
   const number = '${CUT(EXTEN,*,1)}'

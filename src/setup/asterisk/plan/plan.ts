@@ -32,8 +32,8 @@ export interface SetupPlan {
   /** The required modules that Asterisk has not loaded yet. */
   readonly modules: readonly string[]
   /**
-   * True if Asterisk polls its mailboxes and no setting says whether the servers share their
-   * voicemail storage. The setup then asks the administrator.
+   * Whether the setup must ask the administrator if the servers share their voicemail storage. The
+   * answer is needed if Asterisk polls its mailboxes and `mailbox_storage` is not set yet.
    */
   readonly isStorageUnknown: boolean
 }
@@ -42,8 +42,8 @@ export interface PlanOptions {
   /** The SIP address on which the node currently listens for Asterisk, if there is one. */
   readonly boundAddress: string | undefined
   /**
-   * Whether voicemail storage is shared, as answered by the administrator when the first plan had
-   * `isStorageUnknown`.
+   * The administrator's answer to the prompt that asks whether the servers share their voicemail
+   * storage. Defaults to the node's current setting.
    */
   readonly mailboxStorage?: AsteriskSettings['mailboxStorage']
 }

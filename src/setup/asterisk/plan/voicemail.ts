@@ -1,6 +1,7 @@
 /**
  * Plans the `mailbox_storage` setting, which says whether the servers share their voicemail
- * storage. The node cannot work this out by itself when Asterisk polls its mailboxes.
+ * storage. The setting matters when Asterisk polls its mailboxes (`pollmailboxes`), and the node
+ * cannot detect the right value by itself.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'

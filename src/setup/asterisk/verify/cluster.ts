@@ -23,8 +23,8 @@ export interface ClusterReport {
 }
 
 /**
- * Polls until the node agrees with the other servers, raises an alarm or times out, and returns the
- * last report.
+ * Waits until the node's states match those of the other servers, and returns a report on the
+ * cluster. Gives up if the node raises an alarm or the timeout expires.
  */
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
@@ -40,7 +40,8 @@ export async function readClusterReport(client: ApiClient): Promise<ClusterRepor
   const otherMembers = (await client.members()).filter(({ status }) => status === 'alive')
   const check = await client.check()
 
-  // Fetch the members again, because an alarm may have been raised during the check.
+  // Read the alarms from a fresh member list, because a new one may have been raised while
+  // `client.check()` was running.
   const alarms = (await client.members()).flatMap(({ alarmDetails = [] }) => alarmDetails)
   const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
   const { keyed, conditions = [] } = await client.node()

@@ -9,8 +9,8 @@ import { pollUntil } from '../../wait.ts'
 export interface RoundTripTimeouts {
   readonly timeoutMs: number
   /**
-   * After this time, stop waiting if Asterisk is refusing the node's requests, instead of waiting
-   * for the full `timeoutMs`.
+   * A shorter timeout that replaces `timeoutMs` while Asterisk is rejecting the node's SIP
+   * requests.
    */
   readonly refusalTimeoutMs: number
 }
@@ -21,8 +21,8 @@ interface Observation {
 }
 
 /**
- * Waits until the node reports a successful round trip through Asterisk. Returns an empty list on
- * success, and otherwise the problems last seen.
+ * Waits until the node reports that a state has travelled to Asterisk and back. Returns an empty
+ * list on success, and otherwise the problems last seen.
  */
 export async function verifyRoundTrip(
   client: ApiClient,
