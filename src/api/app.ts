@@ -28,8 +28,8 @@ import { addWhereRoutes } from './routes/where.ts'
 import type { Problem } from './schemas.ts'
 
 /**
- * Size limit for the headers and for the body of a request. Only bulk imports need more: a name has
- * at most 512 bytes, or three times as many when it is fully percent-encoded.
+ * Size limit for the headers and for the body of a request, except for bulk imports. It is ample,
+ * because a key has at most 512 bytes, or three times as many when fully percent-encoded.
  */
 export const maxRequestBytes = 16 * 1024
 const maxEncodedNameLength = 3 * 512
@@ -56,9 +56,9 @@ const contentSecurityPolicy =
 export const problemContentType = 'application/problem+json'
 
 /**
- * Returns whether the request is for one of the plain-text routes that an Asterisk dialplan calls,
- * and does not ask for JSON. Errors on such requests get an empty body, because the dialplan
- * function CURL ignores the status and would use the error message as the value.
+ * Returns whether a request expects a plain-text reply for an Asterisk dialplan: it is for `/where`
+ * or `/db`, and does not ask for JSON. Errors on such requests get an empty body, because the
+ * dialplan function CURL ignores the status and would use the error message as the value.
  */
 export const isDialplanRequest = ({
   url = '',
@@ -107,8 +107,8 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
   const app: App = fastify({
     bodyLimit: maxRequestBytes,
     routerOptions: { maxParamLength: maxEncodedNameLength },
-    // Serialise responses with `JSON.stringify`. Providing a serialiser up front stops Fastify from
-    // loading its own.
+    // Serialise responses with plain `JSON.stringify`. Providing a serialiser here stops Fastify
+    // from loading its default, schema-based one.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
     // Send routing errors, such as a malformed percent-escape in the path, through our error
     // handler as well.
@@ -121,8 +121,8 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
       openapi: '3.1.0',
       info: { title: 'Lampfield', version, description },
       components: { securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
-      // The empty entry marks the token as optional, because a daemon that listens on loopback can
-      // run without one.
+      // In OpenAPI, an empty `{}` among the security options means that authentication is optional.
+      // It is, because a daemon that listens on loopback can run without a token.
       security: [{}, { token: [] }],
     },
     transform: ({ schema, url, route }) => ({

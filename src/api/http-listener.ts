@@ -44,15 +44,15 @@ type RequestFilter = (request: IncomingMessage) => boolean
 
 export class HttpListener {
   readonly #server: Server = createServer({ ...serverTimeouts, maxHeaderSize: maxRequestBytes })
-  /** The responses that are still in progress. */
   readonly #pendingResponses = new Set<ServerResponse>()
 
   private constructor(handleRequest: RequestListener) {
     this.#server.maxConnections = maxConnections
     this.#server.timeout = idleTimeoutMs
     this.#server.on('request', (request, response) => {
-      // Track a response only once it has a socket. The response to a pipelined request gets one
-      // after the earlier responses finish, or never if the connection closes first.
+      // Track the response until it closes, but only once it has a socket. With HTTP pipelining, a
+      // response gets the socket after the earlier ones finish, or never if the connection closes
+      // first.
       if (response.socket === null) {
         response.once('socket', () => this.#pendingResponses.add(response))
       } else this.#pendingResponses.add(response)
@@ -87,8 +87,8 @@ export class HttpListener {
   }
 
   /**
-   * Waits until the matching requests that are now in progress have finished, or until the
-   * deadline. New requests are still served meanwhile, but are not waited for.
+   * Waits for the requests in progress that `matches` selects, until they finish or `deadline` is
+   * aborted. Requests that arrive meanwhile are served, but are not waited for.
    */
   async waitForRequests(matches: RequestFilter, deadline: AbortSignal): Promise<void> {
     const closeEvents = this.#matchingResponses(matches).map((response) => once(response, 'close'))

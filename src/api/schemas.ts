@@ -2,8 +2,8 @@
  * Schemas for the JSON requests and responses of the HTTP API. Each declaration provides the
  * TypeScript type, the request validation and the OpenAPI description.
  *
- * Fields that also exist in Asterisk's REST interface use its spelling (`old_messages`). An unknown
- * value is sent as null rather than omitted.
+ * Fields that also exist in Asterisk's REST interface use its spelling (`old_messages`). A required
+ * field whose value is unknown is sent as null.
  */
 import { Type, type Static, type TProperties, type TSchema } from 'typebox'
 import { logLevels } from '../cluster/environment.ts'
@@ -333,9 +333,8 @@ export const ChangeEvent = titledObject('ChangeEvent', {
 export type ChangeEvent = Static<typeof ChangeEvent>
 
 /**
- * Sent when a single server's report for a key changes. `value` is null if the server withdrew its
- * report, or if the report no longer contributes to the cluster state, for example because the
- * server died.
+ * Sent when a single server's report for a key changes. `value` is null if the server withdrew the
+ * report, or if it is now ignored, for example because the server died.
  */
 export const EntryEvent = titledObject('EntryEvent', {
   type: Type.Literal('entry'),
@@ -378,8 +377,9 @@ export type EventType = StreamedEvent['type']
 export const eventTypes: readonly EventType[] = ['change', 'entry', 'member', 'alarm']
 
 /**
- * One chunk of a snapshot of a channel's cluster state, sent at the start of a stream or after a
- * `reset`. `more` is true if another chunk of the channel follows.
+ * One chunk of a snapshot of all current values in a channel, such as `device_state`. A snapshot is
+ * sent on request at the start of a stream, and after a `reset` event. `more` is true if another
+ * chunk of the channel follows.
  */
 export interface SnapshotEvent {
   readonly type: 'snapshot'
@@ -397,8 +397,9 @@ export interface SnapshotEvent {
 }
 
 /**
- * Sent when a client has missed more events than the daemon retains. A snapshot follows, and the
- * client must discard any key that is not in it.
+ * Sent when the daemon no longer has the events that a client missed, because they were overwritten
+ * or the daemon restarted. A snapshot follows, and the client must discard any key that is not in
+ * it.
  */
 export interface ResetEvent {
   readonly type: 'reset'

@@ -45,8 +45,8 @@ export class ApiServer {
   #socketListener: HttpListener | undefined
   #tcpServer: TcpServer | undefined
   /**
-   * The error that prevented listening on the configured TCP address at startup. It is reported as
-   * a condition until a reconfiguration succeeds.
+   * The error that prevented serving HTTP over TCP at startup, such as a port in use or an
+   * unreadable token file. It is reported to the administrator until a reconfiguration succeeds.
    */
   #tcpError: Error | undefined
   #refusedRequestCount = 0
@@ -97,7 +97,7 @@ export class ApiServer {
     }
     const app = await createApp(deps, log)
     this.#handleRequest = (request, response) => app.routing(request, response)
-    // Keep running if the TCP address is unusable, for example because another program has the
+    // Keep running if HTTP cannot be served over TCP, for example because another program has the
     // port. State replication does not depend on HTTP.
     await this.configureHttp(http).catch((error: Error) => {
       this.#tcpError = error
@@ -159,8 +159,8 @@ export class ApiServer {
     const listeners = [this.#socketListener, this.#tcpServer?.listener].filter(
       (candidate) => candidate !== undefined,
     )
-    // Wait before closing the listeners, so that dialplan lookups are still served while a running
-    // import finishes.
+    // Let requests in progress, such as a long import, finish before closing the listeners. That
+    // way, Asterisk's dialplan lookups are still served in the meantime.
     for (const listener of listeners) {
       await listener.waitForRequests((request) => !isEventStream(request), deadline)
     }
@@ -204,9 +204,9 @@ export class ApiServer {
     }
 
     this.#refusedRequestCount += 1
-    // Drain the request body before refusing, or a client that is still uploading would see a
-    // broken connection instead of the reason. The timer stops an unauthorized client from holding
-    // the connection for long.
+    // The request is not authorised. Read its body to the end before sending the error, or a client
+    // that is still uploading would see a broken connection instead. The timer limits how long such
+    // a client can hold the connection.
     const respond = (): void => {
       clearTimeout(timer)
       if (!response.headersSent) sendRefusal(request, response, accessOrProblem)

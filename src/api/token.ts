@@ -3,8 +3,8 @@ import { invalidArgument, LampfieldError } from '../model/error.ts'
 import { readSecretFile, stripQuotes } from '../user-io/text-file.ts'
 
 /**
- * A valid token has 16 to 512 printable ASCII characters. The minimum is 96 bits in base64, which
- * is too much to guess, and the maximum ensures that the token fits into the request headers.
+ * A valid token has 16 to 512 printable ASCII characters, without spaces. 16 base64 characters hold
+ * 96 bits, which cannot be guessed, and 512 still fit into the request headers.
  */
 const tokenPattern = /^[\x21-\x7e]{16,512}$/
 

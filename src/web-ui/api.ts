@@ -62,8 +62,8 @@ export interface QueryResult<TData> {
 
 interface QueryOptions {
   /**
-   * The request is repeated when any of these values changes. The previous result stays visible
-   * until the new one arrives.
+   * The request is repeated when any of these values changes, as with the dependency list of
+   * `useEffect`. The previous result stays visible until the new one arrives.
    */
   readonly refreshOn: readonly unknown[]
   /**
@@ -75,8 +75,8 @@ interface QueryOptions {
 }
 
 /**
- * A hook that fetches JSON from the daemon's API, and fetches it again as `QueryOptions` specifies.
- * Responses to superseded requests are ignored.
+ * A hook that fetches JSON from the daemon's API, and fetches it again when `path`, `refreshOn` or
+ * `resetKey` changes. Responses to outdated requests are ignored.
  */
 export function useQuery<TData>(
   path: string,

@@ -23,15 +23,16 @@ import type { LampStates, StateStore } from './state-store.ts'
 const pollIntervalMs = 2000
 const hintsPollIntervalMs = 30_000
 /**
- * Scales the interval between polls for expiry times with the number of shared values, because the
- * daemon scans all of them to respond: 100,000 values give 30 s. Polling is needed because renewing
- * the expiry of an unchanged value emits no event.
+ * The web UI polls for the expiry times of shared values, because extending one emits no event. The
+ * daemon scans all values to respond, so the interval grows by this much per value: 100,000 values
+ * give 30 s.
  */
 const expiryPollIntervalMsPerValue = 0.3
 
 /**
- * Everything that the web UI knows apart from the values of keys. The object is immutable, and is
- * replaced on every change.
+ * What the web UI knows about the cluster, except for the states themselves (lamps, mailboxes and
+ * shared values), which are in `StateStore`. The object is immutable, and is replaced on every
+ * change.
  */
 export interface ClusterOverview {
   readonly node?: NodeInfo
@@ -92,8 +93,8 @@ export class NodeConnection {
     const timer = setInterval(pollIfVisible, pollIntervalMs)
     document.addEventListener('visibilitychange', pollIfVisible)
 
-    // Open the stream without waiting for the first poll to verify the token. The user must have
-    // just logged in to load the web UI.
+    // Open the event stream right away. Later reconnects wait for a poll to confirm that the token
+    // is valid, but here the user has just logged in to load the web UI.
     if (!document.hidden) this.#stream.open({ withPastEvents: true })
     void this.#poll()
     return () => {
@@ -104,8 +105,9 @@ export class NodeConnection {
   }
 
   /**
-   * Immediately fetches the data that the event stream does not carry: node status, members, hints,
-   * and the last known lamps of dead servers.
+   * Fetches the data that the event stream does not carry: the node's status, the members, and the
+   * last known device states of dead servers. Hints and expiry times are fetched too if they are
+   * due.
    */
   async refresh(): Promise<void> {
     const { withdrawn } = this.states
@@ -165,8 +167,9 @@ export class NodeConnection {
   #applyEvent(event: StreamedEvent): void {
     if (event.type === 'change') return this.states.applyChange(event)
 
-    // When a server dies or leaves, lamps that other servers also report are still attributed to
-    // it. Request a new snapshot to get their current reporters.
+    // Each lamp is listed under one server that reports it. If that server dies or leaves but
+    // another reports the same state, no change event arrives. Request a new snapshot to correct
+    // the server of such lamps.
     if (isDeparture(event)) this.#stream.needsSnapshot = true
     void this.#poll()
   }

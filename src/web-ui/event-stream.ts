@@ -7,8 +7,8 @@ import { apiBaseUrl } from './api.ts'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
 
 /**
- * Asks the daemon to batch events, so that a burst causes at most ten updates per second. Users
- * could not follow more, and sending them would cost the daemon time.
+ * Time for which the daemon collects events before sending them, so that a burst causes at most ten
+ * updates per second. Users could not follow more, and larger batches are cheaper for the daemon.
  */
 const gatherMs = 100
 /**
@@ -21,8 +21,8 @@ export interface StreamHandlers {
   onStatus(status: 'live' | 'lost'): void
   onSnapshot(channel: string, values: SnapshotEvent['values']): void
   /**
-   * Called for each event. `isPast` marks a replayed event, whose effect is already included in the
-   * snapshot that follows.
+   * Called for each event. `isPast` is true for an old event that is replayed only to fill the live
+   * feed. It must not be applied, because the snapshot that follows already includes its effect.
    */
   onEvent(event: StreamedEvent, timing: { readonly isPast: boolean }): void
 }
@@ -68,9 +68,9 @@ export class EventStream {
       hasOpened = true
       this.handlers.onStatus('live')
     })
-    // Close the source on error, because the browser's automatic reconnect could open a password
-    // dialog. If the stream had been open, let the next poll decide whether the connection is lost:
-    // the daemon also closes a stream to make room for other tabs.
+    // Close the `EventSource` on error, because the browser's automatic reconnect could open a
+    // password dialog. Report a lost connection only if the stream never opened, since the daemon
+    // also closes healthy streams to make room for other tabs. The next poll reconnects.
     source.addEventListener('error', () => {
       this.close()
       if (!hasOpened) this.handlers.onStatus('lost')

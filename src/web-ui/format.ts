@@ -20,7 +20,10 @@ export const stateLabels: Readonly<Record<DeviceState, string>> = {
 export const stateLabelOf = (state: unknown): string =>
   stateLabels[state as DeviceState] ?? 'No state'
 
-/** Formats a value of any channel for display. Null means that the key has no value. */
+/**
+ * Formats a value for display, such as a device state or the message counts of a mailbox. Null
+ * means that the key has no value.
+ */
 export function formatValue(channel: string, value: unknown): string {
   if (channel === 'device_state') return stateLabelOf(value)
   if (value === null) return 'Deleted'

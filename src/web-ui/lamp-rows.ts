@@ -6,7 +6,10 @@ import type { LiveCluster } from './live-cluster.ts'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
 
-/** A pseudo-state under which the lamps of dead servers are counted and filtered. */
+/**
+ * A pseudo-state for lamps that only a dead server reported, so that the legend can count and
+ * filter them like a real device state.
+ */
 export const lastKnownState = 'last known'
 
 export const headingHeight = 36
@@ -16,8 +19,8 @@ export const rowHeights: Readonly<Record<ViewSettings['density'], number>> = {
 }
 const normalLampWidth = 176
 /**
- * Determines the width of a lamp in the dense view: the state icon plus the longest label in the
- * group, up to `maxCharacters`. `mark` (the icon) and `character` are widths in pixels.
+ * Sizes for computing a lamp's width in the dense view: the pixel widths of the state icon and of
+ * one character, and the number of characters at which a label is cut off.
  */
 const denseLampMetrics = { mark: 30, character: 8.5, maxCharacters: 12 }
 

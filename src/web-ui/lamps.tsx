@@ -130,9 +130,9 @@ function useViewport(
 }
 
 /**
- * Renders the lamps as a virtualised list: only visible rows are in the DOM, so 20,000 devices cost
- * no more than 200. Keyboard focus stays on the list, which points to the selected lamp with
- * `aria-activedescendant`, because a lamp would lose the focus when it is scrolled out of the DOM.
+ * Renders the lamps as a virtualised list: only the rows in or near the viewport are in the DOM,
+ * even with 20,000 devices. A lamp would lose keyboard focus when scrolled out of the DOM, so the
+ * list itself has the focus, and marks the selected lamp with `aria-activedescendant`.
  */
 function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element {
   const [activeDevice, setActiveDevice] = useState<string>()

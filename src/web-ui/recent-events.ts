@@ -10,9 +10,9 @@ import type { MemberEvent, StreamedEvent } from '../api/schemas.ts'
 const maxRecentEvents = 200
 
 /**
- * The time window around a server's death or departure in which its device state changes are
- * attributed to that event. The node starts to discard the server's states just before it reports
- * the new status, and continues in batches afterwards.
+ * When a server dies or leaves, all its device states are discarded, which would flood the live
+ * feed. The feed hides that server's changes within this window around the event. The window starts
+ * early, because the node begins discarding just before it reports the new status.
  */
 const discardWindowMs = { before: 250, after: 5000 }
 
@@ -36,8 +36,9 @@ export function withEvent(
 }
 
 /**
- * Removes the feed entries that a server's death or departure makes redundant: the preceding
- * "suspect" event, and the changes from discarding its states.
+ * Removes the lines of the live feed that a server's death or departure makes redundant: the
+ * earlier warning that the server was suspect, and the changes caused by discarding its device
+ * states.
  */
 function withoutSupersededEvents(
   recentEvents: readonly StreamedEvent[],

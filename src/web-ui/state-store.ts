@@ -8,15 +8,15 @@ import type { DeviceState } from '../model/device-state.ts'
 import type { ChangeEvent, SnapshotEvent } from '../api/schemas.ts'
 
 /**
- * The cluster-wide value of a key. `by` is the entity ID of the server that reported it most
- * recently.
+ * The cluster-wide value of a key. `by` is the entity ID of the server that last reported the key
+ * or caused its value to change.
  */
 export interface KeyState<Value = unknown> {
   readonly value: Value
   readonly by: string | null
   /**
-   * Set only on a lamp that no live server reports any more: when its state was last known, in
-   * milliseconds since the epoch.
+   * When the lamp's state was last known, in milliseconds since the epoch. Set only if no live
+   * server reports the device any more.
    */
   readonly lastKnownAt?: number
 }
@@ -29,8 +29,9 @@ export class StateStore {
   readonly #statesByChannel = new Map<string, Map<string, KeyState>>()
   #lastKnownByPeer: ReadonlyMap<string, LampStates> = new Map()
   /**
-   * Lamps whose state was just removed. They stay visible until the next poll shows whether their
-   * server died, because the removals can arrive before the event that reports the server's death.
+   * Lamps whose state was just removed. If their server died, they should turn grey rather than
+   * vanish, but the removals can arrive before the news of its death. They therefore stay visible
+   * until the next poll of the members.
    */
   readonly #withdrawn = new Map<string, KeyState>()
   /** Cache of each channel's sorted keys, invalidated when a key is added or removed. */
@@ -86,9 +87,9 @@ export class StateStore {
   }
 
   /**
-   * Applies the result of a poll. `lastKnown` has the lamps of the servers that are now dead.
-   * `withdrawn` has the lamps that had lost their state before the poll started, which no longer
-   * need to be held back.
+   * Updates the grey "last known" lamps after the members have been polled. `lastKnown` has the
+   * lamps of each dead server. `withdrawn` has the lamps that lost their state before the poll.
+   * They now disappear, unless a dead server reported them.
    */
   applyPoll(lastKnown: ReadonlyMap<string, LampStates>, withdrawn: LampStates): void {
     const hasSameDeadServers =

@@ -52,21 +52,22 @@ import type {
 export const apiRoot = '/api/v1'
 
 /**
- * Version of the API, sent in the `lampfield-api` header of every response. Increment it when a
- * change would make an older CLI misread a response.
+ * Version of the API, which the routes send in the `lampfield-api` response header. Increment it
+ * when a change would make an older CLI misread a response.
  */
 export const apiVersion = '2'
 
 /** Timeout for ordinary requests, to which a local daemon responds within milliseconds. */
 const responseTimeoutMs = 5000
 /**
- * Timeout for requests in which the daemon waits for other members, which can take up to a minute:
- * a cluster check, or a request that needs the node to have joined.
+ * Timeout for requests that make the daemon wait for other servers, which can take up to a minute.
+ * Examples are `lampfield check`, and listing shared values before the node has joined its cluster.
  */
 const clusterRequestTimeoutMs = 65_000
 /**
- * Extra timeout for each change in a round-trip measurement. The daemon waits up to two seconds for
- * the change itself, and as long again for the request that precedes it.
+ * Time added to the timeout of `roundTrips` for each test change that it measures. For each one,
+ * the daemon waits up to two seconds for a plain request to the other servers, and as long again
+ * for the change to arrive.
  */
 const timeoutPerChangeMs = 5000
 /**
@@ -76,8 +77,8 @@ const timeoutPerChangeMs = 5000
 const bulkTimeoutMs = 600_000
 
 /**
- * How long a request waits for the node to join the cluster before the user is told the reason for
- * the delay.
+ * Some requests are held until the node has joined its cluster. After this delay, the user is told
+ * what the node is waiting for.
  */
 const waitNoticeDelayMs = 1500
 
@@ -109,7 +110,10 @@ export interface EventSubscription {
   /** Only keys that match this pattern are reported. `*` matches any string. */
   readonly pattern?: string | undefined
   readonly channel?: string | undefined
-  /** The event types to receive. Defaults to all types except `entry`. */
+  /**
+   * The event types to receive. The default is every type except `entry`, which reports each
+   * server's individual value for a key.
+   */
   readonly types?: readonly EventType[]
   /** Whether the stream starts with a snapshot of the current cluster state. */
   readonly snapshot?: boolean
@@ -117,8 +121,8 @@ export interface EventSubscription {
 }
 
 /**
- * Any event that an event stream can deliver. A `reset` means that the client fell behind and lost
- * events, and is followed by a fresh snapshot.
+ * Any event that an event stream can deliver. A `reset` means that the client has missed events,
+ * and is followed by a fresh snapshot of the cluster state.
  */
 type ReceivedEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
 
@@ -127,7 +131,6 @@ type Query = Readonly<Record<string, string | number | undefined>>
 interface ApiRequestOptions {
   readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
   readonly query?: Query
-  /** The request body, which is sent as JSON. */
   readonly body?: object
   /**
    * Inactivity timeout: the request fails after this long without any data. A slow but steady
@@ -349,8 +352,8 @@ export class ApiClient {
         if ('done' in lastReport) onProgress?.(lastReport)
       }
     } catch (error) {
-      // The connection broke. The last progress report shows whether the daemon had already
-      // finished, so don't fail yet.
+      // The connection broke while we were reading progress reports. Don't fail yet, because the
+      // last report may show that the operation had already finished.
       cause = error
     }
     if (lastReport !== undefined && 'detail' in lastReport) throw problemError(lastReport)
@@ -378,9 +381,9 @@ export class ApiClient {
   }
 
   /**
-   * Runs a slow request, and calls `onWait` if it is delayed because the node has not joined yet. A
-   * quick status request goes first: it reveals what the node is waiting for, and detects a hung
-   * daemon without waiting for the long timeout.
+   * Sends a request that the daemon may hold until its node has joined the cluster, and calls
+   * `onWait` if that takes a while. A quick status request goes first, to learn what the node is
+   * waiting for, and to detect a hung daemon without waiting for the long timeout.
    */
   async #withJoinNotice<Result>(send: () => Promise<Result>): Promise<Result> {
     const { waitingFor } = await this.node()
@@ -424,9 +427,9 @@ export class ApiClient {
       outgoing.on('response', (response) => {
         incoming = response
         const { statusCode, headers } = response
-        // A 403 from the daemon lacks the version header, because a foreign origin or a write with
-        // a read-only token is rejected before routing. Accept that response too, since its body
-        // explains the refusal.
+        // Recognise the daemon's responses by their API version header. Its 403 responses (for a
+        // read-only token, for example) lack that header, because they are sent before routing.
+        // Accept those too, since their body explains the refusal.
         const isFromNode =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&
@@ -500,9 +503,8 @@ function versionMismatchError(headers: IncomingHttpHeaders): LampfieldError {
 }
 
 /**
- * Converts an error response into a `LampfieldError`. Codes that only the HTTP API uses, such as
- * `not-found`, are passed through although they are not in `ErrorCode`, so that `ifNotFound` can
- * match them and users can see them.
+ * Converts an HTTP error response into a `LampfieldError` with the same code. The cast lets through
+ * HTTP-only codes such as `not-found`, so that callers can match them and users can see them.
  */
 const problemError = ({ code, detail }: Problem): LampfieldError =>
   new LampfieldError(code as ErrorCode, detail)

@@ -16,7 +16,7 @@ export const ifNotFound = createFallback('not-found')
 
 /**
  * Returns a `catch` handler that yields a fallback value if the node does not subscribe to the
- * requested channel.
+ * requested channel (a kind of state, such as mailboxes).
  */
 export const ifUnsubscribed = createFallback('channel-closed')
 

@@ -9,9 +9,7 @@ import { requestUrl } from './request.ts'
 
 /** The address and credentials of a daemon on another machine that serves HTTP. */
 export interface RemoteNode {
-  /**
-   * The daemon's base URL, which is also the address of its web UI, such as `https://pbx2:8090`.
-   */
+  /** The daemon's base URL, such as `https://pbx2:8090`. Its web UI is at the same address. */
   readonly url: URL
   readonly token: string | undefined
 }

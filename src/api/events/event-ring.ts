@@ -35,8 +35,8 @@ export class EventRing {
   readonly #keys: string[] = []
   readonly #entities: string[] = []
   /**
-   * The new value of each `change` or `entry` event. For `member` and `alarm` events, which have no
-   * key, holds the whole event detail.
+   * The new value of each recorded event that concerns a key (`change` or `entry`). For `member`
+   * and `alarm` events, the slot holds the event's whole `detail` object instead.
    */
   readonly #values: unknown[] = []
   /** The value before each `change` event. Unused for other event types. */
@@ -90,7 +90,10 @@ export class EventRing {
     return { type, sequence, timeMs, detail: value } as RecordedEvent
   }
 
-  /** Yields the `change` and `entry` events for a key, oldest first. */
+  /**
+   * Yields the recorded events for a key, oldest first: both the individual servers' reports
+   * (`entry`) and the changes to their combined value (`change`).
+   */
   *eventsOfKey(channel: string, key: string): Generator<RecordedEvent> {
     for (let sequence = this.firstSequence; sequence <= this.lastSequence; sequence += 1) {
       const slot = (sequence - 1) % this.capacity

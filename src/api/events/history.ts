@@ -11,8 +11,9 @@ import { EventRing, type RecordedEvent } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
- * Capacity of the event history, which takes about 15 MB when full. A device state change produces
- * two events, so this covers one hour at 28 changes per second, and longer in a quieter cluster.
+ * Capacity of the event history, which takes about 15 MB when full. Each device state change
+ * produces two events (the server's report and the combined value). The history therefore covers an
+ * hour at 28 changes per second.
  */
 const maxRecordedEvents = 200_000
 
@@ -93,7 +94,9 @@ export class EventHistory {
     return matchingEvents.reverse()
   }
 
-  /** Resolves when the next event is recorded, or after `timeoutMs` at the latest. */
+  /**
+   * Resolves when the next event is recorded, when `wakeWaiters` is called, or after `timeoutMs`.
+   */
   waitForNextEvent(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const resume = (): void => {
@@ -112,8 +115,8 @@ export class EventHistory {
   }
 
   /**
-   * Returns what each server has reported for a key since `sinceMs`, and how the key's cluster
-   * state changed as a result.
+   * Returns what each server has reported for a key since `sinceMs`, and how the key's combined
+   * value changed as a result.
    */
   historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {
     const events = [...this.#events.eventsOfKey(channel, key)]

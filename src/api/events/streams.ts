@@ -10,14 +10,14 @@ import type { EventHistory } from './history.ts'
 import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from '../schemas.ts'
 
 /**
- * Limit on open event streams. It allows for several people who each have the web UI and a few
- * scripts running.
+ * Limit on open event streams. It is enough for several users, each with the web UI and a few
+ * scripts.
  */
 const maxStreams = 64
 /**
- * Limit on event streams per browser, which opens at most 6 connections to a server across all its
- * tabs. A further stream replaces the oldest, whose tab reconnects a moment later, so any number of
- * tabs can take turns.
+ * Limit on event streams per browser. Browsers allow only 6 connections to a server across all
+ * tabs, so streams must not use them all. Beyond the limit, a new stream replaces the oldest one,
+ * whose tab reconnects a moment later.
  */
 const maxStreamsPerReader = 4
 /**
@@ -33,7 +33,7 @@ const batchLimits = { events: 1000, keys: 500 }
 
 export interface StreamRequest {
   readonly types: ReadonlySet<EventType>
-  /** The only channel whose keys are reported. Defaults to all channels. */
+  /** If set, only keys of this channel (a kind of state, such as `device_state`) are reported. */
   readonly channel?: string | undefined
   readonly pattern: string
   /** Whether the stream starts with a snapshot of the current cluster state. */
@@ -132,8 +132,9 @@ export class EventStreams {
         : this.#parseEventId(stream.lastEventId)
     let needsSnapshot = stream.snapshot && stream.lastEventId === undefined
     let lastSentAt = clock.now()
-    // Send no event ID while a snapshot is still due. A client that disconnected now would resume
-    // from that ID, and never receive the snapshot.
+    // Start the stream with the reconnect delay and the ID of the current event. Omit the ID if a
+    // snapshot has yet to be sent: a client that disconnected now would resume from that ID, and
+    // never get the snapshot.
     yield `retry: 1000\n${position === undefined || needsSnapshot ? '' : this.#formatIdLine(position)}\n`
     const pastEvents = history.latestEvents(stream.past, (event) => isWanted(event, stream))
     if (pastEvents.length > 0) {

@@ -1,6 +1,7 @@
 /**
  * Works out which servers are directly connected, for the cluster map in the web UI. A node knows
- * only its own connections, so each daemon publishes them in its member metadata.
+ * only its own connections, so each daemon shares its list with the other servers as member
+ * metadata.
  */
 import type { MemberView } from '../../cluster/views.ts'
 
@@ -34,8 +35,9 @@ export function createConnectionsMetadata(members: readonly MemberView[]): {
 }
 
 /**
- * Returns the peer IDs of the members that are directly connected to `member`. A connection is
- * included if at least one end reports it and the other end does not contradict that.
+ * Returns the peer IDs of the members that are directly connected to `member`. Each end publishes
+ * its own list of connections, and a list may be missing or outdated. A connection is included if
+ * one end lists it, unless the other end is gone or has a list without it.
  */
 export function connectedPeersOf(member: MemberView, members: readonly MemberView[]): string[] {
   const reportsConnection = (from: MemberView, to: MemberView): boolean | undefined => {

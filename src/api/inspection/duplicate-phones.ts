@@ -38,8 +38,8 @@ export function findDuplicatePhonesNote(
   entries: Iterable<EntryView>,
   members: readonly Server[] = [],
 ): string | undefined {
-  // Trunks look like phones but are not duplicates: every server has a trunk to each other server,
-  // named after that server.
+  // Exclude SIP trunks between the servers. A trunk is named after the server that it leads to, so
+  // `PJSIP/pbx1` exists on all other servers and would look like a duplicate phone.
   const trunks = new Set(members.map(({ name }) => trunkEndpointOf(name)))
   const serversByPhone = new Map<string, string[]>()
   for (const entry of entries) {
@@ -48,8 +48,8 @@ export function findDuplicatePhonesNote(
       serversByPhone.set(key, [...(serversByPhone.get(key) ?? []), name])
     }
   }
-  // Servers with the `follow` setting share their users on purpose, so duplicates among them are
-  // expected.
+  // The `follow` setting syncs a user's features, such as do-not-disturb, between servers. Servers
+  // that enable it have the same users on purpose, so duplicates among them are expected.
   const followingServers = new Set(
     members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name),
   )

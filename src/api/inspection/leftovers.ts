@@ -20,8 +20,9 @@ const numberedPhonePattern = /^[^:/]+\/(?<number>\d+)$/
 const maxNotes = 5
 
 /**
- * Returns warnings about lit feature lamps and waiting messages that one server reports for a
- * number whose phone is on another server. Checks all keys, unless `onlyKey` is given.
+ * Returns warnings about states that a deleted extension may have left behind. An example is a lit
+ * do-not-disturb lamp for extension 100 on pbx1, while phone 100 is now on pbx2. Waiting voicemail
+ * is checked too. `onlyKey` limits the check to one key.
  */
 export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
   if (
@@ -43,12 +44,13 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
     if (lamp === undefined || entry.value !== lamp.on) return []
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
-    // A lamp that the `follow` setting has lit is not a leftover: that setting lights a user's
-    // lamps on all of the user's servers.
+    // The `follow` setting deliberately lights a user's feature lamps, such as do-not-disturb, on
+    // all of that user's servers. Don't report such a lamp as left over from a deleted extension.
     if (remotePhone === undefined || isFollowed(node, `${family}/${number}`)) return []
 
-    // Also suggest deleting the feature's key from Asterisk's database, which is what controls call
-    // routing. Clearing only the lamp would leave the next user of this number unreachable.
+    // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)
+    // from Asterisk's database. That key controls call routing, so it would leave the next user of
+    // this number unreachable.
     const clearKey = ofPhone === undefined ? [`database del ${family} ${number}`] : []
     const clearLamp = `devstate change ${entry.key} ${lamp.off}`
     const commands = [...clearKey, clearLamp].map((command) => `asterisk -rx "${command}"`)
@@ -70,9 +72,9 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
       return []
     }
 
-    // A central voicemail server legitimately holds messages for phones on other servers, which
-    // then have no mailboxes. So warn only if the phone's server reports the mailbox too, or if the
-    // user asked about this key.
+    // Messages on a server other than the phone's may be left over from a deleted extension, but
+    // are normal with a central voicemail server. In that setup the phone's server has no such
+    // mailbox. So warn only if it does have one, or if the user asked about this key.
     const isLikelyLeftover =
       onlyKey !== undefined || reportedMailboxes.has(`${remotePhone.entity} ${key}`)
     return isLikelyLeftover
@@ -98,8 +100,8 @@ class PhoneIndex {
    */
   readonly #numbersByServer = new Map<EntityId, Set<string>>()
   /**
-   * The servers that have the `follow` setting, with which they share users' feature settings such
-   * as do-not-disturb.
+   * The servers with the `follow` setting, which syncs users' features such as do-not-disturb
+   * between servers.
    */
   readonly #followingServers: ReadonlySet<EntityId>
 
@@ -125,9 +127,9 @@ class PhoneIndex {
   }
 
   /**
-   * Returns a reachable phone with this number on a server other than the one that reported the
-   * entry. Returns undefined if the number is also reachable on the reporting server, or on its
-   * partner in an active/active pair.
+   * Returns a reachable phone with this number, if it is on a different server from the one that
+   * reported the given state. Two servers that serve the same users (an active/active pair) count
+   * as one.
    */
   findPhoneElsewhere(number: string, { entity }: EntryView): EntryView | undefined {
     const phones = this.#reachablePhonesByNumber.get(number) ?? []
@@ -138,9 +140,10 @@ class PhoneIndex {
   }
 
   /**
-   * Guesses whether two servers form an active/active pair: both have the `follow` setting, or
-   * `server` also has most of the other users of `phoneServer`. Either server of a pair may
-   * legitimately report states for a user who is registered on the other.
+   * Guesses whether two servers serve the same users (an active/active pair), in which case either
+   * may report states for a phone that is registered on the other. The signs are that both sync
+   * user features with the `follow` setting, or that most other numbers of `phoneServer` also exist
+   * on `server`.
    */
   #isActivePair(server: EntityId, phoneServer: EntityId, number: string): boolean {
     if (this.#followingServers.has(server) && this.#followingServers.has(phoneServer)) return true

@@ -26,8 +26,8 @@ const bucketBoundsMs = [
   Number.POSITIVE_INFINITY,
 ]
 /**
- * Longest delay that the histogram records. A server would be declared dead before a change took
- * this long, so an entry that arrives later must be a copy of an old value.
+ * Longest replication delay that the histogram records. A server would be declared dead before its
+ * change took this long, so anything older is an old value being synced rather than a new change.
  */
 const maxDelayMs = 60_000
 
@@ -50,8 +50,8 @@ export class DelayHistogram {
     const { clock, closing: signal } = history
     const startedAt = clock.wallMs()
     /**
-     * When each server joined or came back. Entries written before then are old state being synced,
-     * so their age is not a replication delay.
+     * When each server joined or came back. Values that it wrote before then arrive through the
+     * catch-up sync, so their age must not be recorded as replication delay.
      */
     const aliveSinceByEntity = new Map<string, number>()
 

@@ -96,8 +96,8 @@ export function addMetricsRoute(
             registers: [registry],
           }).inc(value)
         }
-        // Export counters as gauges too, without the `_total` suffix, because earlier releases
-        // offered them only under those names.
+        // Export every statistic as a gauge. That includes the counters, because earlier releases
+        // exported them only as gauges, without the `_total` suffix.
         addGauge(
           stat,
           gaugeHelp[stat] ??
@@ -160,7 +160,7 @@ export function addMetricsRoute(
         ({ roundTripMs = Number.NaN }) => roundTripMs / 1000,
       )
       // prom-client gives some of its process gauges a `_total` suffix, which Prometheus reserves
-      // for counters. Declare them as untyped, for which the suffix is accepted.
+      // for counters. Change their type to `untyped`, which may have that suffix.
       const processMetrics = (await processRegistry.metrics()).replaceAll(
         /^(# TYPE \w+_total) gauge$/gm,
         '$1 untyped',

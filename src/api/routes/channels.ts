@@ -1,5 +1,6 @@
 /**
- * Read-only routes that work for any channel: `/channels`, `/entries`, `/explain` and `/history`.
+ * Read-only routes that work for any channel (a kind of state, such as devices or mailboxes):
+ * `/channels`, `/entries`, `/explain` and `/history`.
  */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
@@ -18,9 +19,9 @@ import {
 } from './route.ts'
 
 /**
- * Returns whether a channel should appear in API responses. Built-in channels that are not Asterisk
- * events (`shared_db`) are open on every node, but are listed only when they have keys. That way,
- * scripts on clusters that don't use them see no unexpected channel.
+ * Returns whether a channel (a kind of state) should appear in API responses. Every node has the
+ * `shared_db` channel for shared values, but it is hidden while it has no keys. That way, scripts
+ * see no unexpected channel on clusters that don't use it.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
   const isAlwaysOpen = findBuiltInChannel(channel)?.isEvent === false
@@ -34,8 +35,8 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
   app.get(
     '/channels',
     describeRoute('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
-    // Also list a channel that holds nothing but tombstones, because `lampfield join` warns before
-    // a node carries deletions into another cluster.
+    // List a channel even if all its keys have been deleted. `lampfield join` needs to see those
+    // deletions (tombstones), to warn that they would spread to the cluster being joined.
     () =>
       node
         .channels()

@@ -15,9 +15,9 @@ import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
 /**
- * Size limits for an import. The number of values equals the default entry limit of a cluster. The
- * line and request limits allow for JSON, in which a value takes up to five lines and about 50
- * bytes more than in CSV.
+ * Size limits for an import of shared values. `values` equals the default limit on entries in a
+ * cluster. `lines` and `requestBytes` are large enough for JSON, where each value takes up to five
+ * lines, and about 50 bytes more than in CSV.
  */
 export const importLimits = {
   values: 250_000,
@@ -27,8 +27,8 @@ export const importLimits = {
 } as const
 
 /**
- * Number of values written per batch. A batch shares one disk write, and state changes and
- * heartbeats are processed between batches.
+ * Number of values written per batch of a bulk operation. Each batch needs only one disk write, and
+ * the node handles other work, such as heartbeats, between batches.
  */
 const valuesPerStep = 500
 
@@ -187,8 +187,8 @@ export class BulkWriter {
 
   #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node } = this
-    // First check the number of entries across live members. Writing a key that only another server
-    // has set adds an entry on this server too.
+    // Check that the import stays within the cluster's limit on entries. Each server that sets a
+    // key has its own entry for it, so every key that this server has not set yet adds one.
     const liveMembers = node
       .members()
       .filter(({ status }) => status !== 'dead' && status !== 'left')
@@ -197,8 +197,8 @@ export class BulkWriter {
       values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
     )
 
-    // Then check the number of keys, because values written by servers that have left are not
-    // included in any member's entry count.
+    // Also check the total number of keys against the limit. Shared values outlive the server that
+    // wrote them, so adding up the entries of live servers misses some.
     this.#assertBelowEntryLimit(
       node.channels().reduce((sum, { keys }) => sum + keys, 0),
       values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,

@@ -34,8 +34,9 @@ const putValueRequest = {
 }
 
 /**
- * Sets a shared value, but rejects call forwarding targets. HTTP on loopback needs no token, so any
- * local program could otherwise redirect calls to an arbitrary number.
+ * Sets a shared value, unless its key holds a user's call forwarding number. Those keys are refused
+ * because HTTP on loopback needs no token, so any local program could redirect calls to an
+ * arbitrary number.
  */
 async function putValue(
   node: Node,
@@ -244,8 +245,9 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
 }
 
 /**
- * Checks each value of an import before the schema validator coerces its type. A body without a
- * `values` array is returned unchanged, for the validator to reject.
+ * Rejects an import if one of its values is null or an inexact number, before the schema validator
+ * can coerce it to a wrong string. A body without a `values` array is returned unchanged, for the
+ * validator to reject.
  */
 function parseImportBody(body: unknown): unknown {
   const { values } = (body ?? {}) as RequestFields

@@ -69,8 +69,8 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
       { params },
     ),
     async ({ params }, reply) => {
-      // Also remove the name exactly as it was typed, because earlier releases stored a mailbox
-      // that had no context without appending `@default`.
+      // Remove the mailbox under its full name (`100@default`) and under the name as typed (`100`),
+      // because earlier releases stored it without adding the default context.
       const removalResults = [
         await node.unset('mwi', parseMailbox(params['*'])),
         await node.cleanUp('mwi', params['*']),

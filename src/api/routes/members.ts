@@ -21,8 +21,8 @@ import {
 import { createClientSignal, untilJoined } from './waits.ts'
 
 /**
- * How long a cluster check waits for other members. If a far (WAN) member has a longer failure
- * detection timeout, the check uses that instead.
+ * How long `/check` waits for the other servers to respond. If a server across a WAN link has a
+ * longer failure detection timeout, the check uses that instead.
  */
 const checkTimeoutMs = 10_000
 
@@ -96,8 +96,9 @@ async function runCheck(node: Node): Promise<schemas.Check> {
     : undefined
   const notes = [note, ...findLeftoverNotes(node)].filter((candidate) => candidate !== undefined)
 
-  // Add only the conditions that the daemon itself raises. The node's report already covers dead
-  // servers and the library's alarms.
+  // Add the problems that only the daemon detects, such as trouble with Asterisk, to the result of
+  // the check. Dead servers and the library's own alarms are left out, because `node.check` has
+  // already reported them.
   const daemonConditions = node.monitor
     .conditions()
     .filter(({ kind }) => kind !== 'server-dead' && !isLibraryConditionKind(kind))

@@ -65,10 +65,10 @@ const withoutNulls = (fields: RequestFields): RequestFields =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))
 
 /**
- * Checks the fields of a shared value, and drops the optional ones that are null. Throws with
- * `errorMessage` if `value` is null or a number too large to be exact, because the schema validator
- * would silently turn it into the wrong string. The validator also unwraps arrays, so an array is
- * checked by its first element.
+ * Validates the request fields for writing a shared value, and drops optional fields that are null.
+ * Throws if `value` is null or a number too large to be exact, which the schema validator would
+ * silently turn into the wrong string. The same goes for `[null]`, because the validator unwraps
+ * arrays.
  */
 export function parseValueFields(
   fields: RequestFields,
@@ -110,9 +110,9 @@ function decodeBody(bytes: Buffer, charset: string): string {
 }
 
 function detectEncoding(bytes: Buffer, charset: string): string {
-  // Some clients declare Latin-1 or ASCII (both are decoded as Windows-1252) even when they send
-  // UTF-8. Prefer UTF-8 if the bytes are valid in it, which real Windows-1252 text almost never is
-  // unless it is plain ASCII.
+  // Some clients declare Latin-1 or ASCII but send UTF-8. `TextDecoder` calls both of those
+  // charsets Windows-1252. If the bytes are valid UTF-8, decode them as such, because real
+  // Windows-1252 text with accents almost never is.
   if (charset === 'windows-1252' && isUtf8(bytes)) return 'utf-8'
 
   // `TextDecoder` treats the label "utf-16" as little-endian, so check for a big-endian byte order

@@ -30,14 +30,20 @@ export interface DaemonContext {
    */
   readonly dataDirectory: string
   readonly version: string
-  /** The limit on the number of entries, as passed to the node's `entriesMax` option. */
+  /**
+   * The limit on the total number of states that all servers report (the node's `entriesMax`
+   * option).
+   */
   readonly entriesMax: number
   /**
    * Returns the current settings. Called for each request, because the daemon can reload its
    * settings and hints while it runs.
    */
   readonly settings: () => readonly schemas.Setting[]
-  /** Returns the configured hints, keyed by extension (such as `1234@default`). */
+  /**
+   * Returns the configured hints by extension (such as `1234@default`). A hint lists the devices
+   * whose state the extension's BLF lamp shows.
+   */
   readonly hints: () => ReadonlyMap<string, Hint>
   /**
    * The daemon's log level. It is mutable, because an administrator can change it through the API.
@@ -55,7 +61,6 @@ export interface DaemonContext {
   readonly asterisk?: (() => { readonly problems: readonly string[] }) | undefined
 }
 
-/** The objects from which route handlers get their data. */
 export interface RouteDependencies {
   readonly node: Node
   readonly history: EventHistory

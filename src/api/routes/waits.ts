@@ -7,8 +7,8 @@ import type { Node } from '../../cluster/node.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 /**
- * How long a request waits for the node to join. It is below one minute, after which our HTTP
- * server and most proxies close an idle connection.
+ * How long a request waits for the node to join its cluster. It must be under a minute, because our
+ * HTTP server and most proxies then close an idle connection.
  */
 const joinTimeoutMs = 50_000
 

@@ -16,7 +16,6 @@ interface PagedListProps<Item> {
   readonly label: string
   readonly items: readonly Item[]
   readonly children: (item: Item) => JSX.Element
-  /** The message to show when the list has no items. */
   readonly emptyMessage: ComponentChildren
 }
 
@@ -53,8 +52,8 @@ export const formatMatchCount = (matching: readonly unknown[], all: readonly unk
     : `${matching.length.toLocaleString()} found`
 
 /**
- * Returns the CSS classes of a card. During a search, the style sheet moves cards with the class
- * `hits` to the top.
+ * Returns the CSS classes of a card in the sidebar. A card with matching items gets the class
+ * `hits`, which moves it to the top during a search.
  */
 export const cardClassOf = (matching: readonly unknown[]): string =>
   matching.length > 0 ? 'card hits' : 'card'

@@ -28,8 +28,9 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   const lastKnownAt = live.states.lampStateOf(device)?.lastKnownAt
   const path = encodeKeyForPath(device)
 
-  // Also refresh after every poll, which replaces `live.node`. That picks up changes to a server's
-  // report that don't affect the lamp's combined state.
+  // Fetch the explanation again when the lamp's state changes, and after every poll (which replaces
+  // `live.node`). The latter catches changes in one server's report that leave the combined state
+  // the same.
   const { data, error } = useQuery<Explanation>(`/explain/${path}`, {
     refreshOn: [state, live.node],
   })

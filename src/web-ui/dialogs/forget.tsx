@@ -1,4 +1,7 @@
-/** The confirmation dialog for removing a dead server from the member lists of all nodes. */
+/**
+ * The confirmation dialog for removing a server that is dead or has left from the member lists of
+ * all nodes.
+ */
 import type { JSX } from 'preact'
 import type { Member } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
