@@ -16,8 +16,7 @@ import { cli } from '../support/cli.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { revisions } from '../support/releases.ts'
 import { until } from '../support/wait.ts'
-import { apiRewordings } from './rewordings/api.ts'
-import { commandsRewordings } from './rewordings/commands.ts'
+import { rewordings } from './rewordings.ts'
 
 const directory = makeTempDirectory()
 
@@ -25,10 +24,7 @@ const fixes: Record<string, string> = {}
 
 /** Replaces the phrases that were reworded, so that the rest of an answer is compared exactly. */
 function reword(answer: string): string {
-  return [...apiRewordings, ...commandsRewordings].reduce(
-    (result, [before, today]) => result.replaceAll(before, today),
-    answer,
-  )
+  return rewordings.reduce((result, [before, today]) => result.replaceAll(before, today), answer)
 }
 
 /**

@@ -16,7 +16,7 @@ import type { InspectedNode } from './inspected.ts'
 const statusReasonPhrases: Readonly<Record<HealthVerdict['reason'], string | undefined>> = {
   unheard: undefined,
   heard: undefined,
-  restarts: 'it is restarting as planned',
+  restarts: 'it restarts as planned',
   'may-refute': 'it has missed a ping',
   'relay-restarts': 'the server that relays it is restarting',
   'relay-has-not-answered': 'the server that relays it has not answered',
