@@ -43,8 +43,8 @@ const unshare = [
 ]
 
 /**
- * Adds the sbin directories, where the network tools are, because normally only root has them on
- * its PATH.
+ * The environment for child processes. It adds the sbin directories to PATH, because the network
+ * tools are there and normally only root has them on its PATH.
  */
 const env = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin` }
 

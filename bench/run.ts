@@ -100,7 +100,8 @@ export class BenchRun {
       return { kind: 'done' }
     }
 
-    // Alternate between the builds, so that changes in the machine's load affect both alike.
+    // With `--against`, alternate between the two Lampfield builds, so that changes in the
+    // machine's load affect both alike.
     const interleavedBuilds = Array.from({ length: this.#options.rounds }, () => builds).flat()
     for (const build of interleavedBuilds) {
       const outcome = await this.#runJob(result, build)
@@ -128,8 +129,8 @@ export class BenchRun {
       this.#terminal.printRow(stepOf(current), result, { name: current, baseline }, labelWidth)
     }
 
-    // Skip the other products for the baseline build, because their results don't depend on the
-    // Lampfield version.
+    // When measuring the older Lampfield build given by `--against`, skip the competing products,
+    // whose results would be the same again.
     const isBaseline = baseline !== undefined
     const compared = this.#selectProducts(result).filter(
       (name) => !isBaseline || name.startsWith('Lampfield'),

@@ -49,7 +49,10 @@ const bundledBuildOptions: BuildOptions = {
   },
 }
 
-/** Releases up to 0.8 import these libraries under aliases, which this checkout does not install. */
+/**
+ * Releases up to 0.8 import these two libraries under other package names, which this checkout does
+ * not install. Maps each old name to the current one.
+ */
 const formerAliases = {
   '@chainsafe/libp2p-noise': '@libp2p/noise',
   '@chainsafe/libp2p-yamux': '@libp2p/yamux',
@@ -72,8 +75,8 @@ export async function buildGossipsub(): Promise<void> {
 export async function buildLampfield(source: string, name: string): Promise<string> {
   const isDirectory = existsSync(`${source}/src`)
   const checkout = isDirectory ? source : unpackRevision(source)
-  // A checkout directory has its own `node_modules`. An unpacked git revision uses ours, so it
-  // needs the aliases.
+  // A checkout directory has its own `node_modules`. An unpacked git revision uses ours, so the
+  // package names that older releases import must be mapped to the current ones.
   const options = isDirectory
     ? bundledBuildOptions
     : { ...bundledBuildOptions, alias: formerAliases }

@@ -20,8 +20,8 @@ export interface ClusterOptions extends Pick<ParticipantOptions, 'group' | 'mdns
 
 /**
  * A cluster of participants (instances of the product being benchmarked), each on its own host.
- * Every `until…` method waits for a condition on all running hosts by default, and resolves with
- * the time at which the last host met it.
+ * Most `until…` methods wait for a condition on several hosts, and resolve with the time at which
+ * the last host met it.
  */
 export class Cluster implements AsyncDisposable {
   readonly #lampfield: string
@@ -84,8 +84,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Makes each participant publish a presence key until all the others have received it. Returns
-   * the time at which that was achieved.
+   * Makes each participant publish a key that announces its presence, such as `Node/1`, until all
+   * the others have received it. Returns the time at which they all had.
    */
   async exchangePresence(): Promise<number> {
     const met = latestTime(this.running, (host) => this.untilSeesOthers(host))
@@ -143,8 +143,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   /**
-   * Waits until each host sees exactly `keys` keys with the value that `writeRound` wrote for this
-   * round.
+   * Waits until each host has received a round of writes (see `writeRound`), meaning that exactly
+   * `keys` keys have that round's value.
    */
   untilRound(round: number, keys: number, hosts = this.running): Promise<number> {
     return latestTime(hosts, (host) => host.call('untilRound', round, keys))

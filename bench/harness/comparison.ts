@@ -16,8 +16,8 @@ const warmUpChanges = 2000
 const burstTimeoutMs = 10_000
 
 /**
- * Sizes of the small and large bursts. They are chosen so that all bursts together stay below the
- * default of `entries_max`.
+ * Number of changes in the small and large bursts, and how often each is repeated. Every change
+ * creates a key, so the total must stay below Lampfield's default limit (`entries_max`).
  */
 const smallBurst = { changes: 300, warmUps: 40, samples: 30 }
 const largeBurst = { changes: 20_000, warmUps: 2, samples: 7 }
@@ -77,8 +77,8 @@ async function sampleBursts(
     return { elapsedMs, processorMs: cpuMs() - cpuMsBefore }
   }
 
-  // A slow product completes fewer bursts within the time limit. Always discard at least the first
-  // burst as a warm-up.
+  // Use only the last samples, because the first bursts are a warm-up. A slow product completes
+  // fewer bursts within the time limit, but at least its first one is discarded.
   const all = await collectSamples(measureBurst, {
     count: warmUps + samples,
     withinMs: burstTimeoutMs,

@@ -53,9 +53,9 @@ export class LampPanel {
   }
 
   /**
-   * Returns whether a lamp is lit. Asterisk cannot list its cached mailboxes, so a mailbox's `MWI:`
-   * device is used until the first event for the mailbox arrives. After that the device is ignored,
-   * because other servers can publish it too.
+   * Returns whether a lamp is lit. Asterisk cannot list its cached mailbox states, so until the
+   * first event for a mailbox arrives, we use the `MWI:` device that mirrors it. After that the
+   * device is ignored, because other servers can publish it too.
    */
   #isOn(name: string): boolean | undefined {
     return this.#lamps.get(name) ?? this.#lamps.get(`MWI:${name}`)

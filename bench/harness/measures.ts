@@ -12,8 +12,9 @@ import { now } from './time.ts'
  */
 const maxProcesses = 16
 /**
- * Duration of one connection attempt. The time to heal depends on how far an attempt has got when
- * the partition ends, so samples are spread across this period.
+ * Duration of one attempt to reconnect during a partition. The time to heal depends on how far the
+ * current attempt has got when the partition ends, so each sample ends it at a different point in
+ * this period.
  */
 const dialMs = 1500
 

@@ -22,8 +22,9 @@ const workerEnv: NodeJS.ProcessEnv = { ...process.env, NODE_EXTRA_CA_CERTS: tls.
 let hostCount = 0
 
 /**
- * Sets up the temporary file systems, the bridge and the TLS certificate that the hosts use. Call
- * this only inside a job's private namespaces, because it mounts over `/mnt` and `/run`.
+ * Sets up the temporary file systems, the network bridge and the TLS certificate that the hosts
+ * use. It mounts over `/mnt` and `/run`, so call it only inside the private namespaces that
+ * `job.ts` creates.
  */
 export function prepareNamespaces(): void {
   run(`mount -t tmpfs none ${mountPoint}`)

@@ -1,6 +1,6 @@
 /**
- * Reads the CPU time and memory of processes from `/proc`. Suites that use this run in their own
- * PID namespace, so only their own processes are visible.
+ * Helpers for killing processes, and for reading their CPU time and memory from `/proc`. Suites
+ * that measure all processes run in their own PID namespace, so they see only their own.
  */
 import type { ChildProcess } from 'node:child_process'
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'

@@ -26,7 +26,10 @@ export interface Scenario {
   readonly canConnect?: (a: number, b: number) => boolean
 }
 
-/** Returns the base scenario for the user's options. Each suite then varies one of its fields. */
+/**
+ * Returns the simulation parameters that the command line specifies, with defaults for the rest.
+ * Each suite then varies one of them.
+ */
 export function scenarioOf({ nodes, keys = 10, lossPercent }: Sizes): Scenario {
   return { nodes: nodes?.[0] ?? 10, keys, lossPercent: lossPercent?.[0] ?? 0 }
 }
@@ -74,8 +77,8 @@ export class Simulation {
   ) {}
 
   /**
-   * Returns the numbers of the rounds to measure. A large cluster gets only one round, because it
-   * is slow to simulate and its rounds vary little.
+   * Returns the indexes of the measurement rounds to run, normally `count` of them. A large cluster
+   * gets only one round, because it is slow to simulate and its results vary little.
    */
   rounds(count: number): number[] {
     return range(this.scenario.nodes > 30 ? 1 : count)

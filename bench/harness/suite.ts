@@ -5,8 +5,8 @@
 import type { Product } from '../products/product.ts'
 
 /**
- * The workload parameters from the command line. A suite varies one of the lists, and uses only the
- * first value of the others.
+ * The workload parameters from the command line. Some are lists, such as `--nodes 3,10`. A suite
+ * measures every value of one list, and uses only the first value of the others.
  */
 export interface Sizes {
   readonly nodes?: readonly number[]
@@ -22,8 +22,8 @@ export interface Sizes {
    */
   readonly isQuick: boolean
   /**
-   * True for a `--readme` run. Suites then skip their slowest data points, and any figures that
-   * another published table already has.
+   * True for a `--readme` run, which publishes its results in measurements.md. Suites then skip
+   * their slowest data points, and any figures that another table there already has.
    */
   readonly isPublished?: boolean
 }

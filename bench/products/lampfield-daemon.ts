@@ -45,8 +45,8 @@ async function startDaemon({
   writeFileSync(configuration, `${[...settings, ...peers].join('\n')}\n`)
   writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 
-  // Remove any stale socket left by a killed daemon, because its existence is our sign that the new
-  // daemon is ready.
+  // Remove any stale socket left by a killed daemon, because we wait for the socket to appear to
+  // know that the new daemon is ready.
   const socketPath = `${directory}/control.sock`
   rmSync(socketPath, { force: true })
 

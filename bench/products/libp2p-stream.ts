@@ -10,7 +10,8 @@ const protocol = '/bench/1'
 export const libp2pStream: Product = {
   encryption: 'noise',
   storedBy: 'none',
-  // Bursts would need changes to be batched into messages, which is beyond this minimal baseline.
+  // This minimal baseline is not measured with bursts of changes, because it would have to batch
+  // them into messages.
   supportsBursts: false,
   reportsFailure: false,
 

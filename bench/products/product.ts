@@ -7,8 +7,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { hasCode } from '../harness/processes.ts'
 
 /**
- * The environment of a participant, which is one instance of the product being benchmarked. Each
- * participant has its own host and an empty directory.
+ * The environment of a participant, which is one instance of the product being benchmarked, on its
+ * own host.
  */
 export interface ParticipantOptions {
   /** Index of this participant, starting at 0. */
@@ -74,8 +74,9 @@ export interface Product {
   /** Whether the product can be measured with bursts of many changes at once. */
   readonly supportsBursts: boolean
   /**
-   * Whether the `versus` suite measures failure detection. Set it if the product detects an
-   * unresponsive host within a minute, unless this variant would only repeat another's result.
+   * Whether the `versus` suite should measure how fast this product detects an unresponsive host.
+   * Set it if that takes under a minute, but not on a variant of a product that is already
+   * measured.
    */
   readonly reportsFailure: boolean
   /**

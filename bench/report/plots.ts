@@ -95,8 +95,8 @@ function curvePanel(measure: string, points: readonly Point[], axis: Axis): Pane
 }
 
 /**
- * Builds a panel with one horizontal bar for each table row. The axis is logarithmic if the values
- * differ by more than a factor of 50.
+ * Builds a panel that shows the median and spread of each table row along a horizontal axis. The
+ * axis is logarithmic if the values differ by more than a factor of 50.
  */
 function rowsPanel(
   measure: string,

@@ -30,7 +30,10 @@ export function labelOf({ name, baseline }: RowId): string {
 /** The results of one suite, accumulated over all repetitions and builds. */
 export class SuiteResult {
   readonly title: string
-  /** Maps each thing that could not be measured to the reason. */
+  /**
+   * The measurements that were skipped or failed (a suite, row or product), each mapped to the
+   * reason.
+   */
   readonly leftOut = new Map<string, string>()
   readonly remarks = new Set<string>()
   timeline: Timeline | undefined

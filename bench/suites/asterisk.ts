@@ -53,8 +53,8 @@ async function measureDirectly(row: Row): Promise<void> {
   )
   const pair = { writer: servers[0]!, reader: servers[1]! }
 
-  // Restart the writer so that it starts after the reader. Once a PUBLISH has been refused,
-  // Asterisk stops publishing altogether.
+  // Restart the sending Asterisk now that the receiving one is up. If its first SIP PUBLISH came
+  // too early and was refused, it would have stopped publishing altogether.
   await killAsterisk(pair.writer)
   await pair.writer.startAsterisk()
   await measurePair(pair, row)

@@ -114,9 +114,9 @@ function untilDiallingStops(cluster: Cluster): Promise<void> {
 }
 
 /**
- * Returns how long to measure idle cost: a whole number of heartbeat intervals. A burst aligns the
- * heartbeats of all nodes, so a partial interval would skew the average. Above 10 nodes, the
- * interval grows with the cluster size.
+ * Returns how long to measure idle cost. It must be a whole number of heartbeat intervals, because
+ * all nodes send their heartbeats at the same time after a burst of writes, so a partial interval
+ * would skew the average. Above 10 nodes, the interval grows with the cluster size.
  */
 function idleMsOf(nodes: number, heartbeatMs: number): number {
   const intervalMs = heartbeatMs * Math.max(1, nodes / 10)

@@ -43,8 +43,9 @@ async function writeDuringPartition(
   const half = cluster.servers.slice(0, cluster.servers.length / 2)
   cluster.hub.partition(half.map(({ name }) => name))
 
-  // Count the values down so that the final one differs from the previous round's final value.
-  // Otherwise a stale copy could look converged.
+  // Keep writing during the partition. The value depends on the remaining time, so the last write
+  // always differs from that of the previous partition. Otherwise a node with stale values could
+  // look converged.
   for (
     let remainingSeconds = seconds;
     remainingSeconds > 0;

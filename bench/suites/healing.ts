@@ -15,8 +15,9 @@ const keysPerNode = 100
  */
 const changeIntervalMs = 100
 /**
- * Duration of each phase. The warm-up is not plotted, because during it a new neighbour may still
- * have the longer timeout of a far (WAN) member.
+ * Duration of each phase of the run. The warm-up is not plotted. It gives the nodes time to
+ * classify each other as LAN peers, because until then they may use the longer failure timeout for
+ * WAN links.
  */
 const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 

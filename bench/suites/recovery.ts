@@ -26,8 +26,8 @@ import {
 import { now, repeatUntil } from '../harness/time.ts'
 
 /**
- * Number of repetitions per mechanism. Each uses a new pair of servers, so that damage from one
- * repetition cannot affect the next.
+ * How often each mechanism for sharing states (Lampfield, SIP PUBLISH, res_corosync) is measured.
+ * Each repetition uses a new pair of servers, so that damage from one cannot affect the next.
  */
 const repetitions = 5
 export const limitMs = 30_000
@@ -172,9 +172,8 @@ async function prepareLamps({ faulty, healthy }: ServerPair): Promise<void> {
       setState(side.server, probe, 'INUSE')
     })
 
-    // Give the other server its own idle state for each device, as it has when a phone is
-    // configured on both servers. Asterisk sends no event when res_corosync removes the only state
-    // of a device.
+    // Also set each device to idle on the other server, as if the phone were configured on both.
+    // Without that, Asterisk would send no event when res_corosync removes the device's only state.
     setLamps(other, lampsOf(side.devices, false))
     setLamps(side, lampsOf(side.devices, true))
     await side.server.run(notifyMailboxCommand(1, 0))
@@ -261,8 +260,8 @@ async function timeUntilShown({ panel }: Side, lamps: Lamps): Promise<number> {
 }
 
 /**
- * Waits for lamps that must become correct because no fault is active, and returns the time at
- * which they did. Throws a `MeasurementError` on timeout.
+ * Waits until a server shows the given lamps, and returns the time at which it did. Use it while no
+ * fault is injected, because a timeout then means a broken setup and throws a `MeasurementError`.
  */
 async function expectShown({ server, panel }: Side, lamps: Lamps): Promise<number> {
   const shownAt = await panel.untilShown(lamps, limitMs)

@@ -5,7 +5,10 @@
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
 import { canHoldKeys, formatCount, type Sizes, type Suite } from '../harness/suite.ts'
 
-/** The chain lengths to measure. Lampfield supports at most 5 relays between two nodes. */
+/**
+ * The numbers of relays (intermediate nodes) between the two ends of the simulated chain. Lampfield
+ * supports at most 5.
+ */
 const relayCounts = [0, 1, 3, 5]
 const nodesPerSite = 2
 
@@ -14,8 +17,9 @@ const siteOf = (node: number): number => Math.floor(node / nodesPerSite)
 const canConnect = (a: number, b: number): boolean => Math.abs(siteOf(a) - siteOf(b)) <= 1
 
 /**
- * Returns the chain lengths whose keys fit within the entry limit. The shortest chain is always
- * included, so that a `--keys` value too large even for it causes a usage error.
+ * Returns the relay counts to measure, leaving out chains with so many nodes that their keys would
+ * exceed the entry limit. The shortest chain is always included, so that an excessive `--keys`
+ * causes a usage error rather than an empty run.
  */
 const relayCountsOf = (sizes: Sizes): number[] =>
   relayCounts.filter((count) => count === 0 || canHoldKeys(nodeCountOf(count), sizes))

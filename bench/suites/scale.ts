@@ -101,8 +101,8 @@ async function measureCluster(
   )
   await measureChanges(cluster, row, quietest)
 
-  // Skip the bursts when publishing, because measurements.md takes those figures from the `real`
-  // suite.
+  // Skip the convergence measurement in a `--readme` run, because measurements.md takes that figure
+  // from the `real` suite.
   const { keys = defaultKeys, isPublished } = bench.sizes
   if (isPublished) return
   for (const round of range(5)) {

@@ -24,8 +24,8 @@ export class Observer {
 
   readonly #latest = new Map<string, Observation>()
   /**
-   * One flag for each burst key. A fixed typed array is used so that this bookkeeping does not
-   * distort measurements of the product's heap.
+   * One flag for each key that a burst can write, set once that key has arrived. The array has a
+   * fixed size, so that this bookkeeping does not distort measurements of the product's heap.
    */
   readonly #isBurstKeySeen = new Uint8Array(1_000_000)
   #burstKeys = 0
