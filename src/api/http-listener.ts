@@ -11,7 +11,7 @@ import {
   type ServerResponse,
 } from 'node:http'
 import type { AddressInfo, ListenOptions } from 'node:net'
-import { settledOrAborted } from '../cluster/environment.ts'
+import { allSettledOrAborted } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { maxRequestBytes } from './app.ts'
 
@@ -92,7 +92,7 @@ export class HttpListener {
    */
   async waitForRequests(matches: RequestFilter, deadline: AbortSignal): Promise<void> {
     const closeEvents = this.#matchingResponses(matches).map((response) => once(response, 'close'))
-    await settledOrAborted(closeEvents, deadline)
+    await allSettledOrAborted(closeEvents, deadline)
   }
 
   /** Aborts the matching requests that are in progress by closing their connections. */

@@ -130,7 +130,7 @@ export function onAbort(
 }
 
 /** Resolves when all promises have settled, or when the signal is aborted. */
-export async function settledOrAborted(
+export async function allSettledOrAborted(
   promises: Iterable<Promise<unknown>>,
   signal: AbortSignal,
 ): Promise<void> {

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
-import { settledOrAborted, type Log } from '../cluster/environment.ts'
+import { allSettledOrAborted, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
 import { eventChannelNames } from '../model/built-in-channels.ts'
 import { messageOf } from '../model/error.ts'
@@ -145,7 +145,7 @@ export class ChangeHook {
     this.configure(undefined)
 
     const runs = Array.from(this.#running.values(), ({ finished }) => finished)
-    await settledOrAborted(runs, deadline)
+    await allSettledOrAborted(runs, deadline)
     for (const [id, { before, after }] of this.#running) reportedStates?.set(id, [before, after])
 
     await this.#restartFile.remove()

@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
-import { settledOrAborted, systemClock, type Log } from '../cluster/environment.ts'
+import { allSettledOrAborted, systemClock, type Log } from '../cluster/environment.ts'
 import { hookErrorMessage } from './hook-file.ts'
 
 /** Matches the environment variables that a hook process inherits from the daemon. */
@@ -61,7 +61,7 @@ export class HookRunner {
 
   /** Waits for the running hooks until `deadline`, and then kills any that are left. */
   async stop(deadline: AbortSignal): Promise<void> {
-    await settledOrAborted(this.#running.values(), deadline)
+    await allSettledOrAborted(this.#running.values(), deadline)
     for (const killController of this.#running.keys()) {
       killController.abort(new Error('it was killed because the node stopped'))
     }

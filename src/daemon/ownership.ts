@@ -37,8 +37,8 @@ function findForeignFile(directory: string, uid: number): string | undefined {
       const path = join(folder, entry.name)
       if (!isOwnedByUser(path) && entry.name !== 'lost+found') return path
 
-      const found = entry.isDirectory() && isOwnedByUser(path) ? search(path) : undefined
-      if (found !== undefined) return found
+      const foreignPath = entry.isDirectory() && isOwnedByUser(path) ? search(path) : undefined
+      if (foreignPath !== undefined) return foreignPath
     }
     return undefined
   }

@@ -348,7 +348,7 @@ export interface KeyProblem {
    * Whether the key is invalid because one of the application's channel callbacks threw an
    * exception.
    */
-  readonly wasThrown: boolean
+  readonly isFromException: boolean
 }
 
 /**
@@ -359,7 +359,7 @@ export interface KeyProblem {
 export function validateKey(channel: AnyChannel, key: string): KeyProblem | undefined {
   try {
     const reason = nameErrorMessage(key) ?? channel.keyFault?.(key)
-    if (reason !== undefined) return { reason, wasThrown: false }
+    if (reason !== undefined) return { reason, isFromException: false }
 
     if (typeof channel.lasting === 'function') channel.lasting(key)
     if (typeof channel.persistent === 'function') channel.persistent(key)
@@ -367,7 +367,7 @@ export function validateKey(channel: AnyChannel, key: string): KeyProblem | unde
   } catch (error) {
     return {
       reason: `keyFault, lasting or persistent throws "${messageOf(error)}"`,
-      wasThrown: true,
+      isFromException: true,
     }
   }
 }

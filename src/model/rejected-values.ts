@@ -54,7 +54,7 @@ export class RejectedValues {
    * application's channel callbacks threw.
    */
   rejectEntry(key: string, entity: EntityId, entry: Entry | undefined, problem: KeyProblem): void {
-    if (problem.wasThrown) this.#recordValidation(key, entity, entry && problem.reason)
+    if (problem.isFromException) this.#recordValidation(key, entity, entry && problem.reason)
   }
 
   /**
@@ -62,9 +62,13 @@ export class RejectedValues {
    * invalid. Records the rejection if one of the application's channel callbacks threw for the key,
    * and clears it if `winner` is undefined.
    */
-  rejectWinner(key: string, winner: Entry | undefined, { reason, wasThrown }: KeyProblem): void {
+  rejectWinner(
+    key: string,
+    winner: Entry | undefined,
+    { reason, isFromException }: KeyProblem,
+  ): void {
     if (winner === undefined) this.#rejectedWinners.delete(key)
-    else if (wasThrown) this.#rejectedWinners.set(key, { key, entity: winner.entity, reason })
+    else if (isFromException) this.#rejectedWinners.set(key, { key, entity: winner.entity, reason })
   }
 
   /**
@@ -77,7 +81,7 @@ export class RejectedValues {
     try {
       return reducerOf(this.channel, key).reduce(entries)
     } catch (error) {
-      return this.#reduceUsable(key, entries, messageOf(error))
+      return this.#reduceWithoutFailingEntries(key, entries, messageOf(error))
     }
   }
 
@@ -98,7 +102,11 @@ export class RejectedValues {
     }
   }
 
-  #reduceUsable(key: string, entries: readonly Entry[], errorMessage: string): unknown {
+  #reduceWithoutFailingEntries(
+    key: string,
+    entries: readonly Entry[],
+    errorMessage: string,
+  ): unknown {
     const reduce = (subset: Entries<unknown>): CallResult =>
       tryCall(() => reducerOf(this.channel, key).reduce(subset))
     const usable = entries.filter((entry) => reduce([entry]).error === undefined)

@@ -36,13 +36,13 @@ export interface LampRow {
   readonly firstIndex: number
 }
 
-const kindPattern = /^([^/:@]+)[/:](?=.)/
+const technologyPrefixPattern = /^([^/:@]+)[/:](?=.)/
 
 /**
  * Returns the device name without its technology prefix, for the dense view: `PJSIP/100` becomes
  * `100`.
  */
-export const shortNameOf = (device: string): string => device.replace(kindPattern, '')
+export const shortNameOf = (device: string): string => device.replace(technologyPrefixPattern, '')
 
 export function layOutRows(
   live: LiveCluster,
@@ -91,7 +91,7 @@ function groupDevicesForView(
     const server = live.nameOf(by)
     if (!search({ names: [device], server, state: value })) continue
 
-    const kind = kindPattern.exec(device)?.[1] ?? 'Other'
+    const kind = technologyPrefixPattern.exec(device)?.[1] ?? 'Other'
     const group = { none: '', server, kind }[view.group]
     const devices = groups.get(group)
     if (devices === undefined) groups.set(group, [device])

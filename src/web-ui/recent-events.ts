@@ -14,7 +14,7 @@ const maxRecentEvents = 200
  * feed. The feed hides that server's changes within this window around the event. The window starts
  * early, because the node begins discarding just before it reports the new status.
  */
-const discardWindowMs = { before: 250, after: 5000 }
+const departureWindowMs = { before: 250, after: 5000 }
 
 export const isDeparture = (event: StreamedEvent): boolean =>
   event.type === 'member' && (event.to === 'dead' || event.to === 'left')
@@ -25,7 +25,7 @@ export function withEvent(
 ): readonly StreamedEvent[] {
   if (event.type === 'change') {
     const statusEvent = lastStatusEventOf(event.by, recentEvents)
-    if (statusEvent !== undefined && isDiscardedBy(statusEvent, event)) return recentEvents
+    if (statusEvent !== undefined && isCausedByDeparture(statusEvent, event)) return recentEvents
   }
 
   const remaining =
@@ -46,7 +46,9 @@ function withoutSupersededEvents(
 ): StreamedEvent[] {
   const statusEvent = lastStatusEventOf(departure.entity, recentEvents)
   const suspicion = statusEvent?.to === 'suspect' ? statusEvent : undefined
-  return recentEvents.filter((event) => event !== suspicion && !isDiscardedBy(departure, event))
+  return recentEvents.filter(
+    (event) => event !== suspicion && !isCausedByDeparture(departure, event),
+  )
 }
 
 const lastStatusEventOf = (
@@ -57,10 +59,10 @@ const lastStatusEventOf = (
     (event): event is MemberEvent => event.type === 'member' && event.entity === entity,
   )
 
-function isDiscardedBy(statusEvent: MemberEvent, event: StreamedEvent): boolean {
+function isCausedByDeparture(statusEvent: MemberEvent, event: StreamedEvent): boolean {
   if (!isDeparture(statusEvent) || event.type !== 'change') return false
   if (event.channel !== 'device_state' || event.by !== statusEvent.entity) return false
 
   const delayMs = Date.parse(event.timestamp) - Date.parse(statusEvent.timestamp)
-  return delayMs >= -discardWindowMs.before && delayMs <= discardWindowMs.after
+  return delayMs >= -departureWindowMs.before && delayMs <= departureWindowMs.after
 }

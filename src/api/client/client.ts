@@ -341,7 +341,7 @@ export class ApiClient {
     options: ApiRequestOptions,
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> {
-    const response = await this.#withJoinNotice(() =>
+    const response = await this.#notifyIfWaitingForJoin(() =>
       this.#sendRequest('/db', { ...options, timeoutMs: bulkTimeoutMs }),
     )
     let lastReport: Progress | Problem | undefined
@@ -375,7 +375,7 @@ export class ApiClient {
    * Sends a request with a long timeout, for routes on which the daemon may wait for other members.
    */
   #requestSlow<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
-    return this.#withJoinNotice(() =>
+    return this.#notifyIfWaitingForJoin(() =>
       this.#request(path, { ...options, timeoutMs: clusterRequestTimeoutMs }),
     )
   }
@@ -385,7 +385,7 @@ export class ApiClient {
    * `onWait` if that takes a while. A quick status request goes first, to learn what the node is
    * waiting for, and to detect a hung daemon without waiting for the long timeout.
    */
-  async #withJoinNotice<Result>(send: () => Promise<Result>): Promise<Result> {
+  async #notifyIfWaitingForJoin<Result>(send: () => Promise<Result>): Promise<Result> {
     const { waitingFor } = await this.node()
     if (waitingFor === undefined) return send()
 

@@ -19,7 +19,7 @@ const maxStreams = 64
  * tabs, so streams must not use them all. Beyond the limit, a new stream replaces the oldest one,
  * whose tab reconnects a moment later.
  */
-const maxStreamsPerReader = 4
+const maxStreamsPerBrowser = 4
 /**
  * Interval at which an idle stream sends a keep-alive line, so that neither the HTTP server nor a
  * proxy closes the connection.
@@ -119,7 +119,7 @@ export class EventStreams {
     const [oldest, ...newerStreams] = [...this.#streams].filter(
       (stream) => stream.reader === reader && !stream.isReplaced,
     )
-    if (newerStreams.length < maxStreamsPerReader) return
+    if (newerStreams.length < maxStreamsPerBrowser) return
     oldest!.isReplaced = true
     this.history.wakeWaiters()
   }
@@ -136,7 +136,9 @@ export class EventStreams {
     // snapshot has yet to be sent: a client that disconnected now would resume from that ID, and
     // never get the snapshot.
     yield `retry: 1000\n${position === undefined || needsSnapshot ? '' : this.#formatIdLine(position)}\n`
-    const pastEvents = history.latestEvents(stream.past, (event) => isWanted(event, stream))
+    const pastEvents = history.latestEvents(stream.past, (event) =>
+      matchesSubscription(event, stream),
+    )
     if (pastEvents.length > 0) {
       yield pastEvents.map((event) => formatEventBlock(history.toStreamedEvent(event))).join('')
     }
@@ -152,7 +154,7 @@ export class EventStreams {
         position = events.at(-1)!.sequence
         const text = events
           .map((event) =>
-            isWanted(event, stream)
+            matchesSubscription(event, stream)
               ? this.#formatIdLine(event.sequence) +
                 formatEventBlock(history.toStreamedEvent(event))
               : '',
@@ -233,7 +235,7 @@ export class EventStreams {
   }
 }
 
-function isWanted(
+function matchesSubscription(
   { type, detail }: RecordedEvent,
   { types, channel, matchesKey }: OpenStream,
 ): boolean {

@@ -50,11 +50,11 @@ export function findDuplicatePhonesNote(
   }
   // The `follow` setting syncs a user's features, such as do-not-disturb, between servers. Servers
   // that enable it have the same users on purpose, so duplicates among them are expected.
-  const followingServers = new Set(
+  const serversWithFollow = new Set(
     members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name),
   )
   const duplicates = [...serversByPhone].filter(
-    ([, names]) => names.length > 1 && !names.every((name) => followingServers.has(name)),
+    ([, names]) => names.length > 1 && !names.every((name) => serversWithFollow.has(name)),
   )
   if (duplicates.length === 0) return undefined
   const serverList = [...new Set(duplicates.flatMap(([, names]) => names))].sort().join(', ')

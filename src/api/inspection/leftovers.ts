@@ -46,7 +46,7 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
     const remotePhone = phones.findPhoneElsewhere(number, entry)
     // The `follow` setting deliberately lights a user's feature lamps, such as do-not-disturb, on
     // all of that user's servers. Don't report such a lamp as left over from a deleted extension.
-    if (remotePhone === undefined || isFollowed(node, `${family}/${number}`)) return []
+    if (remotePhone === undefined || isFeatureSharedByFollow(node, `${family}/${number}`)) return []
 
     // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)
     // from Asterisk's database. That key controls call routing, so it would leave the next user of
@@ -103,10 +103,10 @@ class PhoneIndex {
    * The servers with the `follow` setting, which syncs users' features such as do-not-disturb
    * between servers.
    */
-  readonly #followingServers: ReadonlySet<EntityId>
+  readonly #serversWithFollow: ReadonlySet<EntityId>
 
   constructor(node: Node, devices: readonly EntryView[]) {
-    this.#followingServers = new Set(
+    this.#serversWithFollow = new Set(
       node.members().flatMap(({ entity, facts }) => (facts['follow'] === undefined ? [] : entity)),
     )
 
@@ -146,7 +146,7 @@ class PhoneIndex {
    * on `server`.
    */
   #isActivePair(server: EntityId, phoneServer: EntityId, number: string): boolean {
-    if (this.#followingServers.has(server) && this.#followingServers.has(phoneServer)) return true
+    if (this.#serversWithFollow.has(server) && this.#serversWithFollow.has(phoneServer)) return true
 
     const otherUsers = [...(this.#numbersByServer.get(phoneServer) ?? [])].filter(
       (user) => user !== number,
@@ -172,7 +172,7 @@ const isSubscribed = (node: Node, channel: string): boolean =>
 const entriesOf = (node: Node, channel: string): EntryView[] =>
   isSubscribed(node, channel) ? [...node.entries(channel)] : []
 
-const isFollowed = (node: Node, key: string): boolean =>
+const isFeatureSharedByFollow = (node: Node, key: string): boolean =>
   isSubscribed(node, 'shared_db') && Boolean(node.get('shared_db', key))
 
 const hasNewMessages = (counts: unknown): boolean =>

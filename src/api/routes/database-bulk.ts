@@ -30,7 +30,7 @@ export const importLimits = {
  * Number of values written per batch of a bulk operation. Each batch needs only one disk write, and
  * the node handles other work, such as heartbeats, between batches.
  */
-const valuesPerStep = 500
+const valuesPerBatch = 500
 
 /**
  * Expiry times that differ by less than this are treated as equal. `Node.set` accepts a TTL rather
@@ -91,7 +91,7 @@ export class BulkWriter {
       const { current, skipped } = selectWritableValues(values)
       this.#assertCapacity(current)
 
-      await applyChangesInSteps(
+      await applyChangesInBatches(
         this.node,
         current.map((value) => () => this.#writeValue(value)),
         (done) => reportProgress({ done, total: current.length, ...skipped }),
@@ -141,7 +141,7 @@ export class BulkWriter {
         deleted: obsoleteKeys.length,
         unchanged: desired.size - changedValues.length,
       }
-      await applyChangesInSteps(this.node, changes, (done) =>
+      await applyChangesInBatches(this.node, changes, (done) =>
         reportProgress({ done, total: changes.length, ...counts }),
       )
     })
@@ -156,7 +156,7 @@ export class BulkWriter {
       if (!/[^/]/.test(family)) throw invalidArgument('specify the family to delete, such as desk')
       await untilJoined(this.node, clientSignal)
       const values = this.#valuesOf(family)
-      await applyChangesInSteps(
+      await applyChangesInBatches(
         this.node,
         values.map(({ key }) => this.#createDeletion(key)),
         (done) => reportProgress({ done, total: values.length, expired: 0, forwardings: 0 }),
@@ -247,7 +247,7 @@ function isUnchanged(desired: DatabaseValue, existing: DatabaseValue | undefined
  * a full disk, does not stop the operation, because the node holds the values in memory and
  * persists them later. That error is thrown after the last batch.
  */
-async function applyChangesInSteps(
+async function applyChangesInBatches(
   node: Node,
   changes: readonly (() => Promise<unknown>)[],
   reportProgress: (done: number) => void,
@@ -255,8 +255,8 @@ async function applyChangesInSteps(
   let persistError: LampfieldError | undefined
   reportProgress(0)
   for (let done = 0; done < changes.length;) {
-    const step = changes.slice(done, done + valuesPerStep)
-    for (const result of await Promise.allSettled(step.map((change) => change()))) {
+    const batch = changes.slice(done, done + valuesPerBatch)
+    for (const result of await Promise.allSettled(batch.map((change) => change()))) {
       if (result.status === 'fulfilled') continue
       const { code, message } = result.reason as LampfieldError
       if (code !== 'not-kept') {
@@ -270,7 +270,7 @@ async function applyChangesInSteps(
         `all values were changed, but not on the disk of this server: ${message}`,
       )
     }
-    done += step.length
+    done += batch.length
     reportProgress(done)
     await setImmediate()
     if (done < changes.length) await node.drain()

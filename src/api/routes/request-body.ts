@@ -34,7 +34,7 @@ export function addBodyParsers(app: App): void {
       const text = decodeBody(bytes, charsetOf(request))
       if (text.trim() === '') return done(null, undefined)
 
-      refuseRoundedFractions(text)
+      assertDecimalsAreExact(text)
       return parseJson(request, text, done)
     },
   )
@@ -47,7 +47,7 @@ export function addBodyParsers(app: App): void {
   )
 
   app.addHook('preValidation', async (request) => {
-    if (['PUT', 'POST'].includes(request.method)) refuseUndecodedQuery(request.url)
+    if (['PUT', 'POST'].includes(request.method)) assertQueryIsUtf8(request.url)
 
     const { parseFields = withoutNulls } = request.routeOptions.config
     request.query = parseFields({
@@ -145,7 +145,7 @@ function unescapeBytes(escaped: string): Buffer {
  * Throws if the percent-escapes in a URL are not valid UTF-8. Fastify leaves such a parameter
  * undecoded, so `Zo%EB` would be stored literally.
  */
-function refuseUndecodedQuery(url: string): void {
+function assertQueryIsUtf8(url: string): void {
   if (!isUtf8(unescapeBytes(url))) {
     throw invalidArgument(
       'the query is not UTF-8: encode it as UTF-8, and write a percent sign as %25',
@@ -157,7 +157,7 @@ function refuseUndecodedQuery(url: string): void {
  * Throws if a `value` in the JSON is a decimal number that would lose digits when parsed. This has
  * to inspect the JSON text, because the loss cannot be detected after parsing.
  */
-function refuseRoundedFractions(json: string): void {
+function assertDecimalsAreExact(json: string): void {
   for (const [, digits = ''] of json.matchAll(/"value"\s*:\s*(-?(?=[\d.]{17})\d+\.\d+)/g)) {
     const isExact = String(Number(digits)) === digits.replace(/\.0+$|(?<=[1-9])0+$/, '')
     if (!isExact) {

@@ -107,7 +107,7 @@ export class AstDbReconciler implements Reconciler {
     this.#queue.requeueCurrent()
     this.#mismatches.clearAll()
     this.#userKeys.onCaughtUp()
-    this.#queue.resume()
+    this.#queue.sendNext()
   }
 
   #poll(): void {

@@ -30,7 +30,7 @@ export class NightMode {
    * Updates the AstDB key of a day/night switch to match the cluster-wide state of its lamp.
    * Devices that are not day/night switches are ignored.
    */
-  followLamp(device: string, state: DeviceState): void {
+  syncKeyWithLamp(device: string, state: DeviceState): void {
     const number = parseNumberAfterPrefix(nightSwitch.lampPrefix, device)
     if (number === undefined) return
 

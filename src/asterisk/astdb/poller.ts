@@ -31,7 +31,7 @@ export class Poller {
   constructor(readonly dialplan: DialplanClient) {}
 
   /** Returns the next few keys in round-robin order, and advances the rotation past them. */
-  advanceRotation(keys: readonly string[]): Set<string> {
+  takeNextKeys(keys: readonly string[]): Set<string> {
     const start = this.#rotationIndex < keys.length ? this.#rotationIndex : 0
     this.#rotationIndex = start + rotatedKeysPerPoll
     return new Set(keys.slice(start, this.#rotationIndex))

@@ -48,14 +48,14 @@ export class RequestQueue {
 
   add(request: AstDbRequest): void {
     this.#queued.set(request.key, request)
-    this.resume()
+    this.sendNext()
   }
 
   /**
    * Sends the next queued request, unless one is in flight or the node has not caught up with
    * Asterisk's reports.
    */
-  resume(): void {
+  sendNext(): void {
     while (this.#state.kind === 'idle' && this.link.isInStep) {
       const queued = [...this.#queued.values()]
       const next = queued.find(({ isUrgent }) => isUrgent) ?? queued[0]
@@ -88,14 +88,14 @@ export class RequestQueue {
   #send(request: AstDbRequest): void {
     const attempt = request.send(() => {
       this.dropCurrent()
-      this.resume()
+      this.sendNext()
     })
     if (attempt === undefined) return
 
     const cancelTimeout = this.clock.after(requestTimeoutMs, () => {
       attempt.onTimeout?.()
       this.requeueCurrent()
-      this.resume()
+      this.sendNext()
     })
     this.#state = { kind: 'busy', request, cancels: [attempt.cancel, cancelTimeout] }
   }

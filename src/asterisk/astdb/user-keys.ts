@@ -130,7 +130,7 @@ export class UserKeyReconciler {
   poll(): void {
     const { ledger, poller } = this.options
     const keys = [...new Set([...ledger.keys(), ...this.#isLampOnByKey.keys()])]
-    const rotatedKeys = poller.advanceRotation(keys)
+    const rotatedKeys = poller.takeNextKeys(keys)
     const isInUse = (key: string): boolean => (ledger.get(key).observed ?? offValue) !== offValue
 
     const users = keys

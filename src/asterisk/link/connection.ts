@@ -125,7 +125,7 @@ export class AsteriskConnection {
     }
 
     const message = request.body === '' ? undefined : parseStateMessage(request.body)
-    if (message !== undefined) this.#identifySender(message.eid)
+    if (message !== undefined) this.#recordAsteriskEntityId(message.eid)
     if (isInitialPublish(request)) this.links[event].onInitialPublish()
 
     if (this.identity.hasConflict) {
@@ -148,7 +148,7 @@ export class AsteriskConnection {
    * states of other servers may have been held back until that ID was known, in which case they are
    * sent now.
    */
-  #identifySender(entity: string): void {
+  #recordAsteriskEntityId(entity: string): void {
     const link = this.links['asterisk-devicestate']
     const wereWithheld = this.identity.isUncertain && !link.isInStep
     this.identity.onReport(entity)

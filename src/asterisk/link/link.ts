@@ -292,12 +292,12 @@ export class Link {
       credentials !== undefined &&
       clock.now() < this.#lastRefreshProbeAt + authenticatedProbeIntervalMs
     ) {
-      return this.#controlPublication.ping(() => this.#sendMarkerIfAwaited())
+      return this.#controlPublication.ping(() => this.#sendNextMarkerIfNeeded())
     }
 
     this.#lastRefreshProbeAt = clock.now()
     this.#controlPublication.refresh((response) => {
-      if (isSuccess(response)) this.#sendMarkerIfAwaited()
+      if (isSuccess(response)) this.#sendNextMarkerIfNeeded()
       else this.catchUp()
     })
   }
@@ -338,7 +338,7 @@ export class Link {
    */
   afterQueuedReports(callback: () => void): void {
     this.#nextMarkerCallbacks.push(callback)
-    this.#sendMarkerIfAwaited()
+    this.#sendNextMarkerIfNeeded()
   }
 
   /**
@@ -351,7 +351,7 @@ export class Link {
     if (this.#pendingMarker.isLost && !this.#controlPublication.isBusy) this.#completeMarker('lost')
   }
 
-  #sendMarkerIfAwaited(): void {
+  #sendNextMarkerIfNeeded(): void {
     if (this.#pendingMarker !== undefined || this.#controlPublication.isBusy) return
     if (this.#nextMarkerCallbacks.length > 0) this.#sendMarker(this.#nextMarkerCallbacks.splice(0))
   }
@@ -360,7 +360,7 @@ export class Link {
     const { event, identity, clock } = this.options
     const message = createMarkerMessage(event, this.#markerId, identity.asteriskId)
     this.#pendingMarker = new PendingMarker(message.eid, callbacks, clock)
-    this.#sendControlMessage(message, () => this.#sendMarkerIfAwaited())
+    this.#sendControlMessage(message, () => this.#sendNextMarkerIfNeeded())
   }
 
   #completeMarker(result: 'returned' | 'lost'): void {
@@ -379,6 +379,6 @@ export class Link {
     // never reports.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
-    this.#sendMarkerIfAwaited()
+    this.#sendNextMarkerIfNeeded()
   }
 }

@@ -108,7 +108,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
    * server has written the key since that time.
    */
   publish(key: string, value: Value | undefined, options: SetOptions = {}): void {
-    if (options.time !== undefined && this.#isOutdated(key, options.time)) return
+    if (options.time !== undefined && this.#isBackdatedWriteObsolete(key, options.time)) return
 
     const write =
       value === undefined
@@ -122,7 +122,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     })
   }
 
-  #isOutdated(key: string, time: number): boolean {
+  #isBackdatedWriteObsolete(key: string, time: number): boolean {
     return this.ownValue(key) !== undefined && time < (this.newestTimeOf(key) ?? 0)
   }
 

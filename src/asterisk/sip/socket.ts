@@ -52,7 +52,9 @@ export class SipSocket {
    * A booting Asterisk drops everything it receives, so the node resends its responses on a timer.
    * Holds those responses and the timer, and is undefined once Asterisk has booted.
    */
-  #boot: { readonly responses: readonly Datagram[]; readonly cancelRepeat: Cancel } | undefined
+  #bootRetransmission:
+    | { readonly responses: readonly Datagram[]; readonly cancelRepeat: Cancel }
+    | undefined
 
   constructor(private readonly options: SipSocketOptions) {
     this.#peer = options.peer
@@ -90,8 +92,8 @@ export class SipSocket {
 
   close(): void {
     this.#clientTransactions.terminateAll()
-    this.#boot?.cancelRepeat()
-    this.#boot = undefined
+    this.#bootRetransmission?.cancelRepeat()
+    this.#bootRetransmission = undefined
     this.#socket?.close()
     this.#socket = undefined
   }
@@ -162,14 +164,14 @@ export class SipSocket {
   #retransmitDuringBoot(response: Datagram): void {
     const { clock } = this.options
     const deadline = clock.now() + bootRetransmission.timeoutMs
-    const responses = [...(this.#boot?.responses ?? []), response]
+    const responses = [...(this.#bootRetransmission?.responses ?? []), response]
 
-    this.#boot?.cancelRepeat()
+    this.#bootRetransmission?.cancelRepeat()
     const cancelRepeat = every(clock, bootRetransmission.intervalMs, () => {
       for (const bootResponse of responses) this.#send(bootResponse)
       if (clock.now() > deadline) this.#endBoot()
     })
-    this.#boot = { responses, cancelRepeat }
+    this.#bootRetransmission = { responses, cancelRepeat }
   }
 
   /**
@@ -177,9 +179,9 @@ export class SipSocket {
    * Immediately resends the responses and pending requests that Asterisk dropped while booting.
    */
   #endBoot(): void {
-    if (this.#boot === undefined) return
-    const { responses, cancelRepeat } = this.#boot
-    this.#boot = undefined
+    if (this.#bootRetransmission === undefined) return
+    const { responses, cancelRepeat } = this.#bootRetransmission
+    this.#bootRetransmission = undefined
 
     cancelRepeat()
     for (const response of responses) this.#send(response)

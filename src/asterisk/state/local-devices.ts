@@ -100,7 +100,7 @@ export class LocalDevices {
       // This change may have raced with a state that the node has just sent, which would then
       // overwrite it in Asterisk. Send the newer state too, so that Asterisk ends up with it.
       if (report.isLive && previousRecord.unacknowledged.length > 0) {
-        this.#ensureState(device, state)
+        this.#sendIfNeeded(device, state)
       }
     }
     this.reconcile(device)
@@ -211,7 +211,7 @@ export class LocalDevices {
     }
 
     if (desired === undefined || !filter.allowsOutbound(device)) return
-    nightMode.followLamp(device, desired)
+    nightMode.syncKeyWithLamp(device, desired)
     if (action.kind === 'send') this.#send(device, action.value)
   }
 
@@ -227,7 +227,7 @@ export class LocalDevices {
     if (action.kind === 'send') this.#send(device, action.value)
   }
 
-  #ensureState(device: string, state: DeviceState): void {
+  #sendIfNeeded(device: string, state: DeviceState): void {
     if (this.#decideActionFor(device, state).kind === 'send') this.#send(device, state)
   }
 

@@ -126,7 +126,7 @@ export class MailboxReconciler implements Reconciler {
     this.#storageDetector.discard(mailbox)
     const isUnchanged = report.isLive && report.value === this.#effectiveRecordOf(mailbox).observed
     if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.ownValue(mailbox) !== undefined) {
-      this.#storageDetector.delay(mailbox, report, (name, delayedReport) =>
+      this.#storageDetector.delayReport(mailbox, report, (name, delayedReport) =>
         this.#applyReport(name, delayedReport),
       )
     } else {

@@ -24,7 +24,11 @@ export class SharedStorageDetector {
    * Holds the report of an unchanged voicemail count for up to `reloadWindowMs`, and then passes it
    * to `accept`. `isFromSharedStorage` is set if no other mailbox was reported in that time.
    */
-  delay(mailbox: string, report: Report, accept: (mailbox: string, report: Report) => void): void {
+  delayReport(
+    mailbox: string,
+    report: Report,
+    accept: (mailbox: string, report: Report) => void,
+  ): void {
     this.#delayedReports.set(mailbox, report)
     if (this.#delayedReports.size > 1) return
 

@@ -78,12 +78,12 @@ export async function readImportFile(
   } else skipped = readPhoneBook(file.text, columns, (row) => collector.addContact(row))
   const { values, problems } = collector.finish()
 
-  const lacksFamily = family !== undefined && values.length === 0
+  const isFamilyEmpty = family !== undefined && values.length === 0
   const errors = problems.filter(
     ({ severity }) =>
-      lacksFamily || severity === undefined || (replacesFamily && severity === 'incomplete'),
+      isFamilyEmpty || severity === undefined || (replacesFamily && severity === 'incomplete'),
   )
-  if (errors.length > 0 || lacksFamily) {
+  if (errors.length > 0 || isFamilyEmpty) {
     const missingContent =
       columns === undefined ? `value of the family ${family}` : 'row with a number and a name'
     const reasons =

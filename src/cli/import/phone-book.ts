@@ -112,7 +112,7 @@ const hasSeveralCells = ({ cells }: CsvRecord): boolean => cells.length > 1
  */
 function sampleDelimiters(text: string): DelimiterSample[] {
   const lines = text.split('\n', maxTitleLines)
-  const splitShareOf = ({ records }: DelimiterSample): number =>
+  const splitRatioOf = ({ records }: DelimiterSample): number =>
     records.filter(hasSeveralCells).length / Math.max(1, records.length)
 
   // Try the comma last, so that another delimiter wins if both split the lines equally well. In
@@ -123,7 +123,7 @@ function sampleDelimiters(text: string): DelimiterSample[] {
     readRecords(lines, 1, delimiter, (record) => records.push(record))
     return { delimiter, records }
   })
-  return samples.sort((a, b) => splitShareOf(b) - splitShareOf(a))
+  return samples.sort((a, b) => splitRatioOf(b) - splitRatioOf(a))
 }
 
 function findColumnLayout(text: string, columns: PhoneBookColumns): ColumnLayout | undefined {

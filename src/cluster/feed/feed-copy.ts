@@ -116,7 +116,7 @@ export class FeedCopy extends Feed {
    * Returns an empty placeholder for this copy, which is used while the feed's author has more
    * entries than this node's limit allows.
    */
-  toIgnored(): FeedCopy {
+  createIgnoredCopy(): FeedCopy {
     const ignoredCopy = new FeedCopy(this.peer)
     ignoredCopy.isIgnored = true
     ignoredCopy.entryCount = this.entryCount

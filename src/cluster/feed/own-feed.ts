@@ -41,7 +41,7 @@ const copiesPerCommit = { busy: 32, idle: 1000 }
  * Placeholder failure-detection fields for the commits that a node makes before it has started its
  * network.
  */
-const notJoinedLiveness: LivenessFields = {
+const livenessBeforeStart: LivenessFields = {
   nextMs: 0,
   connections: 0,
   suspects: [],
@@ -141,7 +141,7 @@ export class OwnFeed extends Feed {
    * Writes pending changes to the feed, up to `commitLimits`, and advances a running compaction.
    * Returns the message that publishes the new updates.
    */
-  commit(liveness: LivenessFields = notJoinedLiveness): Message {
+  commit(liveness: LivenessFields = livenessBeforeStart): Message {
     const first = this.length
     const transactions = this.#outbox.takeTransactions(new CommitBudget(commitLimits))
     const isCompactionDue = this.oldSegment === undefined && this.currentSegment.needsCompaction

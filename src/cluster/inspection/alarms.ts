@@ -28,7 +28,7 @@ const rules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] = [
   entityConflicts,
   connectivityAlarms,
   missingPartners,
-  openCluster,
+  publicAddressWithoutKey,
   storageProblems,
   fullServers,
   fullChannels,
@@ -81,7 +81,10 @@ function* missingPartners({ memberlist, readiness }: InspectedNode): Generator<A
   }
 }
 
-function* openCluster({ memberlist: { self }, settings }: InspectedNode): Generator<AlarmSymptom> {
+function* publicAddressWithoutKey({
+  memberlist: { self },
+  settings,
+}: InspectedNode): Generator<AlarmSymptom> {
   if (settings.clusterKeys.length > 0 || settings.admit === 'known') return
 
   const addresses = self.description?.addresses ?? []

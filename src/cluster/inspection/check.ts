@@ -87,7 +87,10 @@ export async function checkCluster(
     alarms: formatConditions([...alarms, ...joining]),
   }
   const differing = compared.filter(({ verdict }) => verdict === 'differs')
-  return { report, isReplicated: differing.every((result) => isPermanent(node, result.findings)) }
+  return {
+    report,
+    isReplicated: differing.every((result) => isPermanentDifference(node, result.findings)),
+  }
 }
 
 /**
@@ -95,7 +98,10 @@ export async function checkCluster(
  * if an entry limit blocks some data, or if the two nodes compute different states from the same
  * data.
  */
-function isPermanent({ memberlist }: InspectedNode, findings: readonly Finding[]): boolean {
+function isPermanentDifference(
+  { memberlist }: InspectedNode,
+  findings: readonly Finding[],
+): boolean {
   if (findings.some(({ kind }) => kind === 'over-limit')) return true
 
   const hasIgnoredFeed = memberlist.live().some(({ feed }) => feed.isIgnored)
@@ -176,10 +182,11 @@ async function compareUntilDecided(
       // If the two nodes' data differs, updates may just be late, so give them more time. That does
       // not apply if the member knows a server that this node does not, because this sync would
       // already have delivered that server's data.
-      const isLate =
+      const mayBeLateUpdates =
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
-      const canArrive = isLate && clock.now() < lateUpdateDeadline && signal?.aborted !== true
+      const canArrive =
+        mayBeLateUpdates && clock.now() < lateUpdateDeadline && signal?.aborted !== true
       const needsConfirmation =
         findings.length === 0 && stateComparison.hasSuspectKeys && sampleNumber === sampling.count
       const isDecided = areEqual || (hasEnoughSamples && !canArrive && !needsConfirmation)
@@ -188,9 +195,9 @@ async function compareUntilDecided(
 
     // Pause before the next sample. If the sync failed, pause even when there will be no retry: the
     // member may be shutting down, and its goodbye message would explain the failure better.
-    const isFinal = member.isConnected || hasEnoughSamples
+    const isFailureFinal = member.isConnected || hasEnoughSamples
     await sleep(clock, sampling.intervalMs, signal)
-    if (result.kind === 'failed' && isFinal) {
+    if (result.kind === 'failed' && isFailureFinal) {
       return unreachableOutcome(
         findUnreachableReason(member) ?? { kind: 'no-answer', error: result.reason },
       )

@@ -34,7 +34,9 @@ export function* entriesOf(
   const channel = state.channel.name
   const servers = node.memberlist
     .servers()
-    .filter((member) => (server === undefined ? member.feed.isActive : isNamed(member, server)))
+    .filter((member) =>
+      server === undefined ? member.feed.isActive : hasNameOrEntity(member, server),
+    )
 
   if (server === undefined) {
     for (const key of state.keys()) {
@@ -99,12 +101,12 @@ export function orphanedKeysOf(
 ): string[] {
   const channel = state.channel.name
   const live = node.memberlist.live()
-  const isReported = (key: string): boolean =>
+  const isPublishedByLiveMember = (key: string): boolean =>
     live.some(({ feed }) => (feed.get(channel, key)?.value ?? null) !== null)
 
   return [...state.keys()].filter((key) => {
     const author = node.lasting.valueOf(channel, key)?.entity
-    return author !== undefined && entities.includes(author) && !isReported(key)
+    return author !== undefined && entities.includes(author) && !isPublishedByLiveMember(key)
   })
 }
 
@@ -195,7 +197,7 @@ const hasVersion = (feed: Feed, channel: string, key: string, version: ValueVers
 function lastingExpiryOf({ lasting }: InspectedNode, value: ValueVersion | undefined): ExpiryView {
   return value?.expiry === undefined
     ? {}
-    : { expiresAt: lasting.expiryClock.wallMsOf(value.expiry) }
+    : { expiresAt: lasting.expiryClock.hiddenAtWallMs(value.expiry) }
 }
 
 function ownExpiryOf({ localWriter }: InspectedNode, channel: string, key: string): ExpiryView {
@@ -206,5 +208,7 @@ function ownExpiryOf({ localWriter }: InspectedNode, channel: string, key: strin
 const serverNameOf = ({ memberlist }: InspectedNode, entity: EntityId): string =>
   memberlist.serversOf(entity)[0]?.description.name ?? entity
 
-const isNamed = ({ description: { name, entity } }: DescribedMember, server: string): boolean =>
-  [name, entity].some((label) => label.toLowerCase() === server.toLowerCase())
+const hasNameOrEntity = (
+  { description: { name, entity } }: DescribedMember,
+  server: string,
+): boolean => [name, entity].some((label) => label.toLowerCase() === server.toLowerCase())

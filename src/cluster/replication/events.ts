@@ -1,11 +1,11 @@
 /** The events that replication components send to the engine, and the types that they share. */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import type { DeliveryPath } from '../feed/feed-copy.ts'
-import type { Evidence } from '../membership/liveness/failure-detector.ts'
+import type { HeartbeatSource } from '../membership/liveness/failure-detector.ts'
 import type { Member } from '../membership/member.ts'
 
 /** How a message arrived: from which neighbour, and whether through gossip or a sync. */
-export interface Delivery extends Evidence {
+export interface Delivery extends HeartbeatSource {
   readonly via: DeliveryPath
 }
 

@@ -201,7 +201,7 @@ export class LocalWriter {
     }
   }
 
-  onUnsettled({ channel, key }: ChannelKey): void {
+  queueForCleanUp({ channel, key }: ChannelKey): void {
     this.#cleanupKeysOf(channel).unsettled.add(key)
   }
 

@@ -15,7 +15,7 @@
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import { Head, type Message } from '../feed/messages.ts'
-import type { Evidence, FailureDetector } from '../membership/liveness/failure-detector.ts'
+import type { HeartbeatSource, FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { OtherMember } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
@@ -70,7 +70,7 @@ export class Receiver {
     // only if the relaying node also says when it last heard from the author (`date`).
     const isRelayedCopy = delivery.via === 'sync' && !isFromAuthor
     if (!isRelayedCopy) this.receiveHead(member, message, { from: delivery.from })
-    else if (delivery.date !== undefined) this.receiveHead(member, message, delivery)
+    else if (delivery.aliveAt !== undefined) this.receiveHead(member, message, delivery)
 
     const isQueued = this.#inbox.add(member, this.#apply(member, message, delivery))
     if (!isQueued) this.#drop('limit', delivery)
@@ -81,10 +81,10 @@ export class Receiver {
    * Passes the head of a verified message, which contains the author's heartbeat number, to the
    * failure detector as evidence that the author is alive. Outdated heads are ignored.
    */
-  receiveHead(member: OtherMember, head: Head, evidence: Evidence): void {
+  receiveHead(member: OtherMember, head: Head, evidence: HeartbeatSource): void {
     const { detector, network } = this.deps
     const { feed, health } = member
-    const isRelayed = evidence.date !== undefined
+    const isRelayed = evidence.aliveAt !== undefined
 
     // Normally only a higher heartbeat number is news. A sync may also repeat the newest number,
     // because the relaying node may have heard from the author more recently than this node has.

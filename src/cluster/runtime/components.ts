@@ -58,7 +58,7 @@ export function createComponents(
     dialler,
     network,
     clock,
-    isSearching: settings.mdns !== false,
+    isMdnsEnabled: settings.mdns !== false,
     farTimeoutMs: Math.max(0, ...Object.values(store.farTimeouts)),
   })
 

@@ -143,8 +143,8 @@ export class Engine {
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
     const { network, detector, dialler, lasting, receiver, store } = this.components
     const { scheduler, drain, readiness } = this.components
-    const areWritesSafe = returnMs > 0 && store.persistsLastingValues
-    const handoffTimeoutMs = handOverMs ?? (areWritesSafe ? 0 : defaultHandoffTimeoutMs)
+    const willResendAfterRestart = returnMs > 0 && store.persistsLastingValues
+    const handoffTimeoutMs = handOverMs ?? (willResendAfterRestart ? 0 : defaultHandoffTimeoutMs)
 
     if (handoffTimeoutMs > 0) {
       await this.#handOff(
@@ -468,7 +468,7 @@ export class Engine {
         return
 
       case 'lasting-key-unsettled':
-        return this.components.localWriter.onUnsettled(event)
+        return this.components.localWriter.queueForCleanUp(event)
 
       case 'clock-moved':
         return this.components.lasting.checkClocks()

@@ -52,13 +52,13 @@ export interface ReadinessDependencies {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
-  readonly seeds: Pick<Seeds, 'all' | 'isConnecting' | 'isInFirstDial'>
+  readonly seeds: Pick<Seeds, 'all' | 'isConnecting' | 'shouldDelayStartup'>
   readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers'>
   readonly syncClient: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
   readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
   readonly store: Pick<
     NodeStore,
-    'farTimeouts' | 'persistFarTimeouts' | 'isRestored' | 'persistJoined'
+    'farTimeouts' | 'persistFarTimeouts' | 'hasCompleteState' | 'persistJoined'
   >
   readonly clock: Clock
   readonly telemetry: Telemetry
@@ -103,7 +103,7 @@ export class Readiness {
     if (this.#blocker?.reason !== 'far-server') return this.hasJoined
 
     const isOverdue = clock.now() >= this.#startedAt + handshakeTimeoutMs
-    return store.isRestored && isOverdue && this.#seedProgress([]) !== 'dialling'
+    return store.hasCompleteState && isOverdue && this.#seedProgress([]) !== 'dialling'
   }
 
   /**
@@ -220,19 +220,20 @@ export class Readiness {
     const knowsOthers = seeds.all.some(({ peer }) => peer !== memberlist.self.peer)
     return (
       this.#startedAt +
-      (store.isRestored && knowsOthers ? handshakeTimeoutMs : limits.discoveryTimeoutMs)
+      (store.hasCompleteState && knowsOthers ? handshakeTimeoutMs : limits.discoveryTimeoutMs)
     )
   }
 
   #seedProgress(ignoredPeers: readonly string[]): JoinInputs['seeds'] {
     const { memberlist, seeds, store, clock } = this.deps
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
-    if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
+    if (seeds.shouldDelayStartup([...connected, ...ignoredPeers])) return 'dialling'
 
     // A node that has restored its values from disk need not wait for all connection retries. It
     // still waits briefly, because the network may come up seconds after the node.
-    const canUseDisk = store.isRestored && clock.now() >= this.#startedAt + handshakeTimeoutMs
-    return seeds.isConnecting && !canUseDisk ? 'retrying' : 'tried'
+    const canRelyOnRestoredValues =
+      store.hasCompleteState && clock.now() >= this.#startedAt + handshakeTimeoutMs
+    return seeds.isConnecting && !canRelyOnRestoredValues ? 'retrying' : 'tried'
   }
 
   /**
@@ -245,7 +246,7 @@ export class Readiness {
     const stalled = diagnosis.stalledMembers()
     // A member that is down for a planned restart cannot send its own data. Either the first sync
     // with another node delivers that data, or it will not arrive at all.
-    const isLost = (member: Member): boolean =>
+    const isRestartingWithoutFeed = (member: Member): boolean =>
       member.health.restartDeadline !== undefined &&
       !isDescribed(member) &&
       syncClient.syncedWith !== 'none'
@@ -255,7 +256,7 @@ export class Readiness {
 
     return memberlist
       .others()
-      .filter((member) => !isDeadOrLeft(member) && !isLost(member))
+      .filter((member) => !isDeadOrLeft(member) && !isRestartingWithoutFeed(member))
       .filter((member) => canSend(member) && !stalled.includes(member))
   }
 }

@@ -30,7 +30,7 @@ export const isRelease01Store = (directory: string): boolean =>
  * Opens a store in the current format in a sibling directory, and copies the values of the 0.1
  * store into it. The 0.1 store is left unchanged.
  */
-export async function openBesideRelease01Store(directory: string, log: Log): Promise<Storage> {
+export async function openMigratedRelease01Store(directory: string, log: Log): Promise<Storage> {
   const storage = await openLevelStorage(`${directory}-${storeFormat}`, log)
   try {
     await copyValues(directory, storage)

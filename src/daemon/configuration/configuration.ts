@@ -162,11 +162,11 @@ const maxProblemsShown = 20
 export function formatProblemLines(
   problems: readonly ConfigProblem[],
   noun: 'error' | 'warning',
-  paint = (text: string): string => text,
+  colourizeMessage = (text: string): string => text,
 ): string[] {
   const lines = problems
     .slice(0, maxProblemsShown)
-    .map(({ source, sentence }) => `${source}: ${paint(sentence)}`)
+    .map(({ source, sentence }) => `${source}: ${colourizeMessage(sentence)}`)
   const hiddenCount = problems.length - lines.length
   return hiddenCount === 0
     ? lines

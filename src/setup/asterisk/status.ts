@@ -45,7 +45,7 @@ export async function readAsteriskStatus(
   // Run both inspections concurrently, because each waits for its full timeout if Asterisk hangs.
   const [causes, hintProblems] = await Promise.all([
     diagnose(status, flags, env),
-    ifInspectable(async () => {
+    inspectIfPermitted(async () => {
       const { settings } = new NodeConf(flags, env)
       return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
     }),
@@ -80,7 +80,7 @@ export async function findSetupAdvice(
  * gets no warning.
  */
 function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
-  return ifInspectable(async () => {
+  return inspectIfPermitted(async () => {
     const isHarmful = mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
     return isHarmful ? [corosyncMessage] : []
   })
@@ -91,14 +91,14 @@ function diagnose(
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<string[]> {
-  return ifInspectable(() => diagnoseConnection(status, new NodeConf(flags, env)))
+  return inspectIfPermitted(() => diagnoseConnection(status, new NodeConf(flags, env)))
 }
 
 /**
  * Runs an inspection, and returns no problems if this user cannot access Asterisk, which is normal
  * without root.
  */
-async function ifInspectable(inspect: () => Promise<string[]>): Promise<string[]> {
+async function inspectIfPermitted(inspect: () => Promise<string[]>): Promise<string[]> {
   try {
     return await inspect()
   } catch (error) {

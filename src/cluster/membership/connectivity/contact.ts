@@ -52,23 +52,25 @@ export class Contact {
    * The time from which the dial backoff is measured: when the member's last connection closed, or
    * when discovery started to find the member again, whichever is later.
    */
-  get lostAt(): number {
+  get backoffStartedAt(): number {
     return Math.max(this.disconnectedAt, this.discoveryPeriod?.firstAt ?? 0)
   }
 
   recordDisconnect(now: number): void {
-    const { lostAt } = this
+    const { backoffStartedAt } = this
     this.disconnectedAt = now
-    this.#resetAttemptsIfLostSince(lostAt)
+    this.#resetAttemptsIfBackoffRestarted(backoffStartedAt)
   }
 
   recordDiscovery(discoveryPeriod: DiscoveryPeriod): void {
-    const { lostAt } = this
+    const { backoffStartedAt } = this
     this.discoveryPeriod = discoveryPeriod
-    this.#resetAttemptsIfLostSince(lostAt)
+    this.#resetAttemptsIfBackoffRestarted(backoffStartedAt)
   }
 
-  #resetAttemptsIfLostSince(previousLostAt: number): void {
-    if (this.lostAt > previousLostAt) this.attempts = { nextAt: undefined, failures: 0 }
+  #resetAttemptsIfBackoffRestarted(previousBackoffStartedAt: number): void {
+    if (this.backoffStartedAt > previousBackoffStartedAt) {
+      this.attempts = { nextAt: undefined, failures: 0 }
+    }
   }
 }

@@ -51,7 +51,7 @@ export interface ConnectivityDiagnosisOptions {
   readonly network: Pick<Network, 'addresses'>
   readonly clock: Clock
   /** Whether this node searches for other nodes on the local network. */
-  readonly isSearching: boolean
+  readonly isMdnsEnabled: boolean
   /**
    * Extra time after startup before this node reports that it is isolated. It applies if the node
    * had peers across a WAN link before it restarted, because a saturated link can drop the first
@@ -117,14 +117,14 @@ export class ConnectivityDiagnosis {
   }
 
   isolation(): Isolation {
-    const { memberlist, dialler, network, clock, isSearching } = this.options
+    const { memberlist, dialler, network, clock, isMdnsEnabled } = this.options
     const now = clock.now()
     if (memberlist.live().length > 1 || now < this.#lastPeerLiveAt + isolationDelayMs) {
       return { kind: 'none' }
     }
 
     const ownAddresses = network.addresses()
-    const isOffline = isSearching && ownAddresses.every(isLoopback)
+    const isOffline = isMdnsEnabled && ownAddresses.every(isLoopback)
     const causes = this.#findCauses(ownAddresses, now)
     if (causes.length > 0) {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
@@ -133,7 +133,7 @@ export class ConnectivityDiagnosis {
     // This node is alone and has found no cause. Do not report that if it has known other members,
     // which may simply have stopped, or if it is still connecting to a configured peer.
     const isExplained = memberlist.others().length > 0 || dialler.seeds.isConnecting
-    return isSearching && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
+    return isMdnsEnabled && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
 
   #findCauses(ownAddresses: readonly string[], now: number): IsolationCause[] {

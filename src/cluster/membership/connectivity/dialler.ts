@@ -84,7 +84,8 @@ export class Dialler {
     return this.memberlist.others().filter((member) => {
       const { status, contact } = member
       const isSilent = status === 'unheard' || status === 'dead'
-      const hasFailed = contact.attempts.failures > 0 && contact.lostAt < now - unreachableAfterMs
+      const hasFailed =
+        contact.attempts.failures > 0 && contact.backoffStartedAt < now - unreachableAfterMs
       return isSilent && hasFailed && isRecentlyDiscovered(member, now)
     })
   }
@@ -201,14 +202,16 @@ export class Dialler {
     const wasConnected = health.link !== undefined
     const cooldownEndsAt = contact.disconnectedAt + (wasConnected ? retryDelayMs.min / 2 : 0)
     const dialsSecond = this.memberlist.self.peer > peer
-    return Math.max(contact.lostAt, cooldownEndsAt) + (dialsSecond ? secondDiallerDelayMs : 0)
+    return (
+      Math.max(contact.backoffStartedAt, cooldownEndsAt) + (dialsSecond ? secondDiallerDelayMs : 0)
+    )
   }
 
   async #dialMember(member: Member, now: number): Promise<void> {
-    const { attempts, lostAt } = member.contact
+    const { attempts, backoffStartedAt } = member.contact
     attempts.nextAt =
-      now + Math.min(retryDelayMs.max, Math.max(retryDelayMs.min, (now - lostAt) / 10))
-    if (member.status === 'left' || !this.#isInMesh(member)) return
+      now + Math.min(retryDelayMs.max, Math.max(retryDelayMs.min, (now - backoffStartedAt) / 10))
+    if (member.status === 'left' || !this.#shouldConnectTo(member)) return
 
     const dial: Dial = {
       kind: 'member',
@@ -248,26 +251,26 @@ export class Dialler {
   async #dialSeed(seed: Seed, now: number): Promise<void> {
     const { self } = this.memberlist
     const { address, kind } = seed
-    const owners = this.memberlist
+    const membersAtAddress = this.memberlist
       .all()
       .filter(
         ({ peer, description }) => peer === seed.peer || description?.addresses.includes(address),
       )
-    const responseTimeoutMs = responseTimeoutMsOf(owners[0]?.health.link, seed)
+    const responseTimeoutMs = responseTimeoutMsOf(membersAtAddress[0]?.health.link, seed)
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
     if (this.#dials.isInProgress(dial)) return
 
     // An address saved from earlier connections may belong to a current member, which `#dialMember`
     // already dials by its peer ID. Dial the bare address too, but rarely, in case the server has
     // restarted with a new peer ID.
-    const belongsToMember = kind === 'remembered' && owners.length > 0
+    const belongsToMember = kind === 'remembered' && membersAtAddress.length > 0
     const backoffMs = belongsToMember ? retryDelayMs.max : retryDelayMs.min * 1.2 ** seed.failures
     seed.nextAt = now + Math.min(retryDelayMs.max, backoffMs)
-    if (belongsToMember && owners.some(isLive)) return
+    if (belongsToMember && membersAtAddress.some(isLive)) return
 
     const isReached = (owner: Member): boolean =>
       owner.isConnected || (owner === self && seed.peer === self.peer)
-    const connectedOwner = owners.find(isReached)
+    const connectedOwner = membersAtAddress.find(isReached)
     if (connectedOwner !== undefined) {
       this.#recordSeedResponse(seed, connectedOwner.peer, now)
       return
@@ -301,7 +304,7 @@ export class Dialler {
    * other, but in a very large cluster each connects to a pseudo-random subset. The choice depends
    * only on the pair of peer IDs, so both nodes agree on it.
    */
-  #isInMesh({ peerHash }: Member): boolean {
+  #shouldConnectTo({ peerHash }: Member): boolean {
     const count = this.memberlist.live().length
     if (count <= meshLimits.maxFullMeshNodes) return true
 

@@ -14,7 +14,7 @@ export const retryDelayMs = { min: 1000, max: 30_000 } as const
  * supported link. These are the values of N for a target at an unknown distance, across a WAN
  * (far), and on the LAN (near).
  */
-export const longAttemptPeriod = { unknown: 2, far: 4, near: 8 } as const
+export const longTimeoutEveryNthAttempt = { unknown: 2, far: 4, near: 8 } as const
 
 /**
  * Limit on concurrent dials of each kind. More handshakes at once would only slow each other down.
@@ -139,8 +139,10 @@ export class PendingDials {
  * for the slowest supported link.
  */
 export function responseTimeoutMsOf(link: Link | undefined, { failures }: DialAttempts): number {
-  let period: number = longAttemptPeriod.unknown
-  if (link !== undefined) period = link.isNear ? longAttemptPeriod.near : longAttemptPeriod.far
+  let period: number = longTimeoutEveryNthAttempt.unknown
+  if (link !== undefined) {
+    period = link.isNear ? longTimeoutEveryNthAttempt.near : longTimeoutEveryNthAttempt.far
+  }
 
   const isLong = (failures + 1) % period === 0
   const roundTripMs = isLong ? limits.maxRoundTripMs : (link?.roundTripMs ?? 0)

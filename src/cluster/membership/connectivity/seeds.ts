@@ -8,7 +8,7 @@ import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import type { DialAttempts } from './contact.ts'
-import { longAttemptPeriod, type PendingDials } from './pending-dials.ts'
+import { longTimeoutEveryNthAttempt, type PendingDials } from './pending-dials.ts'
 
 /**
  * Interval between DNS lookups of a configured name. The fast interval applies while this node is
@@ -107,7 +107,7 @@ export class Seeds {
    * Unlike `isConnecting`, this soon becomes false for a dead address, a frozen node or an
    * unresponsive name server.
    */
-  isInFirstDial(neighbours: readonly string[]): boolean {
+  shouldDelayStartup(neighbours: readonly string[]): boolean {
     const isSeedConnecting = ({
       address,
       peer,
@@ -115,8 +115,9 @@ export class Seeds {
       addedAt,
       connectingUntil,
     }: Seed): boolean => {
-      if (peer !== undefined)
+      if (peer !== undefined) {
         return !neighbours.includes(peer) && this.clock.now() < connectingUntil
+      }
       if (failures > 0) return this.dials.expectsHandshake(address, handshakeTimeoutMs)
 
       // Startup waits a limited time for the first dial to each address. Count that time from when
@@ -236,7 +237,7 @@ export class Seeds {
    * handshake may be in progress.
    */
   #isUnanswered({ address, failures }: Seed): boolean {
-    return failures >= longAttemptPeriod.unknown && !this.dials.isInHandshake(address)
+    return failures >= longTimeoutEveryNthAttempt.unknown && !this.dials.isInHandshake(address)
   }
 }
 

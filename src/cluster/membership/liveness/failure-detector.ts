@@ -35,14 +35,14 @@ import { DetectorClock } from './detector-clock.ts'
 import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
 
 /** How a heartbeat reached this node. */
-export interface Evidence {
+export interface HeartbeatSource {
   /** Peer ID of the neighbour that delivered the heartbeat. */
   readonly from: string
   /**
    * Set if the heartbeat was fetched in a sync, and so may be old. This is when the delivering node
    * last knew its author to be alive, on this machine's monotonic clock. Defaults to now.
    */
-  readonly date?: number | undefined
+  readonly aliveAt?: number | undefined
 }
 
 export class FailureDetector implements VerdictContext {
@@ -149,7 +149,7 @@ export class FailureDetector implements VerdictContext {
 
   // Notifications from the engine
 
-  onHeartbeat(member: Member, head: Head, { from, date }: Evidence): void {
+  onHeartbeat(member: Member, head: Head, { from, aliveAt }: HeartbeatSource): void {
     const { health } = member
     const { goodbye } = head
     const now = this.#detectorClock.advance()
@@ -157,8 +157,8 @@ export class FailureDetector implements VerdictContext {
     health.heartbeat = head.heartbeat
     health.heartbeatIntervalMs = head.nextMs
 
-    const isNewest = date === undefined || date > health.lastSeenAt
-    if (isNewest) this.#recordEvidence(health, now, date)
+    const isNewest = aliveAt === undefined || aliveAt > health.lastSeenAt
+    if (isNewest) this.#recordEvidence(health, now, aliveAt)
     else if (goodbye === undefined) return
 
     if (!health.isConnected) health.path = this.#pathThrough(from, health)
@@ -166,7 +166,7 @@ export class FailureDetector implements VerdictContext {
     health.restartDeadline = isRestart ? health.lastEvidenceAt + goodbye.withinMs : undefined
     if (health.status === 'unheard') {
       health.firstSeenAt = health.lastSeenAt
-      this.#measureSlowestLink()
+      this.#refreshSlowestLinkTimeout()
     }
 
     if (goodbye?.kind === 'leaves') {
@@ -366,12 +366,13 @@ export class FailureDetector implements VerdictContext {
    * is omitted. If a liveness check (probe) of the member began no later than that, the check has
    * succeeded and is cleared.
    */
-  #recordEvidence(health: Health, now: number, date?: number): void {
-    const evidenceAt = date === undefined ? now : this.#detectorClock.fromMachineTime(date, now)
+  #recordEvidence(health: Health, now: number, aliveAt?: number): void {
+    const evidenceAt =
+      aliveAt === undefined ? now : this.#detectorClock.fromMachineTime(aliveAt, now)
     health.lastEvidenceAt = Math.max(health.lastEvidenceAt, evidenceAt)
     health.lastSeenAt = Math.max(
       health.lastSeenAt,
-      date ?? this.#detectorClock.earliestArrivalAt(now),
+      aliveAt ?? this.#detectorClock.earliestArrivalAt(now),
     )
 
     const isAnswered = health.probe !== undefined && health.lastSeenAt >= health.probe.openedAt
@@ -401,7 +402,7 @@ export class FailureDetector implements VerdictContext {
     }
   }
 
-  #measureSlowestLink(): void {
+  #refreshSlowestLinkTimeout(): void {
     this.#slowestLinkTimeoutMs = slowestLinkTimeoutMs(this.memberlist.self, this.memberlist.live())
   }
 
@@ -440,7 +441,7 @@ export class FailureDetector implements VerdictContext {
     const now = this.#detectorClock.advance()
     const isPingRound = now >= this.#nextPingRoundAt
     if (isPingRound) this.#nextPingRoundAt = now + pingRing.intervalFactor * this.heartbeatMs
-    this.#measureSlowestLink()
+    this.#refreshSlowestLinkTimeout()
 
     const ringNeighbours = isPingRound ? nextOnRing(this.memberlist.self.peer, this.others()) : []
     const peersToPoll = new Set<string | undefined>()

@@ -99,7 +99,9 @@ function findDeferral(
   // it to return. Do not wait for a LAN member that was already missing before the restart. A WAN
   // member still gets the time, because its earlier silence may be a link outage.
   if (relay.restartDeadline !== undefined) {
-    if (distance.kind === 'near' && wasMissedBefore(member, relay, suspectAt)) return undefined
+    if (distance.kind === 'near' && wasSilentBeforeRelayRestart(member, relay, suspectAt)) {
+      return undefined
+    }
     return { reason: 'relay-restarts', until: deadlinesOf(relay, context).deadAt }
   }
 
@@ -130,7 +132,11 @@ function findDeferral(
  * whether the member was known to be silent before that, in which case the restart does not explain
  * the silence.
  */
-function wasMissedBefore({ isAccused, probe }: Health, relay: Health, suspectAt: number): boolean {
+function wasSilentBeforeRelayRestart(
+  { isAccused, probe }: Health,
+  relay: Health,
+  suspectAt: number,
+): boolean {
   const wasAccused = isAccused && probe !== undefined && probe.openedAt < relay.lastSeenAt
   const hadNoEvidence = relay.lastSyncStartedAt >= suspectAt
   return wasAccused || hadNoEvidence

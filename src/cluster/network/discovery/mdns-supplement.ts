@@ -93,7 +93,7 @@ export class MdnsSupplement {
    * Number of timer ticks (one per second) since the network interfaces or the sockets last
    * changed.
    */
-  #tickCount = 0
+  #ticksSinceInterfaceChange = 0
   #isAnswerDue = false
   #lastAnnouncedAt = Number.NEGATIVE_INFINITY
   /** Cancels the periodic tick. Undefined while discovery is stopped. */
@@ -124,8 +124,8 @@ export class MdnsSupplement {
       if (lastSeenAt < systemClock.now() - announcerExpiryMs) this.#announcers.delete(peer)
     }
 
-    const isRepeatDue = this.#tickCount % announcementIntervalTicks === 0
-    if (this.#tickCount < initialAnnouncementTicks) this.#announce(this.#interfaces)
+    const isRepeatDue = this.#ticksSinceInterfaceChange % announcementIntervalTicks === 0
+    if (this.#ticksSinceInterfaceChange < initialAnnouncementTicks) this.#announce(this.#interfaces)
     else if (this.#isAnswerDue) this.#answerNewNode()
     else if (isRepeatDue) {
       this.#announce(this.#interfaces.filter((iface) => this.#isDesignatedAnnouncerOn(iface)))
@@ -161,11 +161,11 @@ export class MdnsSupplement {
       return addresses.length > 0 ? [{ ...iface, addresses }] : []
     })
 
-    this.#tickCount += 1
+    this.#ticksSinceInterfaceChange += 1
     if (isDeepStrictEqual(interfaces, this.#interfaces)) return
 
     this.#interfaces = interfaces
-    this.#tickCount = 0
+    this.#ticksSinceInterfaceChange = 0
     for (const socket of this.#sockets.values()) socket.closeOverflowSockets()
   }
 

@@ -16,13 +16,13 @@ const frameTypes = { windowUpdate: 1, goAway: 3 }
  * Yamux's flow-control messages (window updates) for a stream are held back until they cover this
  * many bytes. That is far below the 256 KiB window, so the sender is not blocked.
  */
-const maxUnreportedBytes = 32 * 1024
+const maxHeldWindowUpdateBytes = 32 * 1024
 /**
  * Limit on the streams whose yamux window updates are being held back. At the limit, all those
  * updates are sent. Most of the streams have closed by then, and would otherwise be tracked
  * forever.
  */
-const maxUnreportedStreams = 16
+const maxStreamsWithHeldUpdates = 16
 /** Buffered frames are flushed immediately once they add up to this size. */
 const maxBufferedBytes = 16 * 1024
 
@@ -53,10 +53,10 @@ export function withFewerWrites(muxer: StreamMuxerFactory): StreamMuxerFactory {
  * receives.
  */
 function coalesceWindowUpdates(send: SendFrame): MessageStream['send'] {
-  const unreportedBytesByStream = new Map<number, number>()
+  const heldBytesByStream = new Map<number, number>()
 
   const sendWindowUpdate = (streamId: number, bytes: number): boolean => {
-    unreportedBytesByStream.delete(streamId)
+    heldBytesByStream.delete(streamId)
     return send(encodeWindowUpdate(streamId, bytes))
   }
 
@@ -69,16 +69,15 @@ function coalesceWindowUpdates(send: SendFrame): MessageStream['send'] {
       view.getUint16(frameHeader.flagsOffset) === 0
     if (!isPlainUpdate) return send(frame)
 
-    if (unreportedBytesByStream.size >= maxUnreportedStreams) {
-      for (const [streamId, bytes] of unreportedBytesByStream) sendWindowUpdate(streamId, bytes)
+    if (heldBytesByStream.size >= maxStreamsWithHeldUpdates) {
+      for (const [streamId, bytes] of heldBytesByStream) sendWindowUpdate(streamId, bytes)
     }
 
     const streamId = view.getUint32(frameHeader.streamIdOffset)
-    const bytes =
-      (unreportedBytesByStream.get(streamId) ?? 0) + view.getUint32(frameHeader.lengthOffset)
-    if (bytes >= maxUnreportedBytes) return sendWindowUpdate(streamId, bytes)
+    const bytes = (heldBytesByStream.get(streamId) ?? 0) + view.getUint32(frameHeader.lengthOffset)
+    if (bytes >= maxHeldWindowUpdateBytes) return sendWindowUpdate(streamId, bytes)
 
-    unreportedBytesByStream.set(streamId, bytes)
+    heldBytesByStream.set(streamId, bytes)
     return true
   }
 }

@@ -31,7 +31,7 @@ export function estimateFeedExpiry(ttl: Ttl, time: number, wallMs: number): numb
  * Whether release 0.5 stored this value as definitely expired, which it marks with an expiry time
  * of 0.
  */
-export const hadExpired = ({ entry, localExpiresAt }: PersistedVersion): boolean =>
+export const wasStoredAsExpired = ({ entry, localExpiresAt }: PersistedVersion): boolean =>
   localExpiresAt === 0 && entry.metadata?.ttl?.expiresAt === undefined
 
 /**

@@ -77,7 +77,7 @@ export class ExpiryClock {
    * Returns the time on this node's wall clock at which a value will be hidden. If all clocks
    * agree, this is exactly the expiry time that the author wrote.
    */
-  wallMsOf({ expiresAt, upperBoundAt }: Expiry): number {
+  hiddenAtWallMs({ expiresAt, upperBoundAt }: Expiry): number {
     const { local, earliest } = this.#bases
     const localExpiresAt = expiresAt + (local - earliest)
     const upperBoundWallMs = upperBoundAt + local

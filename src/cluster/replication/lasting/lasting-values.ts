@@ -35,7 +35,7 @@ import {
   estimateFeedExpiry,
   estimatePersistedExpiry,
   expiresAtOf,
-  hadExpired,
+  wasStoredAsExpired,
 } from './compat-0.5.ts'
 import { ExpiryClock } from './expiry-clock.ts'
 
@@ -294,7 +294,7 @@ export class LastingValues {
     const { entity, entry } = persisted
     const expiryOf = (ttl: Ttl): Expiry => {
       const expiresAt = expiresAtOf(ttl, entry.time, estimatePersistedExpiry(ttl, persisted))
-      const remainingMs = hadExpired(persisted) ? 0 : ttl.ms
+      const remainingMs = wasStoredAsExpired(persisted) ? 0 : ttl.ms
       return {
         ttlMs: ttl.ms,
         expiresAt,

@@ -260,7 +260,7 @@ export class SyncClient {
       member.sync.isAhead = true
     }
     this.#measureRoundTripAndClock(member, header, requestedAt)
-    if (header.groups !== undefined) digestExchange.markLaterRelease(member)
+    if (header.groups !== undefined) digestExchange.markMerkleCapable(member)
     this.#recoverFromRollback(header)
 
     for (const peer of header.left ?? []) {
@@ -338,8 +338,8 @@ export class SyncClient {
     // `ageMs` says how long ago the responder last heard from the author. Count it back from the
     // time of the request, not of the response, so that network delay never makes it look more
     // recent.
-    const date = ageMs === undefined ? undefined : requestedAt - ageMs
-    this.deps.receiver.receive(message, { from: peer, via: 'sync', date })
+    const aliveAt = ageMs === undefined ? undefined : requestedAt - ageMs
+    this.deps.receiver.receive(message, { from: peer, via: 'sync', aliveAt })
   }
 
   /**

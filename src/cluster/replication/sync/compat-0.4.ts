@@ -47,13 +47,13 @@ export interface DigestExchangeDependencies {
 }
 
 export class DigestExchange {
-  readonly #laterReleaseMembers = new WeakSet<Member>()
+  readonly #merkleCapableMembers = new WeakSet<Member>()
   readonly #records = new WeakMap<Member, Map<string, ExchangeRecord>>()
 
   constructor(private readonly deps: DigestExchangeDependencies) {}
 
-  markLaterRelease(member: Member): void {
-    this.#laterReleaseMembers.add(member)
+  markMerkleCapable(member: Member): void {
+    this.#merkleCapableMembers.add(member)
   }
 
   /**
@@ -62,7 +62,7 @@ export class DigestExchange {
    * no values.
    */
   digestsForRequest(member: Member): Digests {
-    if (this.#laterReleaseMembers.has(member)) return []
+    if (this.#merkleCapableMembers.has(member)) return []
 
     return [...this.deps.lasting.registers].map(([channel, registers]) => {
       const record = this.#records.get(member)?.get(channel)

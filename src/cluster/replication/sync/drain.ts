@@ -12,7 +12,7 @@
  *   need.
  */
 import { setMaxListeners } from 'node:events'
-import { sleep, settledOrAborted, type Clock } from '../../environment.ts'
+import { sleep, allSettledOrAborted, type Clock } from '../../environment.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
@@ -115,7 +115,7 @@ export class Drain {
 
   async #waitFor(member: Member, signal: AbortSignal): Promise<void> {
     if (member.health.link?.isNear === true) await this.#waitForNear(member, signal)
-    else await settledOrAborted([this.#waitForFar(member, signal)], signal)
+    else await allSettledOrAborted([this.#waitForFar(member, signal)], signal)
 
     if (signal.aborted) this.#exemptUntil.set(member, this.deps.clock.now() + exemptionMs)
   }

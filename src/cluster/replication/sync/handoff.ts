@@ -9,7 +9,7 @@ import {
   maxTimerDelayMs,
   every,
   sleep,
-  settledOrAborted,
+  allSettledOrAborted,
   type Cancel,
   type Clock,
 } from '../../environment.ts'
@@ -34,7 +34,7 @@ const pollIntervalMs = 5
 
 export interface HandoffDependencies {
   readonly memberlist: Memberlist
-  readonly seeds: Pick<Seeds, 'all' | 'isInFirstDial'>
+  readonly seeds: Pick<Seeds, 'all' | 'shouldDelayStartup'>
   readonly gossip: Pick<Gossip, 'commitAll'>
   readonly lasting: Pick<LastingValues, 'registers'>
   readonly syncClient: Pick<SyncClient, 'sync' | 'syncFeeds' | 'firstSyncAt'>
@@ -118,7 +118,7 @@ export class Handoff {
     const transfers = memberlist
       .neighbours()
       .map((member) => this.#handOffTo(member, length, history))
-    await settledOrAborted(transfers, this.#abortController.signal)
+    await allSettledOrAborted(transfers, this.#abortController.signal)
     cancelSampling()
   }
 
@@ -149,7 +149,7 @@ export class Handoff {
     if (this.#abortController.signal.aborted) return
 
     const syncs = memberlist.neighbours().map(({ peer }) => syncClient.sync(peer, 'hand-over'))
-    await settledOrAborted(syncs, this.#abortController.signal)
+    await allSettledOrAborted(syncs, this.#abortController.signal)
   }
 
   end(): void {
@@ -171,7 +171,7 @@ export class Handoff {
 
     const isDialled = ({ status, contact }: Member): boolean =>
       status === 'unheard' && contact.attempts.failures === 0
-    return seeds.isInFirstDial([memberlist.self.peer]) || memberlist.others().some(isDialled)
+    return seeds.shouldDelayStartup([memberlist.self.peer]) || memberlist.others().some(isDialled)
   }
 
   async #requestAck({ peer }: Member): Promise<void> {

@@ -235,11 +235,12 @@ export class LastingExchange {
     if (registers === undefined || entry === undefined) return []
 
     const versions = registers.get(key)
-    const hasRival = versions.some(
+    const hasNewerOrTiedWrite = versions.some(
       (version) => version.time >= entry.time && !matchesEntry(version, entry),
     )
-    const items = hasRival && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
-    if (hasRival) sentKeys.add(key)
+    const items =
+      hasNewerOrTiedWrite && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
+    if (hasNewerOrTiedWrite) sentKeys.add(key)
 
     // If the entry has since been deleted, also tell the requester that its dot (write ID) is
     // obsolete. The tombstone alone is not enough, because either node may forget it at any time.

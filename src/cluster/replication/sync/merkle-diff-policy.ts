@@ -126,9 +126,9 @@ export class MerkleDiffPolicy {
     // Never postpone the diff after a membership change. A join or a healed partition, even one far
     // from this node, can bring values that no live node publishes, so gossip will not deliver
     // them.
-    const isStable =
+    const isMembershipStable =
       member.sync.stage === 'joined' && this.#viewDigests.get(member) === this.memberlist.viewDigest
-    if (!isStable || !isRoutine(trigger)) {
+    if (!isMembershipStable || !isRoutine(trigger)) {
       this.#postponed.delete(member)
       return differing
     }
@@ -160,11 +160,11 @@ export class MerkleDiffPolicy {
     if (merkleTree === undefined) return 'real'
 
     const settledChangeNumber = this.#changeNumbers.older.get(channel) ?? 0
-    const differsAtRest = merkleTree.groupChecksums.some(
+    const differsWithoutRecentChange = merkleTree.groupChecksums.some(
       (checksum, group) =>
         checksum !== sums[group] && merkleTree.groupChangeNumbers[group]! <= settledChangeNumber,
     )
-    if (differsAtRest) return 'real'
+    if (differsWithoutRecentChange) return 'real'
 
     const now = this.clock.now()
     if (now < difference.nextSampleAt) return 'in-flight'

@@ -40,7 +40,7 @@ export class SyncScheduler {
   #isStopped = false
   #tickCount = 0
   #roundRobinIndex = 0
-  #cancelDelayed: Cancel = () => {}
+  #cancelDelayedRequest: Cancel = () => {}
   #cancelRetry: Cancel = () => {}
 
   constructor(private readonly deps: SyncSchedulerDependencies) {}
@@ -53,7 +53,7 @@ export class SyncScheduler {
   stop(): void {
     this.#isStopped = true
     this.#pendingTriggers.clear()
-    this.#cancelDelayed()
+    this.#cancelDelayedRequest()
     this.#cancelRetry()
   }
 
@@ -83,8 +83,10 @@ export class SyncScheduler {
    */
   requestSoon(trigger: SyncTrigger): void {
     const { memberlist, clock } = this.deps
-    this.#cancelDelayed()
-    this.#cancelDelayed = clock.after(memberlist.minHeartbeatMs / 2, () => this.request(trigger))
+    this.#cancelDelayedRequest()
+    this.#cancelDelayedRequest = clock.after(memberlist.minHeartbeatMs / 2, () =>
+      this.request(trigger),
+    )
   }
 
   /**

@@ -87,7 +87,7 @@ export class SyncServer {
     const { memberlist, lastingExchange, digestExchange, events } = this.deps
     const { sums, buckets = [], isReturn } = request
     if (sums === undefined) return digestExchange.respond(requester, request)
-    digestExchange.markLaterRelease(requester)
+    digestExchange.markMerkleCapable(requester)
 
     const groups = lastingExchange.compareRootChecksums(sums)
     const differs = groups.length > 0

@@ -42,8 +42,8 @@ function checkMode(nodeConf: NodeConf): string[] {
 }
 
 function checkClusterKey(nodeConf: NodeConf): string[] {
-  const isFirstTime = nodeConf.sharesCallTargets && !nodeConf.isGenerated('password_file')
-  if (!isFirstTime || nodeConf.keyFile !== undefined) return []
+  const needsNewPassword = nodeConf.sharesCallTargets && !nodeConf.isGenerated('password_file')
+  if (!needsNewPassword || nodeConf.keyFile !== undefined) return []
   return [
     `${nodeConf.manualSourceOf('follow')}: call forwarding sends calls to any number, so it needs a cluster ` +
       'key: run "lampfield invite".',

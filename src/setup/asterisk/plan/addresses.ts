@@ -149,10 +149,10 @@ class AddressPlanner {
 
     const localAddress = { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port }
     const asterisk = source === undefined ? localAddress : settings.asterisk
-    const hasChoice = [...usable, ...this.#runningTransports].some(
+    const hasOtherTransport = [...usable, ...this.#runningTransports].some(
       (other) => other !== best && isIPv6(other.host) === isIPv6(best.host),
     )
-    return hasChoice ? { asterisk, transport: best.name } : { asterisk }
+    return hasOtherTransport ? { asterisk, transport: best.name } : { asterisk }
   }
 
   async #addTransport(): Promise<AsteriskAddressPlan> {

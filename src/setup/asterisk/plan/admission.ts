@@ -21,7 +21,7 @@ import type { ConfigEditor } from './config-editor.ts'
  */
 export function planAdmission(editor: ConfigEditor, settings: AsteriskSettings): void {
   planAccessLists(editor, settings.sipListen)
-  planIdentifies(editor, settings)
+  planIdentifyExclusions(editor, settings)
 }
 
 /**
@@ -72,7 +72,7 @@ function deniedNetworks({ variables }: Section): string[] {
  * addresses to an endpoint, and Asterisk may pick any section that matches. The node's address is
  * therefore excluded from the sections of other endpoints.
  */
-function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSettings): void {
+function planIdentifyExclusions(editor: ConfigEditor, { name, sipListen }: AsteriskSettings): void {
   const { pbx, findings } = editor
   const host = `${sipListen.host}/32`
   const exclusion = `match=!${host}`
@@ -86,8 +86,8 @@ function planIdentifies(editor: ConfigEditor, { name, sipListen }: AsteriskSetti
     const section = sections.find((candidate) => candidate.name === identify.name)
     // A section may list the node's exact IP address, rather than a network that contains it. Its
     // trunk then really uses that address, and excluding it would break the trunk.
-    const needsHost = identify.matches.includes(host)
-    if (section === undefined || needsHost || !pbx.isEditable(section.endLocation.file)) {
+    const matchesExactHost = identify.matches.includes(host)
+    if (section === undefined || matchesExactHost || !pbx.isEditable(section.endLocation.file)) {
       findings.possibleCauses.push(describeConflict(identify, section, exclusion))
     } else if (findVariable(section, 'match')?.value !== `!${host}`) {
       toEdit.push(section)

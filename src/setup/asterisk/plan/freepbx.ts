@@ -16,10 +16,10 @@ import { generatedHeader } from '../marks.ts'
 import type { ConfigEditor } from './config-editor.ts'
 import type { NodeSetting } from './node-settings.ts'
 import {
-  canMatchMembers,
-  membersContext,
+  canMatchRingGroupMembers,
+  ringGroupContextOf,
   formatPickupDialplan,
-  type MemberMatch,
+  type RingGroupMatchStyle,
 } from './pickup.ts'
 
 /**
@@ -59,9 +59,9 @@ function preserveCustomSteps(
   settings: AsteriskSettings,
 ): void {
   const { pickup } = freepbx
-  if (pickup === undefined || !canMatchMembers(pickup)) return
+  if (pickup === undefined || !canMatchRingGroupMembers(pickup)) return
 
-  const step = findShadowedStep(editor.pbx, membersContext(settings.name), pickup)
+  const step = findShadowedStep(editor.pbx, ringGroupContextOf(settings.name), pickup)
   if (step === undefined) return
 
   const reason =
@@ -77,7 +77,7 @@ function preserveCustomSteps(
 function formatDialplan(
   { pickup, voicemailCode }: FreepbxInfo,
   settings: AsteriskSettings,
-  match: MemberMatch,
+  match: RingGroupMatchStyle,
 ): string {
   const { name } = settings
   const blocks = [

@@ -60,7 +60,7 @@ export function planModules(editor: ConfigEditor, settings: AsteriskSettings): s
     return []
   }
 
-  if (missing.includes('res_pjsip.so')) planPjsipForNodeOnly(editor)
+  if (missing.includes('res_pjsip.so')) planFirstPjsipLoad(editor)
   for (const module of modules) planLoadAtStart(editor, module)
   return missing
 }
@@ -78,7 +78,7 @@ function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
  * load it. PJSIP must not activate leftover sections in its configuration files, or take WebSocket
  * phones away from chan_sip.
  */
-function planPjsipForNodeOnly(editor: ConfigEditor): void {
+function planFirstPjsipLoad(editor: ConfigEditor): void {
   const { pbx, findings } = editor
   const dormantSection = ['pjsip.conf', 'pjsip_wizard.conf']
     .flatMap((name) => pbx.readConf(name).sections)

@@ -8,37 +8,37 @@ import type { PickupFeature } from '../inspect/freepbx.ts'
  * How many seconds another server has to answer when a call pickup is tried over a trunk. After
  * that the attempt is cancelled, also on any further servers that it was forwarded to.
  */
-const attemptTimeoutS = 5
+const attemptTimeoutSeconds = 5
 
 /**
  * How the pickup dialplan matches ring group members: with one pattern, or with an explicit list,
  * which goes stale when a group changes.
  */
-export type MemberMatch = 'pattern' | 'list'
+export type RingGroupMatchStyle = 'pattern' | 'list'
 
 /**
  * Returns the name of the dialplan context that handles pickup for ring group members. Asterisk
  * searches it before FreePBX's own contexts.
  */
-export const membersContext = (name: string): string => `${name}-pickup-code`
+export const ringGroupContextOf = (name: string): string => `${name}-pickup-code`
 
 /**
  * Whether it is safe to intercept the pickup of ring group members, such as `**104`, ahead of
  * FreePBX's own contexts. It is not if the pickup code has only digits, because the code plus a
  * member's number could then be a real phone number.
  */
-export const canMatchMembers = ({ code }: PickupFeature): boolean => !/^\d+$/.test(code)
+export const canMatchRingGroupMembers = ({ code }: PickupFeature): boolean => !/^\d+$/.test(code)
 
 export function formatPickupDialplan(
   name: string,
   pickup: PickupFeature,
-  match: MemberMatch,
+  match: RingGroupMatchStyle,
 ): string {
   const members =
-    match === 'pattern' ? formatMemberPattern(name, pickup) : formatMemberList(name, pickup)
+    match === 'pattern' ? formatRingGroupPattern(name, pickup) : formatRingGroupList(name, pickup)
   const blocks = [
     formatEntryStep(name, pickup),
-    canMatchMembers(pickup) && members,
+    canMatchRingGroupMembers(pickup) && members,
     formatSearchContexts(name, pickup.code),
   ]
   return blocks.filter(Boolean).join('\n')
@@ -64,9 +64,9 @@ exten => _${code}X.,${hangupPriority},${formatGotoSearch(name, code)}
  * FreePBX's original step is run, as a subroutine because `Pickup(600)` needs the call to stay in
  * its context.
  */
-function formatMemberPattern(name: string, { code, hangupPriority }: PickupFeature): string {
+function formatRingGroupPattern(name: string, { code, hangupPriority }: PickupFeature): string {
   const pattern = `_${code}X.`
-  return `${formatMembersHeader(name)}
+  return `${formatRingGroupHeader(name)}
 exten => ${pattern},${hangupPriority},Gosub(\${IF($["\${PICKUP_EXTEN}" = ""]?${name}-own-step:${name}-not-found)},\${EXTEN},${hangupPriority})
 
 ; FreePBX sets PICKUP_EXTEN just before it tries Pickup(). Until then, its own step runs.
@@ -85,7 +85,7 @@ exten => ${pattern},${hangupPriority},StackPop()
  * literal extension such as `**104` for each member. Unlike a pattern, these cannot override a step
  * of any other extension.
  */
-function formatMemberList(
+function formatRingGroupList(
   name: string,
   { code, hangupPriority, memberExtensions }: PickupFeature,
 ): string {
@@ -94,15 +94,15 @@ function formatMemberList(
   const lines = memberExtensions.map(
     (extension) => `exten => ${extension},${hangupPriority},${formatGotoSearch(name, code)}\n`,
   )
-  return `${formatMembersHeader(name)}\n${lines.join('')}`
+  return `${formatRingGroupHeader(name)}\n${lines.join('')}`
 }
 
-function formatMembersHeader(name: string): string {
+function formatRingGroupHeader(name: string): string {
   return `; A member of a ring group has an exact extension in app-pickup, which hides the pattern. This context is searched before.
 [from-internal-custom]
-include => ${membersContext(name)}
+include => ${ringGroupContextOf(name)}
 
-[${membersContext(name)}]`
+[${ringGroupContextOf(name)}]`
 }
 
 const formatGotoSearch = (name: string, code: string): string =>
@@ -128,7 +128,7 @@ exten => _X!,1,GotoIf($["\${EXTENSION_STATE(\${EXTEN}@${name}-lamps):0:4}" != "R
  same => n,GotoIf(\${GOSUB_RETVAL}?search)
 ; Another server asks. A head office passes that on to its branches, but only once, or the call would go round.
  same => n,GotoIf(\${DB_EXISTS(AMPUSER/\${EXTEN}/device)}?end)
- same => n,GotoIf($[\${EPOCH} - 0\${${forwardedAtVariable}} <= ${attemptTimeoutS}]?end)
+ same => n,GotoIf($[\${EPOCH} - 0\${${forwardedAtVariable}} <= ${attemptTimeoutSeconds}]?end)
  same => n(search),Set(${forwardedAtVariable}=\${EPOCH})
  same => n,Goto(${name}-pickup-trunks,\${EXTEN}*0,next)
  same => n(end),Hangup()
@@ -137,7 +137,7 @@ exten => is-phone,1,Set(LOCAL(device)=\${CUT(CHANNEL,-,1)})
  same => n,Return(\${DB_EXISTS(DEVICE/\${CUT(device,/,2)}/dial)})
 
 [${name}-pickup-trunks]
-exten => _X!,1,Dial(\${OUT_${trunk}}/${code}${number}\${OUT_${trunk}_SUFFIX},${attemptTimeoutS},\${TRUNK_OPTIONS}o(${number}))
+exten => _X!,1,Dial(\${OUT_${trunk}}/${code}${number}\${OUT_${trunk}_SUFFIX},${attemptTimeoutSeconds},\${TRUNK_OPTIONS}o(${number}))
  same => n(next),Gosub(after,1(${trunk}))
  same => n,GotoIf($["\${GOSUB_RETVAL}" != ""]?${number}*\${GOSUB_RETVAL},1)
  same => n,Hangup()
