@@ -58,8 +58,8 @@ export function every(clock: Clock, periodMs: number, task: () => void): Cancel 
 }
 
 /**
- * A single timer for many deadlines: it calls `task` once, at the earliest time passed to `wakeBy`,
- * and then forgets all deadlines. `wakeBy` has no effect before `start` or after `stop`.
+ * A single timer for many deadlines. The timer calls `task` once, at the earliest time passed to
+ * `wakeBy`, and then forgets all deadlines. `wakeBy` has no effect before `start` or after `stop`.
  */
 export class DeadlineTimer {
   #dueAt = Number.POSITIVE_INFINITY
@@ -70,7 +70,7 @@ export class DeadlineTimer {
     readonly task: (lateMs: number) => void,
   ) {}
 
-  /** Milliseconds by which the pending call is overdue. Negative while the call is not yet due. */
+  /** The milliseconds by which the timer is overdue. Negative while the timer is not yet due. */
   get lateMs(): number {
     return this.clock.now() - this.#dueAt
   }
@@ -116,9 +116,9 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 }
 
 /**
- * Calls `callback` when `signal` is aborted, or immediately if it already is. The caller aborts the
- * second signal, `settled`, once it no longer needs the callback. That removes the listener, which
- * would otherwise leak on a long-lived `signal`.
+ * Calls `callback` when `signal` is aborted, or immediately if `signal` is already aborted. Abort
+ * the second signal, `settled`, once the callback is no longer needed. Doing so removes the
+ * listener, which would otherwise leak on a long-lived `signal`.
  */
 export function onAbort(
   signal: AbortSignal | undefined,
@@ -155,8 +155,8 @@ export type Log = Readonly<
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} }
 
 /**
- * The log used when the application supplies none. It is silent, except that internal errors and
- * warnings about lost writes are emitted as process warnings.
+ * The log used when the application supplies none. Internal errors, and warnings that a write may
+ * have been lost, are emitted as Node.js process warnings. All other lines are discarded.
  */
 export const defaultLog: Log = {
   ...silentLog,

@@ -1,6 +1,7 @@
 /**
- * The queue through which components send events to the engine and schedule long-running work. Both
- * are deferred until the component's method has returned, so no component is ever re-entered.
+ * The queue through which a node's components send events to the engine, which coordinates them,
+ * and schedule long-running jobs. Events and jobs only run after the method that queued them has
+ * returned, so no component is ever re-entered.
  *
  * - An error aborts only the event or job that threw it, and is reported once.
  * - Nothing runs after `stop`: paused jobs are abandoned, and new events and jobs are dropped.
@@ -15,9 +16,9 @@ import type { Cancel, Clock } from './environment.ts'
 const maxSliceMs = 8
 
 /**
- * A long-running job, written as a generator. The job must yield only where its component is in a
- * consistent state, because the queue handles events there and may pause the job. Yielding `true`
- * forces a pause.
+ * A long-running job, written as a generator. At each `yield`, the queue handles pending events and
+ * may pause the job, so a job must only yield while its data is consistent. Yielding `true` forces
+ * a pause.
  */
 export type Work = Generator<boolean | void, void>
 
@@ -109,9 +110,9 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 
   /**
-   * Schedules a `flush` in a microtask. The engine calls `flush` itself after it has handled a
-   * network message or an API call. This fallback covers the events and jobs that a component adds
-   * from its own timers and promises.
+   * Schedules a `flush` in a microtask, so that events and jobs that are queued from a timer or a
+   * promise get handled too. After a network message or an API call, the engine does not rely on
+   * this, and calls `flush` directly.
    */
   #flushSoon(): void {
     if (this.#state !== 'idle' || this.#isFlushQueued) return

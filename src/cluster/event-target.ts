@@ -28,9 +28,9 @@ interface Registration {
 }
 
 /**
- * An event emitter with typed versions of the `EventTarget` listener methods. It replaces the
- * `EventTarget` of Node.js, which takes longer to deliver an event than Lampfield takes to process
- * a change.
+ * An event emitter with typed versions of the `EventTarget` listener methods. Node.js's own
+ * `EventTarget` is avoided: it takes longer to deliver an event than Lampfield takes to process a
+ * change.
  */
 export class TypedEventTarget<Events extends object> {
   /**

@@ -69,8 +69,8 @@ export interface NodeOptions {
   /** The channels that this node publishes and subscribes to. Default: `device_state` and `mwi`. */
   readonly channels?: readonly (ChannelOption | ChannelReference)[]
   /**
-   * Patterns of device names, such as `Custom:night*`, for which the last write wins. The states of
-   * all other devices are combined by Asterisk's aggregation rules.
+   * Patterns, such as `Custom:night*`, for the devices whose most recently written state wins. The
+   * states of all other devices are combined by Asterisk's aggregation rules.
    */
   readonly latestDevices?: readonly string[]
   /**
@@ -117,7 +117,7 @@ export interface NodeOptions {
    * The maximum number of entries in the cluster, which guards against running out of memory. Once
    * the cluster is above 90% of the limit, nodes that have more than their share cannot add keys.
    * Nodes below their share still can, so a node may have to store up to twice the limit. A member
-   * that exceeds the limit on its own is ignored. Default: 250,000.
+   * whose own entries exceed the limit is ignored. Default: 250,000.
    */
   readonly entriesMax?: number
   /**
@@ -143,15 +143,18 @@ export interface NodeOptions {
   readonly deletionsMax?: number
 }
 
-/** A channel that the node is configured with, and the node's role in that channel. */
+/**
+ * A channel that the node is configured with, and whether the node publishes and subscribes to that
+ * channel.
+ */
 export interface OpenChannel {
   readonly channel: AnyChannel
   readonly publish: boolean
   readonly subscribe: boolean
   /**
-   * Names the way in which the channel combines the values of several servers: its `rule`, or else
-   * the name of its reducer function. Nodes compare this string to detect mismatched channel
-   * definitions.
+   * Describes how the channel combines the values of several servers. This is the channel's `rule`
+   * option or, by default, the `name` of its reducer. Nodes compare this string to detect
+   * mismatched channel definitions.
    */
   readonly rule: string
 }
@@ -215,8 +218,8 @@ const channelOptionTypes: OptionTypes<ChannelOption> = {
  */
 export function readOptions(rawOptions: NodeOptions): Settings {
   const options = validateOptions('createNode', rawOptions, nodeOptionTypes)
-  // `validateOptions` treats null as "not set". Reject a null key here, so that a failed secret
-  // lookup cannot silently leave the cluster open to everyone.
+  // `validateOptions` treats null as "not set". Reject a null cluster key here, so that a failed
+  // secret lookup cannot silently leave the cluster open to everyone.
   if (rawOptions.clusterKey === null) {
     assertArgumentType('the option clusterKey of createNode', null, aClusterKey)
   }
@@ -278,8 +281,8 @@ function readClusterKey(key: Uint8Array | string): Uint8Array {
     throw invalidArgument(`a cluster key has 32 bytes, and this one has ${key.length}`)
   }
   if (typeof key !== 'string') return key
-  // Trim the key, because one read from a file or an environment variable often ends with a
-  // newline.
+  // Trim the key, because a key that was read from a file or an environment variable often ends
+  // with a newline.
   const digits = key.trim()
   if (/^[0-9a-f]{64}$/i.test(digits)) return Buffer.from(digits, 'hex')
   const actual = digits.length === 64 ? 'other characters' : `${digits.length} characters`

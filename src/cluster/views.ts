@@ -29,8 +29,8 @@ export interface MemberView {
   readonly addresses: readonly string[]
   readonly channels: readonly ChannelRole[]
   /**
-   * The member's incarnation number, which increases with each restart. It is based on the member's
-   * start time, in milliseconds since 1970 on its own clock.
+   * A number that increases with each restart of the member. It is based on the member's start
+   * time, in milliseconds since 1970 on the member's clock.
    */
   readonly incarnation: number
   /** Milliseconds since the member's status last changed. */
@@ -45,9 +45,9 @@ export interface MemberView {
   /** `far` if the member is across a WAN link, and `near` otherwise. */
   readonly distance: 'near' | 'far'
   /**
-   * The failure timeout in milliseconds. If no node hears from the member for this long, its
-   * entries are discarded. A node that is cut off from all members takes longer to notice, because
-   * it pings only two at a time.
+   * The failure timeout in milliseconds. If no node hears from the member for this long, the
+   * member's entries are discarded. An isolated node takes longer to notice, because it pings only
+   * two members at a time.
    */
   readonly silenceMaxMs: number
   /** Whether this node has received all of the member's updates. */
@@ -56,7 +56,7 @@ export interface MemberView {
   readonly entries: number
   /** Human-readable messages for the alarms that concern the member. */
   readonly alarms: readonly string[]
-  /** The same alarms as structured data. Always present in the views that a node returns. */
+  /** The member's alarms as structured data. Optional in this type, but a node always sets it. */
   readonly alarmDetails?: readonly Alarm[]
   /** Metadata published by the member's application. See `Node.introduce`. */
   readonly facts: Readonly<Record<string, string>>
@@ -64,11 +64,11 @@ export interface MemberView {
 
 /** One of this node's channels, as returned by `Node.channels`. */
 export interface ChannelView extends ChannelRole {
-  /** The number of keys that have a cluster state. */
+  /** The number of keys that have a value. */
   readonly keys: number
   /**
-   * The number of lasting values, which outlive their writer, that this node stores. Absent if it
-   * stores no such values or deletions.
+   * The number of lasting values (which outlive their writer) stored on this node. Absent if the
+   * node stores neither such values nor deletions.
    */
   readonly lastingValues?: number
   /** The number of deleted keys (tombstones) that this node remembers. */
@@ -86,8 +86,8 @@ export interface ValueView<Value = unknown> {
   readonly key: string
   readonly value: Value
   /**
-   * When the value expires, in milliseconds since 1970 on the queried node's clock. Absent if that
-   * node knows of no expiry.
+   * When the value expires, in milliseconds since 1970 on this node's clock. Absent if this node
+   * knows of no expiry.
    */
   readonly expiresAt?: number
 }
@@ -108,8 +108,8 @@ export interface EntryView<Value = unknown> {
   /** Whether this entry contributes to the key's combined value, the cluster state. */
   readonly counted: boolean
   /**
-   * When the entry expires, in milliseconds since 1970 on the queried node's clock. Absent if that
-   * node knows of no expiry.
+   * When the entry expires, in milliseconds since 1970 on this node's clock. Absent if this node
+   * knows of no expiry.
    */
   readonly expiresAt?: number
 }
@@ -132,8 +132,8 @@ export interface Explanation {
    */
   readonly setBy?: EntityId
   /**
-   * When the value expires, in milliseconds since 1970 on the queried node's clock. Absent if that
-   * node knows of no expiry.
+   * When the value expires, in milliseconds since 1970 on this node's clock. Absent if this node
+   * knows of no expiry.
    */
   readonly expiresAt?: number
 }
@@ -181,9 +181,9 @@ export interface RoundTripReport {
 export interface ChangeEvent<Value = unknown> {
   readonly channel: string
   readonly key: string
-  /** The previous cluster state. Undefined if the key had no value. */
+  /** The key's previous combined value. Undefined if there was none. */
   readonly before: Value | undefined
-  /** The new cluster state. Undefined if the key no longer has a value. */
+  /** The key's new combined value. Undefined if there no longer is one. */
   readonly after: Value | undefined
   /** The entity ID of the server that caused the change by writing an entry, joining or leaving. */
   readonly by: EntityId
@@ -198,13 +198,13 @@ export interface EntryEvent<Value = unknown> {
   readonly key: string
   readonly entity: EntityId
   /**
-   * The server's new value. Undefined if the server withdrew the entry, or if its entries were
+   * The server's new value. Undefined if the server removed the entry, or if its entries were
    * discarded.
    */
   readonly value: Value | undefined
   /**
-   * When the entry was published, as in `EntryView`. For a withdrawn entry, the time at which this
-   * node noticed the withdrawal.
+   * When the entry was published, as in `EntryView`. For a removed entry, the time at which this
+   * node noticed the removal.
    */
   readonly time: number
 }
@@ -263,8 +263,8 @@ export interface Alarm {
  */
 export interface AlarmEvent extends Omit<Alarm, 'subject'> {
   /**
-   * Identifies the alarm among others of its kind, as in `Alarm`. Always present in the events that
-   * a node emits.
+   * Distinguishes the alarm from others of its kind. Optional in this type, but a node always sets
+   * it.
    */
   readonly subject?: string
   readonly phase: 'begun' | 'over'

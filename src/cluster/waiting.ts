@@ -77,8 +77,9 @@ export function waitUntil<Result>(
 }
 
 /**
- * Runs `work` with a signal that is aborted as soon as any of `signals` is. `AbortSignal.any` is
- * avoided because it leaks memory when a source signal is long-lived.
+ * Runs `work` with a signal that is aborted as soon as any of `signals` is aborted, or when `work`
+ * has finished. `AbortSignal.any` is avoided because it leaks memory when a source signal is
+ * long-lived.
  */
 export async function withCombinedSignal<Result>(
   signals: readonly (AbortSignal | undefined)[],

@@ -11,13 +11,13 @@ import type { ChangeEvent } from './views.ts'
 /** A change yielded by `Node.watch`. */
 export interface WatchedChange<Value = unknown> extends Omit<ChangeEvent<Value>, 'by'> {
   /**
-   * The value of the key before this change and any skipped ones. Undefined if the key had no
-   * value, and for the initial values.
+   * The key's value before this change and any skipped changes. Undefined if the key had no value,
+   * and for the initial values.
    */
   readonly before: Value | undefined
   /**
-   * The entity ID of the server that caused the change. Undefined for the values reported because
-   * of the `initial` option.
+   * The entity ID of the server that caused the change. Undefined for the current values that the
+   * `initial` option reports.
    */
   readonly by: ChangeEvent['by'] | undefined
   /**
@@ -90,8 +90,8 @@ interface OpenOptions {
 type WatchGroup = Map<Watch, (change: ChangeEvent) => boolean>
 
 /**
- * All open watches of a node. Watches on a single key are indexed by that key, so that they add no
- * cost to changes of other keys.
+ * All open watches (`Node.watch` iterators) of a node. A watch on a single key is indexed by that
+ * key, so that changes to other keys do not have to be matched against it.
  */
 export class Watches {
   /**

@@ -141,8 +141,8 @@ function formatUnknownOptionWarning(
 }
 
 /**
- * Suggests the name that the user probably meant: one that is within a typo of the input or,
- * failing that, one that contains the input or is contained in it.
+ * Suggests the name that the user probably meant. Prefers a name that differs from the input only
+ * by a typo. Otherwise picks a name that contains the input, or that the input contains.
  */
 function findSimilarName(input: string, names: readonly string[]): string | undefined {
   const lowerCaseInput = input.toLowerCase()

@@ -17,13 +17,14 @@ export type BuiltInChannelName = keyof BuiltInValues
  */
 interface BuiltInChannel<Value> {
   /**
-   * Returns the channel's definition. `latestDevices` has the patterns of the devices for which the
-   * last write wins, and only affects `device_state`.
+   * Returns the channel's definition. Only the `device_state` channel uses `latestDevices`, the
+   * name patterns of the devices whose most recently written state wins.
    */
   define(latestDevices: readonly string[]): Channel<Value>
   /**
-   * Converts user input to a normalized key, or throws `invalid-argument`. `isKnown` reports
-   * whether the cluster already has a key with exactly the given spelling.
+   * Converts user input to a normalized key, or throws `invalid-argument`. The `isKnown` callback
+   * reports whether the cluster already has a key with exactly the given spelling. A device name
+   * that is known in this way is not normalized.
    */
   parseKey(input: string, isKnown?: (key: string) => boolean): string
   format(value: Value): string

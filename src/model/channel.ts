@@ -55,9 +55,9 @@ export interface Channel<Value, Summary = Value> {
    */
   readonly lasting?: boolean | ((key: string) => boolean)
   /**
-   * @internal Whether removing a server with `Node.forget` also deletes the values that it wrote in
-   * this channel, which would otherwise outlive it. Values that a live server also publishes are
-   * not deleted.
+   * @internal Whether removing a server with `Node.forget` also deletes the values that the server
+   * wrote in this channel. Without this, last-writer-wins values stay after their writer is gone.
+   * Values that a live server also publishes are not deleted.
    */
   readonly isForgottenWithServer?: boolean
   /**
@@ -104,8 +104,8 @@ export interface ChannelDefinition<Value, Summary = Value> extends Omit<
 }
 
 /**
- * A channel with any value type. Values pass the channel's validator before its other functions
- * receive them.
+ * A channel with any value type. Values are validated before the channel's other functions receive
+ * them.
  */
 export type AnyChannel = Channel<any, any>
 
@@ -243,9 +243,9 @@ const formatPathSegment = (segment: PropertyKey | { readonly key: PropertyKey })
   String(typeof segment === 'object' ? segment.key : segment)
 
 /**
- * Creates the `device_state` channel. For devices that match one of `latestPatterns`, the last
- * write wins and outlives the server that made it. All other devices use Asterisk's aggregation
- * rules.
+ * Creates the `device_state` channel. For a device that matches one of `latestPatterns`, the most
+ * recently written state wins, and remains even if the server that wrote it goes down. The states
+ * of all other devices are combined by Asterisk's aggregation rules.
  */
 export function createDeviceStateChannel(
   latestPatterns: readonly string[] = [],
@@ -266,9 +266,10 @@ export function createDeviceStateChannel(
 }
 
 /**
- * The channel of message-waiting (MWI) counts, keyed by mailbox. The counts outlive the server that
- * reported them, because the voicemail messages do too. They are also saved to disk, so that
- * unchanged counts keep their original timestamp when they are reported again after a restart.
+ * The channel of message-waiting (MWI) counts, keyed by mailbox. The counts remain when the server
+ * that reported them goes down, because the voicemail messages remain too. The counts are also
+ * saved to disk, so that a restarted server that reports unchanged counts keeps their original
+ * timestamp.
  */
 export const mwiChannel: Channel<MailboxCounts> = {
   name: 'mwi',
@@ -282,7 +283,7 @@ export const mwiChannel: Channel<MailboxCounts> = {
 
 /**
  * The channel of shared strings for the dialplan, keyed by `family/key` as in Asterisk's database.
- * The last write wins, and outlives the server that made it.
+ * The most recently written value wins, and remains even if the server that wrote it goes down.
  */
 export const databaseChannel: Channel<string> = {
   name: 'shared_db',
@@ -302,8 +303,8 @@ export const reducerOf = <Value, Summary>(
 
 /**
  * Returns the reducer for a key, or throws `invalid-argument`. If the channel's `reducer` option is
- * a function, it must take a key and return a reducer. This catches the common mistake of passing
- * the reduce function itself.
+ * a function, that function must take a key and return a reducer object. The check catches the
+ * common mistake of passing a bare `reduce` function instead.
  */
 export function requireReducer(channel: AnyChannel, key: string): Reducer<unknown> {
   let cause: unknown
@@ -336,8 +337,8 @@ function optionAppliesTo(option: AnyChannel['lasting'], key: string): boolean {
   try {
     return option(key)
   } catch {
-    // The application's callback threw for this key. Ignore the error here, because `validateKey`
-    // calls the same callback, and rejects and reports the key.
+    // The application's `lasting` or `persistent` callback threw for this key. Ignore the error
+    // here, because `validateKey` calls the same callback and reports the key as invalid.
     return false
   }
 }
@@ -352,9 +353,9 @@ export interface KeyProblem {
 }
 
 /**
- * Returns why a key is invalid in a channel, or undefined if it is valid. A key is also invalid if
- * the channel's `lasting` or `persistent` callback throws for it, since the node could not decide
- * how to store it.
+ * Returns why a key is invalid in a channel, or undefined if the key is valid. If the channel's
+ * `lasting` or `persistent` callback throws, the key is invalid too, because the node cannot decide
+ * how to store the key.
  */
 export function validateKey(channel: AnyChannel, key: string): KeyProblem | undefined {
   try {

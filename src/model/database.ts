@@ -5,8 +5,9 @@
 import { nameErrorMessage } from './name.ts'
 
 /**
- * The maximum length of a value in the `shared_db` channel. It is low enough that the value stays
- * within the general limit of 4,096 characters of JSON, even if every character needs escaping.
+ * The maximum length of a value in the `shared_db` channel. Control characters are not allowed, so
+ * JSON escaping at most doubles the length, and the value stays within the general limit of 4,096
+ * characters of JSON.
  */
 export const maxDatabaseValueLength = 1000
 

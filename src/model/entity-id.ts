@@ -27,8 +27,9 @@ export function parseEntityId(text: string): EntityId {
 }
 
 /**
- * Derives a stable entity ID from a string. The `02` prefix marks it as a locally administered MAC
- * address, so it cannot collide with an ID taken from a network interface's hardware address.
+ * Derives a stable entity ID (server ID) from a string. The `02` prefix denotes a locally
+ * administered MAC address, so the result cannot collide with an ID taken from a network
+ * interface's factory-assigned address.
  */
 export function deriveEntityId(text: string): EntityId {
   const digits = createHash('sha256').update(text).digest('hex').slice(0, 10)

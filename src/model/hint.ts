@@ -7,8 +7,8 @@ import { combineDeviceStates, type DeviceState } from './device-state.ts'
 export interface Hint {
   readonly devices: readonly string[]
   /**
-   * The hint's presence providers, such as `CustomPresence:alice`. They are parsed but have no
-   * effect.
+   * The hint's presence providers, such as `CustomPresence:alice`. They are parsed, but do not
+   * affect the extension's state.
    */
   readonly presence: readonly string[]
 }

@@ -11,8 +11,8 @@ export interface Entry<Value = unknown> {
   readonly entity: EntityId
   readonly value: Value
   /**
-   * The timestamp of the write, in milliseconds since 1970. By default it is later than every entry
-   * for the key that the writing node knew of.
+   * The timestamp of the write, in milliseconds since 1970. By default, later than all of the key's
+   * entries that the writer had seen.
    */
   readonly time: number
 }
@@ -114,9 +114,9 @@ export interface LatestReducer {
 }
 
 /**
- * Picks the newest report for a mailbox, as Asterisk does. Timestamps can tie when several servers
- * report a mailbox for the first time. The report with the most new messages then wins, followed by
- * the most old ones.
+ * Picks the most recently reported message counts for a mailbox, as Asterisk does. Timestamps can
+ * tie when several servers report a mailbox for the first time. A tie goes to the report with more
+ * new messages, and then to the report with more old messages.
  */
 export const mailboxReducer: Reducer<MailboxCounts> = createLatestReducer(
   (a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages,

@@ -1,7 +1,7 @@
 /**
  * Runs a channel's validator and reducer on values from other nodes, and records the values that
- * they reject. Both are application code and may throw on unexpected input. In that case only the
- * offending value is left out, and replication continues.
+ * are rejected. Validators and reducers are application code, and may throw on unexpected input. In
+ * that case only the offending value is left out, and replication continues.
  */
 import { reducerOf, type AnyChannel, type KeyProblem } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
@@ -17,14 +17,14 @@ export interface RejectedValue {
 }
 
 /**
- * Guards the calls to one channel's validator and reducer, and lists the values that are currently
- * rejected.
+ * Calls one channel's validator and reducer, catches their exceptions, and lists the values that
+ * are currently rejected.
  */
 export class RejectedValues {
   readonly #rejectedByValidator = new Map<string, RejectedValue>()
   /**
-   * The newest value of each lasting (last-writer-wins) key that this node ignores because one of
-   * the application's channel callbacks throws for that key.
+   * The rejections of lasting (last-writer-wins) keys, by key. A key is listed if this node ignores
+   * the key's newest value because one of the application's channel callbacks throws for the key.
    */
   readonly #rejectedWinners = new Map<string, RejectedValue>()
   readonly #rejectedByReducer = new Map<string, readonly RejectedValue[]>()
@@ -39,8 +39,8 @@ export class RejectedValues {
 
   /**
    * Runs the channel's validator on a server's value, records any rejection, and returns whether
-   * the value is valid. Pass `undefined` if the server no longer has a value, which clears its
-   * earlier rejection.
+   * the value is valid. Pass `undefined` if the server no longer has a value, which clears an
+   * earlier rejection of that server's value.
    */
   validateValue(key: string, entity: EntityId, value: unknown): boolean {
     const reason = value === undefined ? undefined : valueErrorMessage(this.channel, value)
@@ -49,18 +49,18 @@ export class RejectedValues {
   }
 
   /**
-   * Called when a server publishes an entry under an invalid key. Records the rejection, or clears
-   * it if `entry` is undefined. It is only recorded if the key is invalid because one of the
-   * application's channel callbacks threw.
+   * Records that a server's entry is ignored because its key is invalid, or clears that record if
+   * `entry` is undefined. Does nothing unless the cause is an exception from one of the
+   * application's channel callbacks.
    */
   rejectEntry(key: string, entity: EntityId, entry: Entry | undefined, problem: KeyProblem): void {
     if (problem.isFromException) this.#recordValidation(key, entity, entry && problem.reason)
   }
 
   /**
-   * Like `rejectEntry`, but for the newest value (`winner`) of a last-writer-wins key that is
-   * invalid. Records the rejection if one of the application's channel callbacks threw for the key,
-   * and clears it if `winner` is undefined.
+   * Records that the newest value (`winner`) of a last-writer-wins key is ignored because the key
+   * is invalid. The rejection is only recorded if the cause is an exception from one of the
+   * application's channel callbacks. An undefined `winner` clears the record.
    */
   rejectWinner(
     key: string,
@@ -72,8 +72,9 @@ export class RejectedValues {
   }
 
   /**
-   * Applies the reducer to a key's entries, and returns undefined if there are none. If the reducer
-   * throws, it is run again without the entries that make it throw on their own.
+   * Applies the reducer to a key's entries, or returns undefined if there are no entries. If the
+   * reducer throws, each entry is tried alone. The entries that cause an exception are rejected,
+   * and the remaining entries are reduced again.
    */
   reduce(key: string, entries: readonly Entry[]): unknown {
     if (this.#rejectedByReducer.size > 0) this.#rejectedByReducer.delete(key)

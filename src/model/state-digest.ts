@@ -1,6 +1,6 @@
 /**
- * Checksums of one channel's cluster state, which two nodes compare to check that they computed the
- * same values.
+ * Checksums of the combined values of all keys in one channel. Two nodes compare these checksums to
+ * check that both computed the same values.
  */
 import { checksumOf } from './checksum.ts'
 import { canonicalJson } from './value.ts'

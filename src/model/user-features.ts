@@ -1,14 +1,15 @@
 /**
- * The per-user FreePBX features, such as do-not-disturb, that the `follow` setting can share
- * between servers. FreePBX routes calls according to a key in Asterisk's database (AstDB), and
- * mirrors that key on BLF lamps. To support another feature, add it to `userFeatures`.
+ * The per-user FreePBX features, such as do-not-disturb, that servers share if Lampfield's `follow`
+ * setting lists them. FreePBX stores each feature's status in a key in Asterisk's database (AstDB),
+ * routes calls according to that key, and shows the status on the phones' busy lamps (BLF). To
+ * support another feature, add it to `userFeatures`.
  */
 import type { DeviceState } from './device-state.ts'
 
 export interface UserFeature<Name extends string = UserFeatureName> {
   /**
-   * The feature's name in the `follow` setting. It is also the name of the extension that applies
-   * the feature in Lampfield's Asterisk dialplan.
+   * The feature's name in the `follow` setting, which lists the features to share between servers.
+   * Lampfield's Asterisk dialplan has an extension of the same name, which applies the feature.
    */
   readonly name: Name
   /**
@@ -19,9 +20,10 @@ export interface UserFeature<Name extends string = UserFeatureName> {
   readonly family: string
   readonly lamp: { readonly on: DeviceState; readonly off: DeviceState }
   /**
-   * Whether the AstDB value is a phone number that calls are forwarded to. Forwarded calls can cost
-   * money, so such a feature requires a cluster key and a SIP password, and cannot be set over
-   * HTTP. The number can change while the lamp stays on, so it has to be polled.
+   * Whether the feature's value in Asterisk's database is a phone number that calls are forwarded
+   * to. Forwarded calls can cost money, so such a feature requires a cluster key and a SIP
+   * password, and cannot be set over HTTP. The number has to be polled, because it can change while
+   * the feature's BLF lamp stays on.
    */
   readonly hasCallTarget: boolean
 }

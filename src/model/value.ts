@@ -10,8 +10,8 @@ const maxValueJsonLength = 4096
  * other nodes will receive it. Throws `invalid-argument` or `limit-reached`.
  */
 export function validateAndCopyValue(channel: AnyChannel, value: unknown): unknown {
-  // Fast path for short strings. JSON escaping turns one character into at most six, so these
-  // cannot exceed the limit.
+  // Fast path for short strings. JSON escaping turns one character into at most six, so a string
+  // this short cannot exceed the length limit.
   if (
     typeof value === 'string' &&
     6 * value.length + 2 <= maxValueJsonLength &&
@@ -26,7 +26,8 @@ export function validateAndCopyValue(channel: AnyChannel, value: unknown): unkno
     )
   }
   const json = JSON.stringify(value)
-  // Validate the value after a JSON round trip, because that is what other nodes will validate.
+  // Validate a copy that has been through a JSON round trip, because other nodes will receive and
+  // validate the value in that form.
   const copy = typeof value === 'object' ? (JSON.parse(json) as unknown) : value
   const errorMessage = valueErrorMessage(channel, copy)
   if (errorMessage !== undefined) {

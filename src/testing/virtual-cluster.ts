@@ -15,8 +15,8 @@ import { VirtualNetwork } from './virtual-network.ts'
 const virtualCallTimeoutMs = 10_000
 
 /**
- * How much real time a call gets after its virtual timeout has expired. The call may depend on real
- * I/O, which virtual time does not wait for.
+ * How much longer, in real time, to wait for a call to a node after the virtual timeout has
+ * expired. The call may depend on real I/O, which virtual time does not wait for.
  */
 const realIoTimeoutMs = 2000
 
@@ -163,12 +163,13 @@ async function awaitRealIo<Result>(promise: Promise<Result>): Promise<Result> {
 }
 
 /**
- * Advances the virtual clock while a call is pending, unless the test is already advancing it. To
- * find out, this waits for one turn of the event loop. A test that advances the clock does so
- * within microtasks, so an unchanged time means that nothing else is driving the clock.
+ * Advances the virtual clock while `call` is pending, unless the test is already advancing the
+ * clock. Before each step, this function waits for one turn of the event loop. A test advances the
+ * clock within microtasks, so if the time is unchanged after that turn, the test is not advancing
+ * it.
  *
- * A killed or suspended node cannot finish the call, so in that case the promise resolves without
- * waiting for it.
+ * A killed or suspended node cannot finish the call, so in that case the returned promise resolves
+ * without waiting for `call`.
  */
 function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Promise<void> {
   const { clock } = network.lan
@@ -189,8 +190,8 @@ function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Prom
 }
 
 /**
- * Wraps a node's `stop` and `drain` so that they advance virtual time themselves. Both wait for
- * other nodes, so a test that awaited them without `letRun` would otherwise hang.
+ * Wraps a node's `stop` and `drain` methods so that they advance virtual time themselves. Both
+ * methods wait for other nodes, so a test that simply awaited them would otherwise hang.
  */
 function makeAwaitable(node: Node, network: VirtualNetwork): void {
   // Compatibility tests run older releases here, and releases before 0.7 have no `drain`.
@@ -205,8 +206,9 @@ function makeAwaitable(node: Node, network: VirtualNetwork): void {
       return advanceWhilePending(network, stop(options))
     }
 
-    // A stopping node normally waits for its peers to acknowledge its last writes. Skip that on a
-    // killed or suspended node, whose timers do not fire, so that it does not wait forever.
+    // A stopping node normally waits for other nodes to acknowledge its last writes. Skip that wait
+    // if the node is killed or suspended, because its timers do not fire and the wait would never
+    // end.
     return stop({ handOverMs: 0, ...(typeof options === 'object' ? options : {}) })
   }
 }
@@ -217,8 +219,8 @@ function makeAwaitable(node: Node, network: VirtualNetwork): void {
  */
 export class VirtualServer {
   /**
-   * The data that the node has saved. Clear the map to simulate a lost disk, or copy it to another
-   * server to simulate cloning.
+   * The node's saved data. Clear the map to simulate a lost disk, or copy it to another server to
+   * simulate cloning.
    */
   readonly disk = new Map<string, unknown>()
   /**

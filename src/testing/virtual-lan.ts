@@ -7,7 +7,10 @@ import { invalidArgument } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
 
-/** Each end of a LAN connection notices a partition after a random delay of up to this length. */
+/**
+ * The longest time that a node takes to notice that a partition has broken one of its LAN
+ * connections. Each end of the connection picks its own random delay up to this limit.
+ */
 const maxPartitionDetectionMs = 4000
 const partitionRetryIntervalMs = 400
 /** The delay before simulated TCP retransmits a lost packet. */
@@ -25,8 +28,8 @@ export interface NetworkEndpoint {
 
 /**
  * The simulated network of a `VirtualCluster`. Connections may lose messages, but never reorder
- * them. A partition blocks messages immediately, and each end of a connection notices it at a
- * different time.
+ * them. A partition blocks messages immediately, but the two ends of a connection notice the
+ * partition at different times.
  */
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
@@ -41,13 +44,14 @@ export class VirtualLan {
   /** The virtual time of the last change to `loss` or to the partitions. */
   changedAt = 0
   /**
-   * @internal Whether nodes forward gossip. If false, a published message only reaches the nodes
-   * directly connected to its author.
+   * @internal Whether nodes forward the gossip (broadcast) messages that they receive. If false, a
+   * message only reaches the nodes that are directly connected to its author.
    */
   isForwarding = true
   /**
-   * @internal The target size of each node's gossipsub mesh. A node grafts (adds) peers until its
-   * mesh has this many, and forwards messages on every link that either end has grafted.
+   * @internal The target size of each node's gossipsub mesh, the set of peers to which the node
+   * forwards messages. A node adds peers until its mesh has this many. Mesh membership is mutual,
+   * so other nodes can make a mesh larger.
    */
   meshSize = 6
 
@@ -154,7 +158,7 @@ export class VirtualLan {
   }
 
   /**
-   * The fraction of packets that are lost, from 0 to 1. A gossip message in a lost packet is
+   * The fraction of packets that are lost, from 0 to 1. Lost gossip (broadcast) messages are
    * dropped, while all other traffic is retransmitted and arrives late.
    */
   get loss(): number {
@@ -204,9 +208,10 @@ export class VirtualLan {
   }
 
   /**
-   * @internal Delivers a message within a site, in order and after a small random delay. If
-   * `onLost` is given, the message is retransmitted through packet loss and partitions, as with
-   * TCP, and `onLost` is called if the connection closes first.
+   * @internal Delivers a message between two nodes on the same LAN, in order and after a small
+   * random delay. Passing `onLost` makes delivery reliable, as with TCP: the message is
+   * retransmitted despite packet loss and partitions, and `onLost` is called if the connection
+   * closes first.
    */
   deliver(
     from: NetworkEndpoint,
@@ -245,8 +250,8 @@ const pathKeyOf = (from: string, to: string): string => `${from}>${to}`
 class VirtualHost {
   network: NetworkEndpoint | undefined
   /**
-   * Whether the host has had a power failure. Across a WAN link it then responds to no packets, not
-   * even with a TCP reset.
+   * Whether the host has had a power failure. A host without power responds to no packets from
+   * across a WAN link, not even with a TCP reset.
    */
   isPoweredOff = false
   #deferredTasks: (() => void)[] | undefined

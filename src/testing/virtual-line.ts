@@ -119,8 +119,8 @@ export class TcpPipe {
   #lastArrivalAt = 0
   #isWaiting = false
   /**
-   * Incremented when the packets in flight are lost or the pipe is closed, so that their scheduled
-   * arrivals are ignored.
+   * Incremented when the packets in flight are lost or the pipe is closed. Each packet's arrival
+   * timer remembers the generation, and does nothing if the generation has changed.
    */
   #generation = 0
   #consecutiveLosses = 0

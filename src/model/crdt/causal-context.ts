@@ -15,11 +15,14 @@ export interface DotRange {
 }
 
 /**
- * The result of adding a range of write IDs to the set, where it is merged with the ranges that it
- * overlaps or adjoins.
+ * The result of adding a range of write IDs to a `CausalContext`. The added range is merged with
+ * every existing range that overlaps or adjoins it.
  */
 export interface RangeMerge {
-  /** The range that resulted from the merge. It covers the added range and all absorbed ones. */
+  /**
+   * The range of write IDs that resulted from the merge. It covers the added range and all ranges
+   * in `absorbed`.
+   */
   readonly merged: DotRange
   /**
    * The existing ranges that overlapped or adjoined the added range, and that `merged` replaces.
@@ -48,8 +51,8 @@ export class CausalContext {
   }
 
   /**
-   * Adds a range, merging it with any ranges that it overlaps or adjoins. Returns undefined if the
-   * set already contained the whole range.
+   * Adds a range of write IDs to the set, and merges it with overlapping or adjoining ranges.
+   * Returns the merge, or undefined if the set already contained the whole range.
    */
   add({ writer, first, last }: DotRange): RangeMerge | undefined {
     const ranges = this.#ranges.get(writer) ?? []
@@ -95,8 +98,8 @@ export class CausalContext {
 }
 
 /**
- * Yields the parts of a merged range that were not in the set before the merge. Some of the yielded
- * ranges may be empty.
+ * Yields the write IDs that a merge newly added to the set, as ranges. For example, if 1-9 absorbed
+ * the existing range 4-6, yields 1-3 and 7-9. Some of the yielded ranges may be empty.
  */
 export function* newlyCoveredRanges({ merged, absorbed }: RangeMerge): Generator<DotRange> {
   const { writer } = merged

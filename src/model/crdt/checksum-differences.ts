@@ -1,20 +1,22 @@
 /**
- * Compares a list of checksums with another node's list over several samples. A write in flight
- * makes a checksum differ only briefly, whereas real divergence makes it differ in every sample.
+ * Compares a list of checksums with another node's list several times. Each comparison is called a
+ * sample. A write in flight makes a checksum differ only briefly, whereas real divergence makes the
+ * checksum differ in every sample.
  */
 
 export class ChecksumDifferences {
   /**
-   * The history of each checksum that has differed between the two nodes in every sample so far:
-   * for its index, the XOR of the local and remote checksum in each sample. A write that has
-   * reached both nodes leaves that XOR unchanged, so a repeated XOR points to real divergence.
-   * Undefined before the first sample.
+   * Tracks the checksums that have differed between the two nodes in every comparison so far. Maps
+   * each checksum's index to the XOR of the local and remote checksum in each comparison. A write
+   * that reaches both nodes leaves the XOR unchanged, so a repeated XOR points to real divergence.
+   * Undefined before the first comparison.
    */
   #differencesByIndex: Map<number, readonly number[]> | undefined
 
   /**
-   * The indexes of the checksums that have differed between the two nodes in every sample. The
-   * steadiest differences, which repeated exactly in the most samples, come first.
+   * The indexes of the checksums that have differed between the two nodes in every comparison so
+   * far. The checksums that most often differed in exactly the same way come first, because they
+   * most likely show real divergence.
    */
   get differingIndexes(): number[] {
     return [...(this.#differencesByIndex?.keys() ?? [])].sort(
@@ -24,7 +26,8 @@ export class ChecksumDifferences {
 
   /**
    * Returns whether the local and remote checksums at an index differed in exactly the same way in
-   * most samples, and in at least two. That suggests real divergence rather than writes in flight.
+   * most comparisons so far, and at least twice. Such a steady difference suggests real divergence
+   * rather than writes in flight.
    */
   isSteady(index: number): boolean {
     return (
@@ -47,8 +50,8 @@ export class ChecksumDifferences {
   }
 
   /**
-   * Returns how often the most common difference (the XOR of the local and remote checksum) at an
-   * index occurred in the samples.
+   * Returns the largest number of comparisons in which the local and remote checksums at an index
+   * differed in exactly the same way (had the same XOR).
    */
   #maxRepeatCount(index: number): number {
     const differences = this.#differencesByIndex?.get(index) ?? []

@@ -1,8 +1,8 @@
 /**
- * A three-level Merkle tree over one channel's last-writer-wins state: the newest versions of each
- * key, and the ranges of IDs of overwritten writes. These are hashed into 64 groups of 64 buckets.
- * The root, each group and each bucket have a checksum, so two nodes can locate their differences
- * by comparing from the root down.
+ * A three-level Merkle tree over one channel's last-writer-wins state. That state has two parts:
+ * the newest versions of each key, and the IDs of overwritten writes, stored as ranges. Both parts
+ * are hashed into 64 groups of 64 buckets. The root, each group and each bucket have a checksum, so
+ * two nodes can locate their differences by comparing from the root down.
  */
 import { checksumOf } from '../checksum.ts'
 import type { DotRange } from './causal-context.ts'
@@ -13,9 +13,10 @@ export const fanOut = 64
 export type KeyVersions = readonly [key: string, versions: readonly Version[]]
 
 /**
- * The contents of some buckets, to be sent to another node: the newest `versions` of keys, and the
- * `ranges` of IDs of overwritten writes. The receiver must merge `versions` first, because merging
- * `ranges` removes old values, and a key would briefly have none.
+ * The contents of some Merkle tree buckets, to be sent to another node. `versions` holds the newest
+ * writes of each key, and `ranges` holds the IDs of overwritten writes. The receiver must merge
+ * `versions` first. Merging `ranges` first would remove a key's old value before its new value is
+ * there.
  */
 export interface Delta {
   readonly versions: readonly KeyVersions[]
@@ -38,7 +39,7 @@ export class MerkleTree {
   readonly groupChecksums: Uint32Array = new Uint32Array(fanOut)
   /** A counter that is incremented on every change to the tree. */
   lastChangeNumber = 0
-  /** For each group, the value of `lastChangeNumber` when that group last changed. */
+  /** For each group of buckets, the value of `lastChangeNumber` when that group last changed. */
   readonly groupChangeNumbers: Float64Array = new Float64Array(fanOut)
   /** The number of keys that have a value or a tombstone. */
   keyCount = 0
@@ -63,12 +64,13 @@ export class MerkleTree {
   }
 
   /**
-   * Returns the contents of the buckets that a peer may be missing:
+   * Returns the contents of the buckets that a peer may be missing. The two nodes have already
+   * compared their group checksums, when this tree's change counter was `sinceChangeNumber`. The
+   * peer then sent bucket checksums for the groups that differed. The result contains:
    *
-   * - In the groups for which the peer sent checksums, the buckets whose checksums differ.
-   * - In all other groups, the buckets that changed after `sinceChangeNumber`, when those groups
-   *   still matched the peer's. Without these, the peer could learn that a value was overwritten
-   *   without receiving the new value.
+   * - From those groups, the buckets whose checksums differ.
+   * - From all other groups, the buckets that have changed since the comparison. Otherwise the peer
+   *   could learn that a value was overwritten without receiving the new value.
    */
   delta(
     remoteChecksumsByGroup: ReadonlyMap<number, readonly number[]>,

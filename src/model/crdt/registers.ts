@@ -1,23 +1,25 @@
 /**
  * The lasting keys of one channel (whose values outlive the server that wrote them), as a CRDT map
- * of last-writer-wins registers. The state consists of the newest versions of each key and a causal
- * context, the grow-only set of superseded dots (write IDs).
+ * of last-writer-wins registers. Each write is a version, with a unique ID called a dot. A version
+ * that loses to another is superseded, and can never take effect again. The state consists of the
+ * newest versions of each key and the causal context, the grow-only set of superseded dots.
  *
- * A version that loses to another is superseded, and can never take effect again. The absence of a
- * version carries no meaning, so any part of one state can be merged into another, and a node with
- * an empty disk deletes nothing.
+ * A missing version does not mean that the key was deleted. Any part of one node's state can
+ * therefore be merged into another node's state, and a node with an empty disk deletes nothing.
  *
- * A tombstone is a version too, so it also beats older writes that the deleting node never saw. A
- * tombstone can eventually be discarded, because the writes that it beat remain superseded:
+ * A deletion (tombstone) is a version too, so it also beats older writes that the deleting node
+ * never saw. A tombstone can eventually be discarded, because the writes that lost to it remain
+ * superseded:
  *
  * 1. A writes the key `night` with the dot A:1. C stores the value, and is switched off.
  * 2. B deletes the key. The tombstone wins, and A:1 is superseded.
  * 3. After 10,000 newer tombstones, all running nodes discard this tombstone.
- * 4. C returns with `night`. The others reject A:1, and C drops it on receiving their causal
- *    context.
+ * 4. C returns with `night`. A and B reject A:1, and C drops the value when it receives their
+ *    causal context.
  *
  * Merging does not need the channel's definition, so any node can relay any channel. Different
- * values with the same timestamp are all retained, and the reader's reducer picks one.
+ * values with the same timestamp are all retained, and the channel's reducer picks one on each node
+ * that reads the key.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { MerkleTree } from './merkle-tree.ts'
@@ -30,9 +32,9 @@ import {
 import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
 /**
- * A reserved writer ID for recording that old tombstones have been discarded. Obsolete writes are
- * recorded as ranges of serial numbers per writer. For this writer the numbers are timestamps
- * instead, so a single range covers all tombstones up to a given time.
+ * A reserved writer ID for recording that old tombstones (deletion records) have been discarded.
+ * Nodes record obsolete writes per writer, as ranges of serial numbers. Under this reserved ID the
+ * numbers are timestamps instead, so a single range covers all tombstones up to a given time.
  */
 export const tombstoneWriter = '-'
 
@@ -42,14 +44,14 @@ export const tombstoneWriter = '-'
  */
 export class Registers {
   /**
-   * Stores the newest versions of each key, with checksums for comparing them with other nodes.
-   * Callers must not modify the tree.
+   * Stores the newest versions (writes) of each key, with checksums for comparing state with other
+   * nodes. Callers must not modify the tree.
    *
    * Invariant: a key has several versions only if they are different values with the same
    * timestamp.
    *
-   * Invariant: the tree contains no version that is known to be superseded, except while
-   * `supersedeRange` is paused.
+   * Invariant: the tree contains no version that is known to have been overwritten or deleted,
+   * except while the `supersedeRange` generator is paused.
    */
   readonly merkleTree: MerkleTree = new MerkleTree()
   /**
@@ -60,8 +62,8 @@ export class Registers {
    */
   readonly #causalContext = new CausalContext()
   /**
-   * Finds a key from the dot (writer, then serial number) of its value. Other nodes report
-   * overwritten values only by their dots.
+   * An index from a stored value's write ID (writer, then serial number) to the value's key. It is
+   * needed because other nodes report overwritten values only by their write IDs.
    *
    * Invariant: the index lists exactly the values in `merkleTree`, and has no writer without
    * values. A value missing from the index would never be removed, and a stale item would leak
@@ -77,8 +79,9 @@ export class Registers {
   #rangeMerges: RangeMerge[] = []
 
   /**
-   * The timestamp up to which old tombstones have been discarded. A new write must have a later
-   * timestamp, or it could lose to a discarded tombstone that another node still has.
+   * The timestamp up to which this node has discarded old tombstones (deletion records). A new
+   * write must have a later timestamp. Otherwise the write could lose to one of those tombstones on
+   * a node that still has it.
    */
   get tombstoneHorizon(): number {
     return this.#causalContext.lastSerialOf(tombstoneWriter) ?? Number.NEGATIVE_INFINITY
@@ -105,8 +108,9 @@ export class Registers {
   }
 
   /**
-   * Limits the number of stored tombstones. If there are more than `maxTombstones`, returns a range
-   * that covers the timestamps of the oldest ones. Passing it to `supersedeRange` discards them.
+   * Selects the oldest tombstones (deletion records) if there are more than `maxTombstones`, and
+   * returns the range of their timestamps. Pass that range to `supersedeRange` to discard those
+   * tombstones. Returns undefined if there is no excess.
    */
   excessTombstoneRange(maxTombstones: number): DotRange | undefined {
     if (this.#tombstoneTimes.size <= maxTombstones) return undefined
@@ -119,7 +123,10 @@ export class Registers {
     }
   }
 
-  /** Merges a version into a key's register. Returns whether the key's versions changed. */
+  /**
+   * Merges one write (`version`) into a key's last-writer-wins register. Returns whether the key's
+   * stored versions changed.
+   */
   add(key: string, version: Version): boolean {
     const currentVersions = this.get(key)
     const winner = currentVersions.find((existing) =>
@@ -134,9 +141,9 @@ export class Registers {
     const losers = currentVersions.filter((existing) => !tied.includes(existing))
     for (const loser of losers) this.#supersedeLoser(loser, version)
 
-    // The incoming version may already be known to have been overwritten. It is then not stored,
-    // but it still removes older versions, because the write that overwrote it is newer than those
-    // too.
+    // This node may already know that the incoming write was overwritten. In that case, do not
+    // store the write, but still remove the stored writes that lost to it: whatever overwrote the
+    // incoming write is newer than those too.
     const isSuperseded = this.#isSuperseded(version)
     if (isSuperseded && losers.length === 0) return false
 
@@ -147,8 +154,8 @@ export class Registers {
   }
 
   /**
-   * Records that the writes in a range of dots (write IDs) have been overwritten or deleted, and
-   * removes any of them that are still stored. Yields each key that lost a version.
+   * Records that the writes in a range of write IDs have been overwritten or deleted, and removes
+   * those writes if they are still stored. Yields each key from which a write was removed.
    */
   *supersedeRange(range: DotRange): Generator<string> {
     const merge = this.#addToCausalContext(range)
@@ -165,8 +172,8 @@ export class Registers {
   }
 
   /**
-   * Returns and clears the changes to the set of superseded write IDs since the last call, so that
-   * the caller can save them to disk.
+   * Returns the changes to the set of overwritten write IDs since the last call, and clears the
+   * list. The caller saves the changes to disk.
    */
   drainRangeMerges(): RangeMerge[] {
     const merges = this.#rangeMerges
@@ -212,10 +219,10 @@ export class Registers {
 
   #supersedeLoser(loser: Version, winner: Version): void {
     if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
-    // Writes from releases up to 0.4 have no write ID, so a hash serves as their serial number.
-    // Hashes are not consecutive, so each one that is recorded as superseded takes a range of its
-    // own. Skip recording it if the winner has no ID either, or an old node that keeps writing
-    // would add ranges without bound.
+    // Do not record the losing write as overwritten if neither write has a write ID, as with writes
+    // from releases up to 0.4. Such a write is identified by a hash instead. Overwritten IDs are
+    // stored as ranges, and hashes are not consecutive, so an old node that keeps writing would add
+    // ranges without bound.
     if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
 
     this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })
@@ -238,8 +245,8 @@ export class Registers {
   }
 
   /**
-   * After a range of write IDs was marked as superseded, yields every key that holds one of those
-   * writes, and possibly some other keys.
+   * Yields every key that may store a write whose ID was just marked as overwritten by `merge`. The
+   * caller must check each key, because some may be unaffected.
    */
   *#keysAffectedBy(merge: RangeMerge): Generator<string> {
     const { writer } = merge.merged
@@ -297,8 +304,8 @@ export class Registers {
 
 /**
  * Returns whether two versions are copies of the same write that arrived by different routes.
- * Copies can differ in their entity ID and in how precisely their expiry is known, and one that
- * passed through an old release can lack the write ID.
+ * Copies can differ in their entity ID and in how precisely their expiry is known. A copy that was
+ * relayed by a node on an old release can also lack the write ID.
  */
 function isSameWrite(loser: Version, winner: Version): boolean {
   if (loser.writer === unknownWriter) return loser.hash === winner.hash

@@ -22,7 +22,7 @@ export interface Dot {
 }
 
 /**
- * A value's time to live. The node that writes the value sets it, and other nodes pass it on
+ * A value's time to live. The writing node sets the time to live, and other nodes pass it on
  * unchanged.
  */
 export interface Ttl {
@@ -41,15 +41,15 @@ export interface Ttl {
 export interface WriteMetadata extends Dot {
   readonly ttl: Ttl | undefined
   /**
-   * Whether the value must be deleted once the node process that wrote it has ended. This is true
-   * of values that were set with the `signal` option.
+   * Whether the value must be deleted once the writing process has ended. True for values that were
+   * set with the `signal` option of `Node.set`.
    */
   readonly isBound: boolean
 }
 
 /**
- * An entry in the form in which its author wrote it. For a lasting (last-writer-wins) key, the
- * value `null` marks a deletion.
+ * A key's value and timestamp, exactly as the writing node published them. For a lasting
+ * (last-writer-wins) key, the value `null` marks a deletion.
  */
 export interface WrittenEntry {
   readonly value: unknown
@@ -61,7 +61,10 @@ export interface WrittenEntry {
   readonly metadata: WriteMetadata | undefined
 }
 
-/** What this node knows about when a value with a time to live expires. */
+/**
+ * This node's knowledge of when a value expires. Only values with a time to live have this
+ * information.
+ */
 export interface Expiry {
   readonly ttlMs: number
   /**
@@ -75,9 +78,9 @@ export interface Expiry {
    */
   readonly upperBoundAt: number
   /**
-   * Whether `upperBoundAt` may be much later than the real expiry. That is the case if this node
-   * did not know the value's age when it arrived, and so counted the full time to live from then. A
-   * copy of the same write with a precise bound replaces this one.
+   * Whether `upperBoundAt` may be much later than the real expiry. If a value arrives with an
+   * unknown age, this node has to count the full time to live from the arrival. If the same write
+   * later arrives with a precise bound, the precise copy replaces the loose copy.
    */
   readonly isLoose: boolean
 }
@@ -110,8 +113,8 @@ export type Version = ValueVersion | Tombstone
 export const unknownWriter = ''
 
 /**
- * Converts an entry, as its author wrote it, to the `Version` (value or tombstone) that a
- * last-writer-wins register stores. `expiryOf` is only called if the value has a time to live.
+ * Converts a published entry to the `Version` (value or tombstone) that a last-writer-wins register
+ * stores. `expiryOf` is only called if the value has a time to live.
  */
 export function createVersion(
   key: string,
@@ -132,9 +135,10 @@ export function createVersion(
 }
 
 /**
- * Creates the tombstone that replaces a value once it has certainly expired. Every node derives the
- * same tombstone. Its timestamp is 1 ms after the value's, so it beats that value but no later
- * write: in a tie, a value wins against a tombstone.
+ * Creates the tombstone that replaces a value once the value has certainly expired. Every node
+ * derives the same tombstone. The tombstone's timestamp is 1 ms after the value's, so the tombstone
+ * beats the expired value. A newer value still wins, even with that same timestamp, because a value
+ * beats a tombstone in a tie.
  */
 export function createExpiryTombstone(key: string, { entity, time }: ValueVersion): Version {
   return createVersion(
@@ -159,7 +163,9 @@ export function toWrittenEntry(version: Version): WrittenEntry {
   return { value, time, metadata: { writer, serial, ttl, isBound } }
 }
 
-/** Returns whether a feed entry and a version represent the same write. */
+/**
+ * Returns whether a stored version and an entry that a node has published represent the same write.
+ */
 export function matchesEntry(version: Version, entry: WrittenEntry | undefined): boolean {
   if (entry?.time !== version.time) return false
 
@@ -185,8 +191,9 @@ export function compareVersions(a: Version, b: Version): VersionComparison {
   if (a.kind === 'value' && b.kind === 'value' && !haveSameValue(a, b)) return 'tie'
 
   // Both versions have the same timestamp and value, so pick one deterministically. As in earlier
-  // releases, the higher entity ID wins (a writer ID starts with its entity ID). `entity` is
-  // compared as well, because one write can arrive under several entity IDs.
+  // releases, the higher entity ID wins: writer IDs are compared first, and each starts with the
+  // entity ID. `entity` is compared as well, because copies of one write can arrive under different
+  // entity IDs.
   const order =
     compareStrings(a.writer || entityDigitsOf(a.entity), b.writer || entityDigitsOf(b.entity)) ||
     a.serial - b.serial ||
