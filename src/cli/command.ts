@@ -18,7 +18,8 @@ interface CommandDescription<Usage extends string, Flag extends string> {
   /** The command's name and arguments as a user types them, such as `mwi get <mailbox>`. */
   readonly usage: Usage
   /**
-   * One-line description for the command list in `--help`. The whole line must fit in 80 columns.
+   * One-line description for the command list in `--help`. The command's name and this summary must
+   * fit in 80 columns together.
    */
   readonly summary: string
   readonly help: string
@@ -87,7 +88,10 @@ export interface Command extends CommandDescription<string, string> {
   readonly run: (context: CommandContext) => CommandResult
 }
 
-/** Defines a command, inferring the types of its arguments and options from its description. */
+/**
+ * Defines a CLI command. The types of the arguments and options that `run` receives are inferred
+ * from the usage string and the flags.
+ */
 export function command<Usage extends string, Flag extends string = never>(
   definition: CommandDescription<Usage, Flag> & {
     readonly run: (context: CommandContextOf<Usage, Flag>) => CommandResult

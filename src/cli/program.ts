@@ -149,8 +149,7 @@ export const commands: readonly Command[] = sortForHelp([
 
 /**
  * Commands that users may expect but that do not exist, each with advice on what to run instead.
- * Without this table, the parser would suggest a similarly spelled command such as `start` or `db
- * get`.
+ * Without this table, a user who types `stop` would get the misleading suggestion `start`.
  */
 const remedyByUnsupportedVerb = {
   stop: 'run "systemctl stop lampfield", or send SIGTERM to the node',
@@ -178,7 +177,8 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     })
     return isSuccess ? 0 : 1
   } catch (error) {
-    // Commander has already printed its error message or the help.
+    // Return the exit code without printing anything, because the argument parser (Commander) has
+    // already printed its error message or the help.
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
 
     const message = (isBug(error) ? (error as Error).stack : undefined) ?? messageOf(error)
@@ -231,9 +231,9 @@ function assertInScope({ usage, scope }: Command, { options }: CommandContext): 
 }
 
 /**
- * Returns the commands to register with the parser: those that match the first argument, or all if
- * none does. Registering all of them costs milliseconds, and is only needed for the main help and
- * for suggestions after an unknown command.
+ * Returns the commands to register with the argument parser. To save a few milliseconds at startup,
+ * these are only the commands that match the first argument. If none matches, all commands are
+ * returned, because the main help and the suggestions for a mistyped command need the full list.
  */
 function commandsFor([first]: readonly string[]): readonly Command[] {
   const all = [...commands, completeCommand, packageFilesCommand]

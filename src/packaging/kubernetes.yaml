@@ -56,7 +56,8 @@ spec:
           volumeMounts:
             - { name: secret, mountPath: /run/secrets/lampfield, readOnly: true }
             - { name: data, mountPath: /var/lib/lampfield }
-          # There is no readiness or liveness probe, because a failure of either would take Asterisk out of its service.
+          # There is no readiness or liveness probe, because a failure of either would mark the whole pod
+          # as not ready, and Asterisk would stop receiving traffic.
           startupProbe:
             httpGet: { path: /readyz, port: 8090 }
             periodSeconds: 1

@@ -22,8 +22,8 @@ const formatSection = (heading: string, text: string): string =>
   `${'='.repeat(80)}\n${heading}\n\n${text}\n`
 
 /**
- * Licence files of the libraries that are compiled into classic-level's native addon, where the
- * bundler cannot detect them.
+ * Licence files of the C++ libraries that are compiled into the native addon of the `classic-level`
+ * package. They are listed by hand because the bundler only detects JavaScript dependencies.
  */
 const nativeLicencePaths = {
   LevelDB: 'node_modules/classic-level/deps/leveldb/leveldb-1.20/LICENSE',
@@ -35,7 +35,8 @@ const nativeLicencePaths = {
  * library offers a choice of licences, the first match in this table is used.
  */
 const standardTerms = {
-  // Reuse this project's MIT licence, without its title and copyright line.
+  // Take the MIT licence text from this project's LICENSE file, without the title and the copyright
+  // line.
   MIT: readRepositoryFile('LICENSE').split('\n\n').slice(2).join('\n\n'),
   'Apache-2.0': readRepositoryFile('node_modules/typescript/LICENSE.txt'),
 }

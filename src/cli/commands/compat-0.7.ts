@@ -1,6 +1,7 @@
 /**
- * Derives the list of conditions (alarms and notes) for a node of release 0.7 or older. These
- * releases do not report the list, but the CLI can still query them with `--node`.
+ * Lets `lampfield status --node` work against a node of release 0.7 or older. Such a node does not
+ * report a list of conditions (alarms and notes), so this module derives the list from the node's
+ * other responses.
  */
 import type { Member, NodeInfo } from '../../api/schemas.ts'
 import {

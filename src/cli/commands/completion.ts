@@ -64,9 +64,9 @@ async function listCandidates(
 export const isShellSafe = (word: string): boolean => /^[\w.,:/@%+=^-]+$/.test(word)
 
 /**
- * The completion script for each supported shell. Each script calls `lampfield complete` to get the
- * candidates. The scripts are written by hand because the packages that generate them cannot
- * complete words with colons in Bash, and device names contain colons.
+ * The tab completion script for each supported shell. Each script calls `lampfield complete` to get
+ * the candidates. The scripts are handwritten because the available generator libraries cannot
+ * complete words with colons in Bash, such as the device name `Custom:door`.
  */
 export const completionScripts: Readonly<Record<string, string>> = {
   bash: `# Load it with: source <(lampfield completion bash)

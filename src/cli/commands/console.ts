@@ -260,8 +260,9 @@ export class AsteriskStyleConsole {
     readonly terminal: Terminal,
     readonly client: ApiClient,
     /**
-     * The regular `lampfield` commands that the console also accepts. `runCliCommand` runs one of
-     * them and resolves with its exit code.
+     * The regular `lampfield` commands, such as `status`, that the console accepts besides the
+     * Asterisk-style ones. The `runCliCommand` callback runs such a command and resolves with the
+     * exit code.
      */
     readonly cliCommands: readonly CompletableCommand[],
     readonly runCliCommand: (words: readonly string[]) => Promise<number>,
@@ -315,8 +316,8 @@ export class AsteriskStyleConsole {
         words,
         this.client,
       ).catch((error: unknown) => {
-        // Offer no completions if the request fails. The user will see the error on running the
-        // command.
+        // Offer no tab completions if the request to the node fails. The user will see the error
+        // when running the command.
         if (error instanceof LampfieldError) return []
         throw error
       })
@@ -328,7 +329,7 @@ export class AsteriskStyleConsole {
       completer,
       prompt: `${name}*CLI> `,
     })
-    // Exit the process on Ctrl-C, so that it also stops a long-running command such as "watch".
+    // Exit the whole process on Ctrl-C, so that a long-running command such as "watch" stops too.
     lineReader.on('SIGINT', () => process.exit())
     if (isTerminal) {
       stdout.write(

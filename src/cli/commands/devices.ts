@@ -96,9 +96,9 @@ export const deviceCommands: readonly Command[] = [
     help: 'Withdraws the state that this server reports for a device. The states that other servers report are not affected. If the device matches the "latest" setting, however, its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device], terminal }) {
-      // Find out first what unsetting will do. Normally it only withdraws this server's state, but
-      // if the last write wins for this device (`setBy` is present), it deletes the state on all
-      // servers. The lookup may fail harmlessly if the node does not subscribe to device states.
+      // Ask the node what kind of device this is, in order to print the right message afterwards.
+      // Unsetting normally removes only the state that this server reports. For a last-writer-wins
+      // device, recognisable by `setBy`, unsetting deletes the state on all servers.
       const { setBy } = await client
         .explain('device_state', device)
         .catch(ifUnsubscribed({ setBy: undefined }))
@@ -130,8 +130,8 @@ interface ReportedDevice {
   /** When the server began to report this state. Only present with `--server`. */
   readonly time?: number
   /**
-   * Whether the server named with `--server` is `alive`, `dead` and so on. Absent without that
-   * flag.
+   * The status, such as `alive` or `dead`, of the server that the user named with `--server`.
+   * Absent without that flag.
    */
   readonly status?: string
 }

@@ -37,8 +37,9 @@ export const explainAndWatchCommands: readonly Command[] = [
     ],
     async request({ client, args: [name], options: { channel: chosenChannel, since } }) {
       const channel = chosenChannel ?? (await guessChannel(name, client))
-      // Normalise the name that the user typed. `() => true` leaves the letter case of a device
-      // name as it is, because only the node knows which spellings exist and can correct it.
+      // Normalise the device or mailbox name that the user typed. The callback `() => true`
+      // preserves the letter case of a device name, because only the node knows which devices exist
+      // and can correct the case.
       const key = findBuiltInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined

@@ -82,8 +82,8 @@ export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | und
 }
 
 /**
- * Returns the conditions (alarms and notes) that concern Asterisk's configuration. The CLI looks
- * for them itself because the daemon is not allowed to read Asterisk's files.
+ * Inspects Asterisk's configuration and returns the problems found as conditions (alarms and
+ * notes). This check runs in the CLI because the daemon is not allowed to read Asterisk's files.
  */
 export async function findSetupConditions(
   { entity, name }: NodeInfo,
@@ -104,12 +104,13 @@ export async function findSetupConditions(
 }
 
 /**
- * The result of `lampfield check`. The report describes problems only as text, so the node's
- * structured alarms and notes (`conditions`) are added to look up the severity of each one.
+ * The result of `lampfield check`. The node's check report describes each problem only as text. The
+ * added `conditions` list has the problems in structured form, so that the CLI can look up their
+ * severity.
  */
 interface CheckResult extends Check {
   readonly conditions: readonly Condition[]
-  /** Returns the result without `conditions`, which are not part of the `--json` output. */
+  /** Returns the check result for the `--json` output, which leaves out the `conditions` field. */
   toJSON(): Check
 }
 
@@ -143,9 +144,9 @@ async function runCheck(
 }
 
 /**
- * Counts the servers whose states agree with this node's, for `check --others N`. A live server
- * that is only reachable through another node cannot be compared. It is counted anyway, because its
- * states do reach this node.
+ * Counts the servers whose states agree with this node's, for `check --others N`. The check cannot
+ * compare states with a live server that is only reachable through another node. Such a server is
+ * counted anyway, because its states do reach this node.
  */
 async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
   const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
@@ -168,13 +169,13 @@ function formatCheck(result: CheckResult, output: Output): string {
       `${name} (${entity}) ${colourize(output, verdict)}`,
       ...findings.map((finding) => `  ${finding}`),
     ]),
-    // A check can pass with one alarm, which says that no other server was discovered. That is
-    // normal for a single server, so print it as a note.
+    // Print the alarms, or mere notes if the check passed. The only alarm that a passing check can
+    // have is that no other server was discovered, which is normal for a single server.
     ...alarms.map((alarm) =>
       agreed ? `note: ${alarm}` : formatProblemLine(output, alarm, conditions),
     ),
-    // The report's notes include maintenance tasks, which need an administrator but do not fail the
-    // check. Label those as maintenance rather than as plain notes.
+    // Print the notes of the check report. A note about a maintenance task gets a label of its own,
+    // because the administrator has to act although the check does not fail.
     ...notes.map((note) =>
       severityOf(note, conditions) === 'maintenance'
         ? formatProblemLine(output, note, conditions)

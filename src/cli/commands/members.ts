@@ -71,8 +71,9 @@ export const memberCommands: readonly Command[] = [
     help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If the server comes back, it rejoins as usual.',
     examples: ['forget pbx3'],
     async run({ client, args: [server], terminal }) {
-      // Forgetting a server can delete mailboxes, so list them before and after to tell the user
-      // which. A node that does not subscribe to mailbox events yields an empty list.
+      // Forgetting a server can delete its mailboxes. List the mailboxes before and after, to tell
+      // the user which ones were deleted. The list is empty if the node does not subscribe to
+      // mailbox events.
       const fetchMailboxNames = async (): Promise<string[]> =>
         (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
       const mailboxesBefore = await fetchMailboxNames()
@@ -96,8 +97,8 @@ export const memberCommands: readonly Command[] = [
  * printed as a mere note, because the cluster may really consist of one server.
  */
 function formatAlarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
-  // Find the alarms to print as notes. Releases up to 0.5 send no `alarmDetails`, so all their
-  // alarms are printed as alarms.
+  // Pick out the "no other server has been seen" alarms, which are printed as mere notes. Releases
+  // up to 0.5 send no `alarmDetails`, so for those nodes the list is empty.
   const notes = alarmDetails
     .filter(({ kind }) => kind === 'unheard')
     .map(({ sentence }) => sentence)

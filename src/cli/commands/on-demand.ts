@@ -1,7 +1,6 @@
 /**
- * Re-exports the code that only a few commands need. These commands load this module with
- * `import()`, so that commands such as `get`, which scripts call in loops, do not spend time
- * compiling it.
+ * Re-exports the code that only a few commands need, to be loaded lazily with `import()`. Frequent
+ * commands such as `get`, which scripts call in loops, then spend no time compiling that code.
  *
  * Add new exports here instead of importing another module dynamically. Each dynamically imported
  * module makes the bundler split the shared code into more files, and every extra file slows down

@@ -1,7 +1,8 @@
 /**
- * Writes the files that the Debian package creates at installation time instead of shipping them.
- * This code runs as root while /etc/lampfield may belong to the service user, so it writes through
- * `Draft`, which guards against unsafe symlinks.
+ * Writes the files that the Debian package generates at installation time, such as lampfield.conf.
+ * This code runs as root, but /etc/lampfield may belong to the service user, who could plant a
+ * symlink there. All writes therefore go through the `Draft` class, which guards against symlink
+ * attacks.
  */
 import { LampfieldError } from '../../model/error.ts'
 import { systemConfFile } from '../../daemon/configuration/configuration.ts'

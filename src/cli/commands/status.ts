@@ -33,7 +33,9 @@ interface StatusReport {
    */
   readonly alarms: readonly string[]
   readonly notes: readonly string[]
-  /** The alarms and notes in structured form. */
+  /**
+   * The same problems as in `alarms` and `notes`, as objects with a kind, a severity and a remedy.
+   */
   readonly conditions: readonly Condition[]
 }
 

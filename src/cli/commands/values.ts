@@ -195,8 +195,9 @@ function parseColumnOptions(
 }
 
 /**
- * Builds the command line to suggest for importing the file as a phone book. The user's other
- * options are repeated, so that the suggested command writes to the same node.
+ * Builds the `db import` command line that an error message suggests when the file looks like a
+ * phone book. The suggestion repeats the user's other options, such as `--node`, so that it writes
+ * to the same node.
  */
 function formatPhoneBookCommand(
   path: string,

@@ -14,7 +14,8 @@ import { colourOf, formatDuration, colourize, type Output } from '../../user-io/
 import { DemoServer } from './server.ts'
 
 /**
- * The demo changes this device, and the shared value below, on both sides of a network partition.
+ * The device whose state the demo sets and displays. During the simulated network partition, both
+ * sides change this device and the shared value `demoValueKey`.
  */
 export const demoDevice = 'Custom:lamp'
 export const demoValueKey = 'desk/100'
@@ -25,9 +26,8 @@ export const demoValueKey = 'desk/100'
  */
 const stepTimeoutMs = 60_000
 /**
- * How long the demo waits, before it partitions the network, for the nodes to measure the
- * round-trip times between them. A node pings a newly connected peer at least once within this
- * time.
+ * How long the demo waits for the nodes to measure their round-trip times before it partitions the
+ * network. A node pings a newly connected peer at least once within this time.
  */
 const linkMeasurementTimeoutMs = 2500
 const pollIntervalMs = 50
@@ -37,8 +37,8 @@ export interface DemoStep {
   readonly description: string
   readonly action: () => void | Promise<void>
   /**
-   * The state of the demo's lamp that each running server must show after the step, in server
-   * order. If omitted, it is enough that servers which can reach each other agree.
+   * The state of the demo device that each running server must show after the step, in server
+   * order. If omitted, the step succeeds as soon as the servers that can reach each other agree.
    */
   readonly expectedStates?: readonly DeviceState[]
 }
@@ -107,10 +107,10 @@ export class DemoCluster {
   }
 
   /**
-   * Waits until every node treats its live peers as near (LAN) rather than far (WAN). A slow
-   * handshake makes a peer look far until a ping has measured the link. Far peers get a longer
-   * timeout, so the demo's partition would be detected late. If the wait times out, as on a loaded
-   * machine, the demo continues anyway.
+   * Waits until every node classifies its live peers as near (LAN) rather than far (WAN). After a
+   * slow handshake, a peer is classified as far until a ping has measured the link. Far peers get a
+   * longer failure timeout, which would delay the detection of the demo's partition. If this wait
+   * times out, the demo continues anyway.
    */
   async waitUntilLinksAreNear(): Promise<void> {
     const deadline = performance.now() + linkMeasurementTimeoutMs
@@ -138,7 +138,8 @@ export class DemoCluster {
     const deadline = performance.now() + stepTimeoutMs
 
     while (performance.now() < deadline) {
-      // A node that is still starting is unreachable, so keep polling.
+      // Fetch what each running server shows. A node that is still starting is unreachable, in
+      // which case the loop tries again.
       const views = await Promise.all(running.map(fetchServerView)).catch(ifUnreachable(undefined))
       const states = views?.map(({ state }) => state)
       const hasExpectedStates =
@@ -175,7 +176,8 @@ function eachSideAgrees(views: readonly ServerView[]): boolean {
 
 function formatServerView(view: ServerView | undefined): string {
   if (view === undefined) return 'x'
-  // A device that no server reports is INVALID. Viewers would mistake that word for a failure.
+  // Print "no state yet" for INVALID, the state of a device that no server reports, because viewers
+  // would mistake the word INVALID for a failure.
   const state = view.state === 'INVALID' ? '○ no state yet' : `● ${view.state}`
   return view.value === undefined ? state : `${state}, ${view.value}`
 }

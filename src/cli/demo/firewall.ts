@@ -1,7 +1,7 @@
 /**
  * Simulates a network partition without root privileges. The demo preloads this module into each
- * node process, where it destroys the node's TCP connections on request. The daemon itself is
- * unaware of the module.
+ * node process. When the demo asks for a partition, the module destroys that process's TCP
+ * connections. The daemon's own code is unaware of the module.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
@@ -43,8 +43,8 @@ function installFirewall(): void {
     rules = message
     if (rules.isBlocking) sockets.forEach(resetSocket)
   })
-  // Exit when the IPC channel closes, so that the node does not outlive a killed demo. The channel
-  // is unreferenced so that it does not keep the node alive.
+  // Exit when the IPC channel to the demo process closes, so that the node does not outlive a
+  // killed demo. The `unref()` below stops the channel from keeping the node process alive.
   process.on('disconnect', () => process.exit())
   process.channel?.unref()
 }

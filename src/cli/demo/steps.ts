@@ -26,7 +26,10 @@ export async function runTerminalDemo({ stdout }: Terminal): Promise<boolean> {
   }
 }
 
-/** Returns the demo's steps by name, in the order in which the terminal demo runs them. */
+/**
+ * Returns the demo's steps as an object keyed by step name, in the order in which the terminal demo
+ * runs them.
+ */
 export function createSteps(cluster: DemoCluster) {
   const { servers } = cluster
   const [pbx1, pbx2, pbx3] = servers

@@ -20,8 +20,8 @@ const ctrlC = '\u0003'
 export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
   const cluster = new DemoCluster(stdout, await findFreePorts(3))
   const performOrExit = async ({ description, action }: DemoStep): Promise<void> => {
-    // Leave out the step's `expectedStates`. They assume the scripted order of steps, whereas the
-    // user can press keys in any order.
+    // Run the step without checking its `expectedStates`. Those expectations hold only for the
+    // fixed step order of the terminal demo, whereas here the user can press keys in any order.
     if (!(await cluster.performStep({ description, action }))) process.exit(1)
   }
 

@@ -20,17 +20,19 @@ export function formatAsteriskListing(values: readonly DatabaseValue[]): string[
 export const isListingValueLine = (line: string): boolean => /^\s*\/.*:(\s|$)/.test(line)
 
 /**
- * Whether a line can be the first line of Asterisk's `database show` output. Text before that line
- * is skipped as a title. A `family/key : value` line without its leading slash therefore qualifies
- * too, so that it is reported as an error instead of being skipped.
+ * Whether a line can be the first line of Asterisk's `database show` output. The import skips
+ * everything before that first line as a title. A malformed `family/key : value` line, which lacks
+ * the leading slash, matches too, so that the import reports an error instead of silently skipping
+ * a value.
  */
 export const beginsListing = (line: string): boolean =>
   isListingValueLine(line) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEndPattern.test(line)
 
 /**
- * Parses the output of one or more `database show` commands. Asterisk drops output that is not read
- * within 100 ms, so the number of values is compared with each "N results found" line. A mismatch
- * is normally just a warning, because people also delete lines on purpose.
+ * Parses the output of one or more `database show` commands. The output may be incomplete, because
+ * Asterisk drops lines that are not read within 100 ms. To detect that, the number of values is
+ * compared with each "N results found" line. A mismatch is normally just a warning, because people
+ * also delete lines on purpose.
  */
 export function readListing(lines: readonly string[], firstLine: number, onRow: RowHandler): void {
   const remedy = 'Asterisk drops lines that wait in a pipe, so write the listing to a file'
@@ -62,9 +64,10 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
 }
 
 /**
- * Splits a `/family/key : value` line into key and value. A key can contain colons too, so prefer
- * the colon at the end of the padded key column. Asterisk pads to 50 bytes. That is 50 characters
- * in a single-byte encoding but can be fewer in UTF-8, so both positions are tried.
+ * Splits a `/family/key : value` line into key and value. A key can contain colons too, so the
+ * preferred separator is the colon at the end of the key column, which Asterisk pads to 50 bytes.
+ * The file's original encoding is unknown here, so the colon may come after either 50 characters or
+ * 50 UTF-8 bytes.
  */
 function parseValueLine(text: string): DatabaseValue {
   const colonOffsets = Array.from(text.matchAll(separatorPattern), ({ index }) => index)

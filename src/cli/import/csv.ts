@@ -15,10 +15,11 @@ const monthPrefixes =
   'jan|ene|f[eé][bv]|m[aä]r|a[pvb]r|ma[yi]|ju[nli]|aug|aoû|ago|sep|o[ck]t|nov|d[eéi][cz]'
 
 /**
- * Patterns that escape a cell with an apostrophe on export, and remove the apostrophe on import.
- * Without it, a spreadsheet would evaluate `=A1`, and convert `007`, `+4930123`, `may/1` and `true`
- * to numbers, dates and booleans. The apostrophe survives saving. Text such as `'007` gets a second
- * one, so that the import can always remove exactly one.
+ * Pairs of patterns that protect CSV cells from spreadsheets: the export adds an apostrophe, and
+ * the import removes it. Without the apostrophe, a spreadsheet would evaluate `=A1`, and convert
+ * `007`, `+4930123`, `may/1` and `true` to numbers, dates and booleans. Spreadsheets preserve the
+ * apostrophe when saving. Text such as `'007` gets a second apostrophe, so that the import can
+ * always remove exactly one.
  */
 const spreadsheetEscapes: readonly (readonly [add: RegExp, remove: RegExp])[] = [
   ['^', String.raw`'*(?:[^\p{L}']|(?:${booleanWords})\s*$|(?:${monthPrefixes})\p{L}*[\s./-]*\d)`],
@@ -54,8 +55,8 @@ export function formatCsv(values: readonly DatabaseValue[]): string {
 }
 
 /**
- * Maximum size of a CSV row. It is far larger than a key plus a value, because other columns can
- * hold long comments.
+ * Maximum size of a CSV row. The limit is far larger than a key plus a value, because extra columns
+ * can hold long comments.
  */
 const maxRowBytes = 1e6
 const rowTooLongMessage = `this row has more than ${maxRowBytes / 1e6} MB: shorten it, or close its quotation marks`

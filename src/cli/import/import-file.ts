@@ -32,7 +32,7 @@ const maxColumnsShown = 200
 interface ImportFileOptions {
   /**
    * The family (key prefix) to import, such as `desk` for `desk/104`. Keys of other families are
-   * skipped. If no key in the file has a prefix, this one is added to every key.
+   * skipped. If the file has only bare keys such as `104`, the family is prepended to each key.
    */
   readonly family: string | undefined
   readonly encoding: string | undefined
@@ -130,10 +130,12 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
 }
 
 /**
- * Returns a hint for a file that failed to import but looks like a CSV phone book: its columns, and
- * the command that imports it. The table only has to start within the unrecognised lines at the
- * top. Later rows may have been mistaken for `database show` output, because of a note such as
- * `Tel/Fax: 030`.
+ * Returns a hint for a file that failed to import but looks like a CSV phone book. The hint lists
+ * the file's columns and the command that imports phone books.
+ *
+ * The hint is given if the CSV header is among the lines that the failed import did not recognise.
+ * Later rows do not matter, because a cell such as `Tel/Fax: 030` can make a row look like
+ * `database show` output.
  */
 function formatColumnsHint(text: string, unrecognisedLineCount: number, command: string): string[] {
   const record = findLikelyHeader(text)

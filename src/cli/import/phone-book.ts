@@ -14,8 +14,9 @@ import { parseCallerId, splitNumbers } from './phone-number.ts'
 import { sanitizeForTerminal, maxTitleLines, type RowHandler } from './row.ts'
 
 /**
- * The user's choice of columns. Each field is a comma-separated list of headings, which may contain
- * `*` wildcards, or of 1-based column positions.
+ * The phone book columns that the user selected with `--number-columns` and `--name-columns`. Each
+ * field is a comma-separated list of headings or 1-based column positions. A heading may contain
+ * `*` wildcards.
  */
 export interface PhoneBookColumns {
   readonly numbers: string
@@ -115,8 +116,9 @@ function sampleDelimiters(text: string): DelimiterSample[] {
   const splitRatioOf = ({ records }: DelimiterSample): number =>
     records.filter(hasSeveralCells).length / Math.max(1, records.length)
 
-  // Try the comma last, so that another delimiter wins if both split the lines equally well. In
-  // `Smith, Jo;5551234`, the comma is just part of the name.
+  // Parse the sample with each delimiter. The order is reversed to put the comma last, so that
+  // another delimiter wins a tie. In `Smith, Jo;5551234`, for example, the comma is just part of
+  // the name.
   const samples = delimiters.toReversed().map((delimiter) => {
     const records: CsvRecord[] = []
     // Ignore syntax errors, because the sample may end in the middle of a quoted cell.
@@ -170,8 +172,9 @@ const distinctIndexesOf = (names: readonly string[], header: CsvRecord): number[
 ]
 
 /**
- * Returns the indexes of the columns that `name` selects. `*` is a wildcard, unless a heading
- * matches the name literally, as `Name*` might.
+ * Returns the indexes of the columns that the user's `name` (a heading or a position) selects. A
+ * `*` in `name` is a wildcard, unless the file has a heading with exactly that text, such as
+ * `Name*`.
  */
 function findColumnIndexes(name: string, header: CsvRecord): number[] {
   const exact = exactIndexesOf(name, header)

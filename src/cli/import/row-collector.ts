@@ -14,8 +14,9 @@ export class RowCollector {
   readonly #rowsByKey = new Map<string, ImportRow>()
   readonly #problems: RowProblem[] = []
   /**
-   * Rows whose key has no family prefix, such as `104` instead of `desk/104`. They get the prefix
-   * that the user chose, but only if no key in the file has one, so they wait here until `finish`.
+   * Rows whose key has no family prefix, such as `104` instead of `desk/104`. These rows are held
+   * back until the whole file has been read, because the user's chosen prefix is added only if no
+   * key in the file has a prefix.
    */
   readonly #rowsWithoutFamily: ImportRow[] = []
   #hasFamilies = false
@@ -164,8 +165,8 @@ function lookupWarningMessage({ key, value }: ImportRow): string | undefined {
  * right-to-left scripts and emoji need these characters.
  */
 function findInvisibleCharacter(text: string): string | undefined {
-  // Find the first invisible (format) character other than U+FEFF. That one counts as whitespace,
-  // so the CSV parser already trims it from the ends of a cell.
+  // Find the first invisible (Unicode format) character. U+FEFF is excluded, because JavaScript
+  // treats it as whitespace and the CSV parser already trims it from the ends of a cell.
   const codePoint = /(?!\s)\p{Cf}/u.exec(text)?.[0].codePointAt(0)
   if (codePoint === undefined || parseCallerId(text) === undefined) return undefined
 

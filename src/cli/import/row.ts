@@ -1,6 +1,6 @@
 /**
- * The row types that all import parsers produce, and the parsing of named fields that CSV and JSON
- * share.
+ * Defines the row types that all import parsers produce. Also converts named fields (`family`,
+ * `key`, `value` and `expires`) into a row, for both the CSV and the JSON parser.
  */
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -15,9 +15,12 @@ export interface RowProblem {
   /** Describes what is wrong with the row and how to fix it. */
   readonly message: string
   /**
-   * How serious the problem is. By default it is an error, which rejects the whole file, while a
-   * `warning` is only printed. `incomplete` means that the import may be missing values. That is a
-   * warning too, except with `--replace`, which would delete the missing values from the cluster.
+   * How serious the problem is:
+   *
+   * - Undefined: an error, which rejects the whole file.
+   * - `warning`: the problem is only printed.
+   * - `incomplete`: values may be missing from the import. This is normally a warning. With
+   *   `--replace` it is an error, because the missing values would be deleted from the cluster.
    */
   readonly severity?: 'warning' | 'incomplete'
 }

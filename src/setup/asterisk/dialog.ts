@@ -26,8 +26,9 @@ export function printPlan(stdout: Output, { draft, modules }: SetupPlan): void {
 }
 
 /**
- * Asks the administrator to confirm the plan and, if necessary, whether voicemail storage is
- * shared. Resolves with the choices, or with undefined if the plan was not confirmed.
+ * Asks the administrator to confirm the plan. If necessary, also asks whether the servers share
+ * their voicemail storage. Resolves with that answer, or with undefined if the plan was not
+ * confirmed.
  */
 export function confirmPlan(
   { stdin, stdout }: Terminal,

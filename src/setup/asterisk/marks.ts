@@ -1,6 +1,7 @@
 /**
- * Marker comments that identify the setup's edits in the administrator's configuration files, so
- * that `--undo` can find and revert the edits without a separate record.
+ * The setup tags each line that it adds or disables in the administrator's configuration files with
+ * a comment. This module defines those comments, which let `--undo` find and revert the edits
+ * without a separate record.
  */
 
 const signature = 'by "lampfield asterisk setup"'
@@ -33,8 +34,9 @@ export function revertMarkedLines(lines: readonly string[]): string[] | undefine
 }
 
 /**
- * Appends a line to a file's lines. If the file did not end with a newline, the new line gets none
- * either, so that removing the line later restores the file exactly.
+ * Appends `line` to a file that has been split into `lines`. If the file did not end with a
+ * newline, the new line gets none either, so that removing the line later restores the file
+ * exactly.
  */
 export const appendLine = (lines: readonly string[], line: string): string[] =>
   lines.at(-1) === '' ? lines.toSpliced(-1, 0, line) : [...lines, line]

@@ -49,9 +49,9 @@ interface SetupContext {
 }
 
 /**
- * Connects the Asterisk on this machine to its node, or disconnects it with `--undo`. Running it
- * again is safe. Resolves with false if the user declined the plan, or if it failed and was rolled
- * back.
+ * Connects the Asterisk on this machine to its node, or disconnects the two with `--undo`. The
+ * setup is safe to repeat. Resolves with false if the user declined the plan, or if the setup
+ * failed and was rolled back.
  */
 export async function setUpAsterisk(context: SetupContext): Promise<boolean> {
   const nodeConf = new NodeConf(context.options, context.terminal.env)
@@ -68,8 +68,8 @@ async function connect(
   assertApplicable(plan)
   printPlan(stdout, plan)
 
-  // In a dry run, send advice to standard error, because scripts compare standard output with "No
-  // file needs a change."
+  // In a dry run, print warnings and notes to standard error. Scripts detect an up-to-date setup by
+  // checking that standard output is exactly "No file needs a change."
   const adviceOutput = options.dryRun ? terminal.stderr : stdout
   printOldMechanisms(adviceOutput, await checkOldMechanisms(plan.pbx, nodeConf))
   if (options.dryRun) {
@@ -145,9 +145,10 @@ function assertApplicable({ findings: { blockers } }: SetupPlan): void {
 }
 
 /**
- * Whether the user must be prompted before the plan is applied. A repeated setup that only updates
- * its own generated files or lampfield.conf needs no confirmation, because the user agreed to those
- * the first time. An open question about voicemail storage always needs the prompt.
+ * Whether the user must be prompted before the plan is applied. No prompt is needed if a repeated
+ * setup only updates lampfield.conf or files that it generated earlier, because the user agreed to
+ * those the first time. The prompt is always shown if the setup has to ask whether voicemail
+ * storage is shared.
  */
 function needsConfirmation(
   { pbx, draft, isStorageUnknown }: SetupPlan,

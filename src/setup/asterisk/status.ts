@@ -20,8 +20,8 @@ import { planSetup, type SetupPlan } from './plan/plan.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
 /**
- * How long a status command waits for Asterisk's console. Giving up early loses nothing, because
- * the node itself reports an Asterisk that hangs.
+ * How long a status command waits for Asterisk's console. A short timeout is enough, because the
+ * node already reports a hung Asterisk as a problem.
  */
 const consoleTimeoutMs = 5000
 /**
@@ -42,7 +42,8 @@ export async function readAsteriskStatus(
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
 
-  // Run both inspections concurrently, because each waits for its full timeout if Asterisk hangs.
+  // Look for connection problems and misspelled hints concurrently. If Asterisk hangs, the user
+  // then waits for one console timeout instead of two.
   const [causes, hintProblems] = await Promise.all([
     diagnose(status, flags, env),
     inspectIfPermitted(async () => {
@@ -75,9 +76,9 @@ export async function findSetupAdvice(
 }
 
 /**
- * Warns if Asterisk also shares states through res_corosync. When corosync stops, that module
- * deletes the states that the node has sent to Asterisk. A node in `observe` mode sends none, so it
- * gets no warning.
+ * Warns if Asterisk also shares states through its res_corosync module. When the corosync service
+ * stops, the module deletes the states that the node has sent to Asterisk. There is no warning in
+ * `observe` mode, because the node then sends no states.
  */
 function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
   return inspectIfPermitted(async () => {
@@ -95,8 +96,8 @@ function diagnose(
 }
 
 /**
- * Runs an inspection, and returns no problems if this user cannot access Asterisk, which is normal
- * without root.
+ * Runs a function that looks for problems in the local Asterisk. Returns an empty list if Asterisk
+ * or the configuration cannot be inspected, which is normal without root.
  */
 async function inspectIfPermitted(inspect: () => Promise<string[]>): Promise<string[]> {
   try {
@@ -143,11 +144,12 @@ function describeNeededSteps(
 ): string[] {
   const withoutPort = (content = ''): string => content.replace(/^(asterisk = \S+):\d+/m, '$1')
   const isNeeded = ({ file, before, after }: PlannedChange): boolean => {
-    // A new SIP port of Asterisk is no reason to run the setup again, because the node learns the
-    // port from Asterisk. Compare lampfield.conf without the port.
+    // If the link works, ignore Asterisk's SIP port when comparing the current and the planned
+    // lampfield.conf. The node learns a new port from Asterisk, so a port change is no reason to
+    // run the setup again.
     if (isHealthy && file === nodeConf.file) return withoutPort(before) !== withoutPort(after)
-    // On FreePBX, wrong file permissions alone are no reason to run the setup again, because
-    // FreePBX resets them at every start.
+    // On FreePBX, ignore a planned change that only fixes file permissions. FreePBX resets the
+    // permissions at every start, so running the setup again would not help for long.
     return before !== after || !pbx.isFreepbx
   }
 

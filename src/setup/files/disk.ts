@@ -1,8 +1,8 @@
 /**
  * Changes a single file atomically and reversibly, with protection against symlink attacks. The
  * caller is often root, while the directory often belongs to another user, who can replace any name
- * with a symlink at any moment. This module therefore resolves symlinks itself and holds the
- * directory open, and no step follows a symlink or writes into an existing file.
+ * with a symlink at any moment. This module therefore resolves symlinks itself, holds the directory
+ * open while working in it, and never writes through a symlink or into an existing file.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -51,19 +51,19 @@ export interface FileChange {
    */
   readonly secretPermissions?: FilePermissions | undefined
   /**
-   * File whose owner, mode and other attributes a newly created file copies. By default, a new file
-   * is world-readable.
+   * An existing file from which a newly created file copies its owner, mode and other attributes.
+   * By default, a new file is world-readable.
    */
   readonly templateFile?: string | undefined
   /**
-   * ID of a user who controls which path is written, for example through an `#include` line. The
-   * change is refused unless that user owns the file or its directory, so that root cannot be
-   * tricked into editing another file.
+   * ID of a user who could have chosen the path in `file`, for example by writing an `#include`
+   * line. The change is refused unless that user owns the file or its directory, so that root
+   * cannot be tricked into editing someone else's file.
    */
   readonly pathChosenByUid?: number | undefined
   /**
-   * If set, committing preserves the old file next to the new one, with this suffix added to its
-   * name.
+   * If set, the replaced file is retained as a backup after the commit, under its old name plus
+   * this suffix.
    */
   readonly backupSuffix?: string | undefined
 }
@@ -143,9 +143,9 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
         }
       } else {
         withOpenFile(name, O_NOFOLLOW, (oldDescriptor) => {
-          // Make sure that the file still has the content on which the change was based. Someone
-          // may have edited it since, or swapped a symlink so that a different file was read during
-          // planning.
+          // Make sure that the file still has the content that was read when the change was
+          // planned. Someone may have edited the file since, or swapped a symlink so that a
+          // different file was read.
           if (readFileSync(oldDescriptor, 'latin1') !== before) {
             throw new Error(`${file} was changed by another process`)
           }
@@ -158,8 +158,8 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
       rmSync(temporaryPath, { force: true })
     }
   })
-  // Wraps a file operation so that it can run later, on undo or commit. The `[]` skips the check of
-  // who owns the file, which could fail once the file has been deleted.
+  // Wraps a file operation so that it can run later, on undo or commit. The empty list of required
+  // owners skips the ownership check, which could fail once the file has been deleted.
   const deferInDirectory = (action: (name: string) => void) => (): void =>
     withPinnedDirectory(path, [], action)
   if (before === undefined) {
@@ -188,9 +188,9 @@ export function addDirectoryModeBits(directory: string, bits: number): void {
 }
 
 /**
- * Resolves the symlinks in a path. Also returns `requiredOwners`, the unprivileged users who could
- * have redirected the path, for example because they own one of its symlinks. The current user is
- * not listed. When a symlink itself is to be deleted, it is not followed.
+ * Resolves the symlinks in a path. Also returns `requiredOwners`: the users, other than root and
+ * the current user, who could have redirected the path, for example by owning one of the symlinks.
+ * If the change deletes a symlink, that symlink is not followed.
  */
 function resolveSymlinks({
   file,
@@ -237,10 +237,12 @@ function resolveSymlinks({
 }
 
 /**
- * Runs `action` on a file while holding its parent directory open, so that another user cannot swap
- * the directory for a symlink. `action` gets a path of the form `/proc/self/fd/N/name`, where /proc
- * is available. `path` must be free of symlinks. Throws unless each of `requiredOwners` owns the
- * directory or the file.
+ * Runs `action` on a file while holding the parent directory open, so that another user cannot swap
+ * the directory for a symlink. On systems with /proc, `action` receives the file's path as
+ * `/proc/self/fd/N/name`.
+ *
+ * `path` must be free of symlinks. Throws unless every user in `requiredOwners` owns the directory
+ * or the file.
  */
 function withPinnedDirectory(
   path: string,
@@ -362,8 +364,8 @@ function withOpenFile<Result>(
 }
 
 /**
- * Whether a file that holds a secret has wrong permissions: either all users can access it, or
- * `reader`, the user who needs it, cannot.
+ * Whether a file that holds a secret has wrong permissions: either the file is accessible to all
+ * users, or the user who needs the secret (`reader`) cannot read it.
  */
 export function hasWrongPermissions(file: string, reader: FilePermissions): boolean {
   const { uid, gid, mode } = statSync(file)

@@ -20,7 +20,10 @@ export interface PlannedChange extends FileChange {
   readonly reasons: readonly string[]
 }
 
-/** Encodes text as UTF-8, in the one-character-per-byte form of `FileContent`. */
+/**
+ * Encodes text as UTF-8, and returns the bytes as a string with one character per byte, which is
+ * how a `Draft` stores file contents.
+ */
 export const toUtf8Content = (text: string): string => Buffer.from(text).toString('latin1')
 
 const isFile = (path: string): boolean =>
@@ -38,8 +41,8 @@ export class Draft {
   constructor(
     /**
      * Existing files that serve as a model for permissions. A new file copies the owner and mode of
-     * the first one in its directory, so that it is exactly as accessible as Asterisk's other
-     * files.
+     * the first template in the same directory, so that the new file is exactly as accessible as
+     * Asterisk's other files.
      */
     private readonly templateFiles: readonly string[] = [],
   ) {}

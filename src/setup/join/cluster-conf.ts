@@ -82,8 +82,9 @@ export function writeClusterConf(
 }
 
 /**
- * Lets the node's user reach the files in a directory, by adding the narrowest search (x)
- * permission that suffices. Returns a message if the mode was changed.
+ * Makes a directory traversable for the user that runs the node, so that the node can read the
+ * cluster key inside. Adds execute (x) permission for the group if that is enough, and otherwise
+ * for other users. Returns a message if the mode was changed.
  */
 function grantAccess(directory: string, user: Pick<FilePermissions, 'uid' | 'gid'>): string[] {
   const { uid, gid, mode } = statSync(directory)
@@ -150,9 +151,9 @@ function withSetting(
     .filter((value) => !entries.some((entry) => entry.value === value))
     .map((value) => `${key} = ${value.replaceAll(';', '\\;')}`)
   if (addedLines.length === 0) return lines.join('\n')
-  // Insert the new lines after the section's first header. A line that looks like that header may
-  // be inside a block comment, so try each `[...]` line and parse the result to see whether the
-  // setting takes effect.
+  // Insert the new lines after the section's header. A line that looks like the header may be
+  // inside a block comment. To be sure, try inserting after each `[...]` line, and parse the result
+  // to see whether the setting lands in the right section.
   for (const [index, line] of lines.entries()) {
     if (!line.trim().startsWith('[')) continue
     const candidateText = lines.toSpliced(index + 1, 0, ...addedLines).join('\n')
@@ -164,8 +165,9 @@ function withSetting(
 }
 
 /**
- * Returns the user that the node runs as, which is the owner of its data directory. If the
- * directory does not exist yet, the `lampfield` service user is assumed.
+ * Returns the user that the node runs as, which is the owner of the data directory. If the
+ * directory does not exist yet, falls back to the `lampfield` service user, and then to the current
+ * user (ID -1).
  */
 function findNodeOwner(dataDirectory: string): Pick<FilePermissions, 'uid' | 'gid'> {
   if (existsSync(dataDirectory)) return statSync(dataDirectory)

@@ -11,7 +11,10 @@ export interface Invitation {
   readonly keys: readonly Uint8Array[]
   /** Addresses of cluster members, as they are written after `peer =` in lampfield.conf. */
   readonly peers: readonly string[]
-  /** Values for the `latest` setting: patterns of the devices for which the last write wins. */
+  /**
+   * The cluster's `latest` setting: name patterns of the last-writer-wins devices, such as a night
+   * mode switch, whose state is whatever any server wrote most recently.
+   */
   readonly latest: readonly string[]
 }
 
@@ -31,8 +34,8 @@ const stripWrapping = (text: string): string =>
   text.replaceAll(/[\s\p{Cf}>|=\\\0]/gu, '').toLowerCase()
 
 /**
- * Encodes an invitation. The content is one byte for the number of keys, then the keys, then the
- * other fields as JSON.
+ * Encodes an invitation as `lampfield.1.CONTENT.CHECKSUM`. The hexadecimal content consists of one
+ * byte for the number of keys, then the keys, then the other fields as JSON.
  */
 export function encodeInvitation({ cluster, keys, peers, latest }: Invitation): string {
   const content = Buffer.concat([

@@ -39,7 +39,10 @@ import { lastingDataWarning } from './lasting-data.ts'
 type JoinOptions = Readonly<{ config?: string; dataDir?: string; address?: string; yes?: boolean }>
 
 interface JoinContext {
-  /** The invitation, which the shell may have split into several words. */
+  /**
+   * The command-line arguments of `lampfield join`: the invitation string, which the shell may have
+   * split into several words.
+   */
   readonly args: readonly string[]
   readonly options: JoinOptions
   readonly terminal: Terminal
@@ -58,9 +61,9 @@ const maxInvitationPeers = 8
  */
 const maxInputLength = 100_000
 /**
- * How long `lampfield join` waits for the node to reach another server. It gives up sooner if the
- * node has raised an alarm, for example about a firewall. It still waits a while then, because a
- * handshake over a slow link may yet succeed.
+ * How long `lampfield join` waits for the node to reach another server. The shorter timeout applies
+ * if the node has raised an alarm, for example about a firewall. An alarm does not end the wait at
+ * once, because a handshake over a slow link may still succeed.
  */
 const joinTimeoutsMs = { withAlarm: 15_000, withoutAlarm: 45_000 }
 
@@ -289,9 +292,9 @@ async function restartService(context: JoinContext, { cluster }: Invitation): Pr
 }
 
 /**
- * Waits until the node has synced with at least one other server and their number has stopped
- * changing, or until a timeout. Returns the servers reached, and the node's alarms as possible
- * reasons for a failure.
+ * Waits until the node has synced with at least one other server and the number of synced servers
+ * has stopped changing, or until a timeout. Returns those servers, and the node's alarms as
+ * possible reasons for a failure.
  */
 async function waitForServers(
   client: ApiClient,

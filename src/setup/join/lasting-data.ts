@@ -1,6 +1,7 @@
 /**
- * Builds the warning for a server that joins a cluster with data of its own. Its stored values and
- * deletions are merged into the new cluster, where they can overwrite or delete existing values.
+ * Builds the warning for a server that joins a cluster while it has lasting (persistent) data of
+ * its own. The server's stored values and deletions are merged into the new cluster, where they can
+ * overwrite or delete existing values.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +10,10 @@ import { ifUnreachable } from '../../api/client/fallbacks.ts'
 import { shellQuote } from '../../model/name.ts'
 import { formatCount } from '../../user-io/terminal.ts'
 
-/** Returns the warning text, or undefined if the node has no stored values or deletions. */
+/**
+ * Returns a warning that the node's stored values and deletions will be merged into the cluster
+ * that it is joining. Returns undefined if the node has no such data.
+ */
 export async function lastingDataWarning(
   client: ApiClient,
   { cluster, isService }: { readonly cluster: string; readonly isService: boolean },
@@ -32,8 +36,8 @@ async function describeLastingData(
   storePath: string,
 ): Promise<string | undefined> {
   const channels = await client.channels().catch(ifUnreachable(undefined))
-  // The node is not running, so it cannot count its stored values. Warn if its database exists at
-  // all.
+  // If the node is not running, its stored values cannot be counted. In that case, warn whenever
+  // the node's database exists.
   if (channels === undefined) {
     return existsSync(storePath) ? 'any lasting values and deletions in its store' : undefined
   }

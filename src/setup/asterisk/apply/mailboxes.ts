@@ -1,7 +1,7 @@
 /**
- * Deletes this server's voicemail counts from the cluster after `asterisk setup --undo`. The other
- * servers would otherwise retain the counts, with nothing left to update them. A deletion cannot be
- * rolled back, so this runs after the setup transaction has committed.
+ * Deletes this server's voicemail counts from the cluster after `asterisk setup --undo`. Otherwise
+ * the other servers would go on showing counts that are never updated again. A deletion cannot be
+ * rolled back, so this step runs only after the rest of `--undo` has succeeded.
  */
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { EntryView } from '../../../api/schemas.ts'
@@ -24,8 +24,8 @@ export interface OwnMailbox {
   readonly name: string
   /**
    * The entity ID (Asterisk's identifier for a server) under which this server reported the
-   * mailbox. It is saved before `--undo`, because the node may get a different ID once it is
-   * disconnected from Asterisk.
+   * mailbox. The ID is recorded before `--undo` runs, because the node may get a different ID once
+   * Asterisk is disconnected.
    */
   readonly entity: string
 }

@@ -32,9 +32,9 @@ export async function reloadAsterisk({ pbx, draft }: SetupPlan): Promise<void> {
 }
 
 /**
- * Reloads the PJSIP modules, with each deleted configuration file temporarily replaced by an empty
- * one. If a file is simply missing, Asterisk retains the endpoints and other objects that it
- * defined, whereas an empty file makes Asterisk drop them.
+ * Reloads the PJSIP modules. During the reload, an empty placeholder stands in for each deleted
+ * configuration file. Asterisk retains the endpoints and other objects of a missing file, whereas
+ * an empty file makes Asterisk drop them.
  */
 async function reloadPjsip(deletedFiles: readonly string[]): Promise<void> {
   const placeholders = new Draft()

@@ -1,7 +1,8 @@
 /**
- * Saves the current state of shared switches (cluster-wide `Custom:` devices such as night mode) in
- * Asterisk during `--undo`. Asterisk only persists a `Custom:` state that it set itself, so a
- * switch would otherwise revert to the state that was last set on this server.
+ * Preserves the states of shared switches when `--undo` disconnects Asterisk from the node. A
+ * shared switch is a `Custom:` device with one state for the whole cluster, such as night mode.
+ * Asterisk does not persist states that it receives from the node, so each switch would otherwise
+ * revert to the state that was last set on this server.
  */
 import { nightSwitch } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
@@ -14,15 +15,15 @@ import { undefinedIfUnavailable } from '../inspect/running-node.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 /**
- * Matches the BLF lamps that FreePBX manages, such as `Custom:DND101`. Each one mirrors a setting
- * in this server's Asterisk database (`DND/101`), so it must not be overwritten with the cluster's
- * state.
+ * Matches the `Custom:` devices that FreePBX uses for its BLF lamps, such as `Custom:DND101`. Such
+ * a device mirrors a setting in this server's Asterisk database (`DND/101`), so `--undo` must not
+ * overwrite the device with the cluster's state.
  */
 const freepbxLampPattern = /^Custom:[A-Z]+\d/
 
 /**
- * Returns the shared switches (such as night mode) whose states the node currently publishes to
- * Asterisk.
+ * Returns the shared switches whose states the node currently publishes to Asterisk. A shared
+ * switch is a `Custom:` device with one state for the whole cluster, such as night mode.
  */
 export async function readSharedSwitches(
   client: ApiClient,
@@ -37,9 +38,9 @@ export async function readSharedSwitches(
 }
 
 /**
- * Makes Asterisk persist the states of cluster-wide switches such as night mode, by setting each
- * with `devstate change`. Call this only after Asterisk is disconnected from the node, or Asterisk
- * would publish the states to the cluster as new changes.
+ * Makes Asterisk persist the states of cluster-wide switches such as night mode, by running
+ * `devstate change` for each switch. Call this only after Asterisk is disconnected from the node,
+ * or Asterisk would publish the states to the cluster as new changes.
  */
 export async function storeSwitchesInAsterisk(
   pbx: Pbx,

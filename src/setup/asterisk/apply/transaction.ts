@@ -20,15 +20,15 @@ import { verifyRoundTrip, type RoundTripTimeouts } from '../verify/round-trip.ts
 import { reloadAsterisk } from './reload.ts'
 
 /**
- * How long to wait for the node to connect to Asterisk after systemd has restarted it, which
+ * How long to wait for the node to connect to Asterisk after a restart by systemd. Connecting
  * normally takes a few seconds. If Asterisk rejects the node's requests, the wait ends after
- * `refusalTimeoutMs`, which allows three attempts.
+ * `refusalTimeoutMs`, which is enough for three attempts.
  */
 const systemdTimeouts: RoundTripTimeouts = { timeoutMs: 30_000, refusalTimeoutMs: 12_000 }
 /**
- * How long to wait for the node to connect to Asterisk when the administrator restarts it by hand.
- * The wait does not end early if Asterisk rejects the node's requests, because they may still come
- * from the old process with the old settings.
+ * How long to wait for the node to connect to Asterisk when the administrator restarts the node by
+ * hand. Rejected SIP requests do not shorten the wait, because they may come from the old node
+ * process, which still has the old settings.
  */
 const manualRestartTimeouts: RoundTripTimeouts = { timeoutMs: 60_000, refusalTimeoutMs: 60_000 }
 
@@ -40,8 +40,8 @@ type Problems = readonly string[]
 /** Applies one setup plan, and rolls the files back if any step fails or is interrupted. */
 export class SetupTransaction {
   /**
-   * Who starts and stops the node. This is unknown until the first attempt to control it through
-   * systemd.
+   * Who starts and stops the node: systemd, or the administrator by hand. The value is `unknown`
+   * until the setup first tries `systemctl`.
    */
   #nodeManager: 'unknown' | 'systemd' | 'administrator' = 'unknown'
   readonly #interruptController = new AbortController()
@@ -110,8 +110,9 @@ export class SetupTransaction {
   }
 
   async #controlNode(verb: UnitVerb): Promise<void> {
-    // Record systemd as the node's manager before calling it. `controlUnit` only throws if systemd
-    // does manage the node, and the rollback then has to use systemd too.
+    // Assume that systemd manages the node before running `systemctl`. If `controlUnit` then
+    // throws, the systemd unit exists but has failed, and the rollback needs to know that it must
+    // use systemd too.
     this.#nodeManager = 'systemd'
     if (await controlUnit(verb)) return
 
@@ -122,8 +123,8 @@ export class SetupTransaction {
   }
 
   /**
-   * Stops the node if its SIP address is about to change, because it may be holding a port that an
-   * Asterisk transport needs.
+   * Stops the node if the plan changes the node's SIP address. The node's old port may be one that
+   * an Asterisk transport needs at the reload.
    */
   async #releaseOldPort(): Promise<void> {
     const boundAddress = await readBoundAddress(this.client)
@@ -177,8 +178,9 @@ export class SetupTransaction {
   }
 
   /**
-   * Restores the files, reloads Asterisk and returns the node to its previous state. Failures of
-   * Asterisk or systemd do not stop the rollback, and are returned as messages.
+   * Restores the configuration files and reloads Asterisk. If the setup has controlled the node
+   * through systemd, the node is stopped for the rollback, and started again if it was running
+   * before. Failures of Asterisk or systemd do not stop the rollback, and are returned as messages.
    */
   async #rollBack({ wasNodeRunning }: { readonly wasNodeRunning: boolean }): Promise<Problems> {
     const failures: string[] = []

@@ -1,6 +1,7 @@
 /**
- * Finds dialplan hints that should reflect devices on other servers but do not, and hints that do
- * so unintentionally.
+ * Checks the dialplan hints for two mistakes: a hint that misses the states from other servers
+ * because a device name is misspelled, and a hint that unintentionally shows another server's
+ * queue, parking slot or conference.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { DeviceFilter } from '../../../asterisk/state/device-context.ts'
@@ -16,16 +17,16 @@ const devicePrefixes = ['PJSIP/', 'SIP/', 'IAX2/', 'DAHDI/', 'Custom:']
 const maxHintsListed = 10
 
 /**
- * Patterns for queues, parking slots and conferences. These devices often have the same name on
- * every server although they are unrelated. A queue agent's pause state is excluded, because it
- * does matter on other servers.
+ * Matches the devices that are specific to one server: queues, parking slots and conferences.
+ * Unrelated devices of these kinds often have the same name on every server. A queue agent's pause
+ * state is not matched, because other servers do need that state.
  */
 const perServerDevicePatterns = [/^Queue:(?!.+_pause_)/, /^park:/, /^confbridge:/, /^meetme:/]
 
 /**
  * Returns a message for each hint that writes a device prefix in the wrong letter case, such as
- * `pjsip/101`. Asterisk matches local devices case-insensitively, but finds a state from another
- * server only under the exact name it was published with.
+ * `pjsip/101` for `PJSIP/101`. Such a hint works for local devices, but misses the states from
+ * other servers, which Asterisk looks up case-sensitively.
  */
 export function checkHintSpelling(
   hints: readonly DialplanHint[],
@@ -53,8 +54,8 @@ export function checkHintSpelling(
 
 /**
  * Returns a note that lists the hints which would wrongly show another server's state. For example,
- * each server may have its own parking slot 71, and a call parked on one would light the lamp on
- * all.
+ * each server may have its own parking slot 71, and a call parked on one server would light the
+ * slot's lamp on all servers.
  */
 export function checkPerServerHints(
   hints: readonly DialplanHint[],

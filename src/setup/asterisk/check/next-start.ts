@@ -1,7 +1,7 @@
 /**
- * Checks that Asterisk, when it next starts from the planned configuration, will still have all the
- * PJSIP objects that it has now. A successful reload does not prove this, because Asterisk retains
- * the old objects when a reload hits an error.
+ * Checks that the planned configuration will not lose any PJSIP objects, such as endpoints, at
+ * Asterisk's next start. A successful reload does not prove this, because Asterisk retains the old
+ * objects when a reload hits an error.
  */
 import {
   formatLocation,
@@ -75,9 +75,9 @@ function checkDuplicateSections(pbx: Pbx, { sections }: AsteriskConf): string[] 
 }
 
 /**
- * Reports endpoints and transports that Asterisk is still running although they have been removed
- * from its files. The setup reloads PJSIP, which would drop them, and a rollback could not bring
- * them back.
+ * Reports endpoints and transports that are still loaded in Asterisk although someone has removed
+ * them from the configuration files. The setup's PJSIP reload would drop these objects, and a
+ * rollback could not bring them back.
  */
 function checkRemovedObjects(pbx: Pbx, before: AsteriskConf, after: AsteriskConf): string[] {
   const wizard = pbx.readConf('pjsip_wizard.conf')

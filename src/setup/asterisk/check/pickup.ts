@@ -19,8 +19,8 @@ interface Trunk {
 }
 
 /**
- * Returns notes that explain why call pickup will not work across servers. Pickup needs a feature
- * code, and a trunk with the context from-internal.
+ * Returns notes for the administrator if call pickup will not work across servers. Pickup needs a
+ * FreePBX feature code, and a trunk between the servers whose dialplan context is `from-internal`.
  */
 export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string[] {
   if (pickup === undefined) {
@@ -49,9 +49,9 @@ export function checkPickup(pbx: Pbx, pickup: PickupFeature | undefined): string
 
 /**
  * Finds a step in the administrator's own dialplan that the generated pickup pattern `_**X.` would
- * override. Asterisk uses the first match, so only contexts that it searches after the pattern's
- * `context` are at risk. Those after app-pickup are ignored, because FreePBX's own pickup pattern
- * already overrides them.
+ * override. The pattern is in the dialplan context named by `context`. Asterisk uses the first
+ * match, so only contexts that are searched later are at risk. Contexts after `app-pickup` are
+ * ignored, because FreePBX's own pickup pattern already overrides them.
  */
 export function findShadowedStep(
   pbx: Pbx,
@@ -59,8 +59,9 @@ export function findShadowedStep(
   { code, hangupPriority }: PickupFeature,
 ): DialplanStep | undefined {
   const dialplan = new DialplanConf(pbx.readConf('extensions.conf'))
-  // Collect the contexts that Asterisk searches after `context`. The search order depends on where
-  // a call starts, and phones do not always start in from-internal, so try every starting context.
+  // Collect the dialplan contexts that Asterisk searches after the one with the generated pickup
+  // pattern. The search order depends on the context in which a call starts, which is not always
+  // `from-internal`, so try every context as the start.
   const laterContexts = dialplan.contexts.flatMap((startContext) => {
     const order = dialplan.searchOrder(startContext)
     if (!order.includes(context)) return []

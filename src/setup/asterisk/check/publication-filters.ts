@@ -1,8 +1,8 @@
 /**
- * Helps to migrate servers that publish states directly to each other over SIP, by translating
- * their filters in pjsip.conf into Lampfield settings. The settings name directions from the node's
- * point of view: `devices_in` filters what Asterisk publishes, and `devices_out` what Asterisk
- * accepts.
+ * Helps to migrate Asterisk servers that publish states directly to each other over SIP, by
+ * translating their filters in pjsip.conf into Lampfield settings. "In" and "out" are from the
+ * node's point of view: `devices_in` filters states from Asterisk to the node, and `devices_out`
+ * filters states from the node to Asterisk.
  */
 import { decodeText } from '../../../user-io/text-file.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
@@ -11,11 +11,14 @@ import { publicationEvents, type OldPublications } from '../inspect/publications
 export interface TranslatedFilter {
   /** Name of the setting in the [asterisk] section of lampfield.conf, such as `devices_in`. */
   readonly setting: string
-  /** The regular expression, escaped for lampfield.conf. Undefined if no filter is needed. */
+  /**
+   * The setting's value: a regular expression for device or mailbox names, escaped for
+   * lampfield.conf. Undefined if the setting is not needed.
+   */
   readonly pattern: string | undefined
   /**
-   * Whether pjsip.conf has different filters for different peer servers. A Lampfield filter applies
-   * to all servers, so `pattern` then passes everything that any of them passed.
+   * Whether pjsip.conf has different filters for different peer servers. Lampfield has only one
+   * filter for all servers, so `pattern` is then the union of the per-server filters.
    */
   readonly differsByPeer: boolean
 }
@@ -71,9 +74,9 @@ function mergeFilters(
   if (nonBlockingFilters.length > 0) {
     return { setting, pattern: escapeValue(nonBlockingFilters.join('|')), differsByPeer }
   }
-  // No section in the files shares these states, so advise blocking them. The exception is a
-  // configuration that is partly in a database or an `#exec`, where an unseen section may share
-  // them.
+  // The existing pjsip.conf shares no states of this kind in this direction, so suggest a filter
+  // that blocks them all. Suggest no filter if part of the configuration comes from a database or
+  // an `#exec`, because a section that the setup cannot see may share such states.
   return { setting, pattern: isComplete ? matchNone : undefined, differsByPeer }
 }
 

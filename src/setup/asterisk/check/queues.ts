@@ -1,6 +1,7 @@
 /**
- * Finds the queue members whose state Asterisk only gets through Lampfield. After `--undo`,
- * Asterisk considers them invalid and stops ringing them.
+ * Finds the queue members whose device state reaches Asterisk only through Lampfield, such as
+ * agents on other servers. After `asterisk setup --undo`, Asterisk considers these members invalid
+ * and stops ringing them.
  */
 import type { ApiClient } from '../../../api/client/client.ts'
 import { undefinedIfUnavailable } from '../inspect/running-node.ts'

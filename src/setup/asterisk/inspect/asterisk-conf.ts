@@ -1,7 +1,7 @@
 /**
  * Parses an Asterisk configuration file the way Asterisk will at its next start, with includes,
- * wildcards, templates and comments. Querying the running Asterisk is no substitute, because it
- * retains its old objects when a file has an error.
+ * wildcards, templates and comments. Querying the running Asterisk is no substitute, because a
+ * reload of a faulty file leaves the previous configuration in effect.
  */
 import { join, resolve } from 'node:path'
 import type { Draft } from '../../files/draft.ts'

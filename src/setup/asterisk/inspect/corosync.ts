@@ -2,9 +2,11 @@
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 /**
- * Whether res_corosync is running and configured to share device or mailbox states. A loaded module
- * is not enough: with the sample configuration it runs wherever corosync does (for Pacemaker, for
- * example) without sharing any states. The console command only exists while the module runs.
+ * Whether Asterisk's res_corosync module is running and configured to share device or mailbox
+ * states. Checking that the module is loaded would not be enough: with the sample configuration,
+ * the module shares nothing but still runs on any machine that has corosync, for example for
+ * Pacemaker. If the module is not running, the console command does not exist and the result is
+ * false.
  */
 export async function isCorosyncActive(timeoutMs?: number): Promise<boolean> {
   const config = await runAsteriskCommand('corosync show config', timeoutMs)

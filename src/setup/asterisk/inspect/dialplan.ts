@@ -17,7 +17,10 @@ export interface DialplanHint {
 /** A FreePBX feature code, such as `**` for call pickup. Administrators can change these codes. */
 export interface FeatureCode {
   readonly code: string
-  /** The dialplan extension that matches the code followed by a number, such as `_**.`. */
+  /**
+   * The dialplan extension that handles the feature. Its pattern matches the feature code followed
+   * by a number, such as `_**.` for the code `**`.
+   */
   readonly pattern: Extension
 }
 
@@ -27,9 +30,9 @@ export async function readExtensions(context: string): Promise<Extension[]> {
 }
 
 /**
- * Returns the hints of all contexts. `core show hints` truncates long hints, so this dumps the
- * whole dialplan instead. That is expensive, so do not call it from commands that monitoring runs
- * regularly.
+ * Returns the hints of all dialplan contexts. The hints are parsed from a dump of the whole
+ * dialplan, because `core show hints` truncates long ones. The dump is expensive, so do not call
+ * this function from commands that monitoring runs regularly.
  */
 export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
   const listing = await runAsteriskCommand('dialplan show', timeoutMs)

@@ -9,8 +9,9 @@ export interface FreepbxInfo {
   readonly pickup: PickupFeature | undefined
   readonly voicemailCode: string
   /**
-   * Maps each user's extension number to the user's phones that are not named after it. For
-   * example, user 100 may have a second phone `PJSIP/555` in addition to `PJSIP/100`.
+   * Maps a user's extension number to those of the user's phones whose device name does not follow
+   * from that number. For example, if user 100 has the phones `PJSIP/100` and `PJSIP/555`, the
+   * entry is `PJSIP/555`.
    */
   readonly nonStandardPhones: ReadonlyMap<string, readonly string[]>
 }
@@ -20,8 +21,8 @@ export interface PickupFeature {
   /** Dialplan priority of the `Hangup()` step that runs when `Pickup()` has found no call. */
   readonly hangupPriority: number
   /**
-   * The literal pickup extensions, such as `**104`, that FreePBX generates for each member of a
-   * ring group. They have the same steps as the general pickup pattern.
+   * The extensions for picking up a call from a ring group member, such as `**104` for member 104.
+   * FreePBX generates one for each member, with the same steps as its general pickup pattern.
    */
   readonly memberExtensions: readonly string[]
 }
@@ -39,9 +40,10 @@ function findPickupFeature(extensions: readonly Extension[]): PickupFeature | un
   const hangupPriority = pattern && findHangupPriority(pattern)
   if (code === undefined || hangupPriority === undefined) return undefined
 
-  // Find the pickup extensions of ring group members, such as `**104`. A ring group's own
-  // extension, such as `**600`, looks the same. It has extra steps that check who may pick up, so
-  // the priority of its `Hangup()` tells it apart.
+  // Find the pickup extensions of ring group members, such as `**104`. The pickup extension of a
+  // whole ring group, such as `**600`, has the same form and must be left out. A group's extension
+  // has extra steps that check who may pick up, so its `Hangup()` has a different step number
+  // (priority).
   const memberExtensions = extensions
     .filter((extension) => findHangupPriority(extension) === hangupPriority)
     .map(({ name }) => name)
@@ -57,7 +59,8 @@ function findHangupPriority({ applications }: Extension): number | undefined {
 }
 
 async function readNonStandardPhones(): Promise<Map<string, string[]>> {
-  // Leave out FreePBX's ad hoc devices, because a different user can log in to one at any time.
+  // Find FreePBX's ad hoc (hot-desking) devices, in order to leave them out below. Such a device
+  // has no fixed user, because anyone can log in to it at any time.
   const deviceTypeListing = await runAsteriskCommand('database showkey type')
   const adhocDevices = new Set(
     deviceTypeListing.match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm),

@@ -23,8 +23,9 @@ export class NodeConf {
   readonly settings: AsteriskSettings
   readonly isOff: boolean
   /**
-   * Whether a device is a cluster-wide switch such as night mode. Such a device is listed in the
-   * `latest` setting, so the last write from any server decides its state.
+   * Whether a device has a single state for the whole cluster, like a night mode switch. Such
+   * devices are listed in the `latest` setting, and the most recent write from any server decides
+   * their state.
    */
   readonly isSharedSwitch: (device: string) => boolean
   readonly #settingViews: readonly SettingView[]
@@ -49,7 +50,7 @@ export class NodeConf {
 
   /**
    * Whether the servers share a phone feature that redirects calls to another number, such as call
-   * forwarding. The `follow` setting lists the shared features.
+   * forwarding. The shared features are configured with the setting named `follow`.
    */
   get sharesCallTargets(): boolean {
     return findFeaturesByName(this.settings.follow).some(({ hasCallTarget }) => hasCallTarget)

@@ -1,7 +1,7 @@
 /**
- * A read-only view of the Asterisk on this machine: what it has loaded, and its configuration
- * files. Files are read through the `Draft` of pending edits, so the view includes the changes
- * planned so far.
+ * A read-only view of the Asterisk on this machine: its loaded modules and objects, and its
+ * configuration files. Files are read through the setup's in-memory draft, so the view includes
+ * edits that are planned but not yet on disk.
  */
 import { basename, join } from 'node:path'
 import {
@@ -13,7 +13,10 @@ import {
 } from './asterisk-conf.ts'
 import type { RunningAsterisk } from './running-asterisk.ts'
 
-/** Maps each Asterisk configuration file to the generated file that the setup makes it include. */
+/**
+ * The files that the setup generates, keyed by the Asterisk configuration file that includes each
+ * one.
+ */
 export const generatedFiles = {
   'pjsip.conf': 'pjsip_lampfield.conf',
   'pjsip_wizard.conf': 'wizard_lampfield.conf',
@@ -58,8 +61,8 @@ export class Pbx {
   }
 
   /**
-   * Whether a change to this file will persist. FreePBX regenerates all but its `custom` files on
-   * every "Apply Config".
+   * Whether the setup can edit this file without the edit being overwritten later. On every "Apply
+   * Config", FreePBX regenerates its configuration files, except those with `custom` in their name.
    */
   isEditable(file: string): boolean {
     return !this.isFreepbx || basename(file).includes('custom')

@@ -15,8 +15,8 @@ export interface OldPublications {
   /** The `outbound-publish` sections that send device and mailbox states to peers. */
   readonly outbound: readonly Section[]
   /**
-   * False if further sections may exist in a database or in the output of an `#exec`, where the
-   * setup cannot see them.
+   * Whether the setup can see all of Asterisk's publication sections. False if some may be in a
+   * database or in the output of an `#exec` directive.
    */
   readonly isComplete: boolean
 }
@@ -27,9 +27,9 @@ export const publicationEvents = {
 } as const
 
 /**
- * Returns the pjsip.conf sections that exchange states with other Asterisk servers rather than with
- * the node. The node's sections are recognised by their name (`ownName`) and not by their file,
- * because they may have been written by hand.
+ * Returns the pjsip.conf sections that exchange states directly with other Asterisk servers. The
+ * sections for the Lampfield node are left out. They are recognised by name (`ownName`) rather than
+ * by being in the generated file, because an administrator may have written them by hand.
  */
 export function findOldPublications(pbx: Pbx, ownName: string): OldPublications {
   const conf = pbx.readConf('pjsip.conf')

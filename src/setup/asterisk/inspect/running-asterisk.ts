@@ -50,8 +50,9 @@ export interface RunningAsterisk {
 }
 
 /**
- * Takes a snapshot of the running Asterisk. `firstCommandTimeoutMs` applies only to the first
- * console command, which is cheap, so a short timeout can detect a hung Asterisk.
+ * Queries the running Asterisk for its directories, modules and PJSIP objects.
+ * `firstCommandTimeoutMs` applies only to the first console command. That command is cheap, so a
+ * caller can pass a short timeout to detect a hung Asterisk quickly.
  */
 export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<RunningAsterisk> {
   const settings = await runAsteriskCommand('core show settings', firstCommandTimeoutMs)

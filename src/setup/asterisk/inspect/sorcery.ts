@@ -5,8 +5,8 @@
 import type { Pbx } from './pbx.ts'
 
 /**
- * Maps each PJSIP object type that the setup writes to the section of sorcery.conf that configures
- * its source.
+ * For each PJSIP object type that the setup writes, the section of sorcery.conf that says where
+ * Asterisk loads that type from (a file or a database).
  */
 export const sorcerySections = {
   transport: 'res_pjsip',

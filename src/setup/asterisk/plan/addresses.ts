@@ -16,9 +16,9 @@ import { probePort } from '../inspect/udp.ts'
 import type { ConfigEditor } from './config-editor.ts'
 
 /**
- * The node's SIP address, provided that the port is free. The unusual loopback IP lets Asterisk
- * identify the node by IP alone, without confusing it with a trunk to another local program.
- * Asterisk releases before 13.31, 16.8 and 17.2 cannot identify endpoints by port.
+ * The node's default SIP address. No other local program is likely to use this loopback IP, so
+ * Asterisk can identify the node by IP alone. That matters because Asterisk releases before 13.31,
+ * 16.8 and 17.2 cannot identify endpoints by port.
  */
 const defaultListenAddress: Address = { host: '127.0.0.70', port: 5070 }
 /**
@@ -30,7 +30,8 @@ const firstFallbackPort = 5770
 export interface TransportPlan {
   /**
    * Name of the PJSIP transport through which Asterisk must send states to the node. Omitted if the
-   * administrator's only transport is used, because Asterisk then cannot pick a wrong one.
+   * administrator has configured just one suitable transport, because Asterisk then cannot pick a
+   * wrong one.
    */
   readonly transport?: string
   /**
@@ -45,8 +46,8 @@ interface AsteriskAddressPlan extends TransportPlan {
 }
 
 /**
- * Chooses the SIP addresses of the node and of Asterisk. `boundAddress` is the address that the
- * node currently listens on, if its bridge is running.
+ * Chooses the SIP addresses of the node and of Asterisk. `boundAddress` is the SIP address that the
+ * running node listens on, if any. That address is treated as available although it is in use.
  */
 export async function planAddresses(
   editor: ConfigEditor,
@@ -85,8 +86,9 @@ class AddressPlanner {
   }
 
   /**
-   * Returns the administrator's UDP transports that are running or that the reload will start. A
-   * configured transport whose port is held by another program blocks the setup.
+   * Returns the UDP transports, other than the setup's own, that are running or that the next
+   * reload will start. If another program holds the port of a configured transport, records an
+   * error that blocks the setup.
    */
   async findUsableTransports(): Promise<Transport[]> {
     const { settings } = this.nodeConf
@@ -156,9 +158,9 @@ class AddressPlanner {
   }
 
   async #addTransport(): Promise<AsteriskAddressPlan> {
-    // Asterisk has no usable UDP transport, so the setup would add one for the node. Refuse to do
-    // that on FreePBX. Asterisk calls phones through the first UDP transport in its files, and on
-    // FreePBX that would remain the node's, even after the administrator enables UDP.
+    // On FreePBX, refuse to add a UDP transport for the node, and ask the administrator to enable
+    // UDP in FreePBX instead. Asterisk calls phones through the first UDP transport in its files.
+    // On FreePBX the node's transport would stay first, even after UDP is enabled.
     if (this.editor.pbx.isFreepbx) {
       this.#addBlocker(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +
@@ -207,15 +209,17 @@ bind=${host}:${port}
 const isUdp = ({ protocol }: Transport): boolean => protocol === 'udp'
 
 /**
- * Whether a socket bound to `socket` receives packets sent to `host`, directly or through a
- * wildcard address.
+ * Whether a socket that is bound to the first address receives packets sent to the host of the
+ * second address. That is the case if the hosts are equal, or if the socket is bound to a wildcard
+ * such as `0.0.0.0`.
  */
 const coversHost = (socket: Address, { host }: Address): boolean =>
   [host, '::', ...(isIPv6(host) ? [] : ['0.0.0.0'])].includes(socket.host)
 
 /**
- * Picks the best transport for talking to the node. It must be IPv4, like the node, and preferably
- * covers loopback, which does not depend on any network interface.
+ * Picks the PJSIP transport through which Asterisk should talk to the node. The transport must use
+ * IPv4, like the node. A transport that listens on loopback is preferred, because loopback does not
+ * depend on any network interface.
  */
 function findPreferredTransport(transports: readonly Transport[]): Transport | undefined {
   const ipv4Transports = transports.filter(({ host }) => !isIPv6(host))

@@ -84,8 +84,9 @@ function planIdentifyExclusions(editor: ConfigEditor, { name, sipListen }: Aster
   const toEdit: Section[] = []
   for (const identify of conflictingIdentifies) {
     const section = sections.find((candidate) => candidate.name === identify.name)
-    // A section may list the node's exact IP address, rather than a network that contains it. Its
-    // trunk then really uses that address, and excluding it would break the trunk.
+    // Check whether the `identify` section lists the node's exact IP address rather than a
+    // surrounding network. If so, a trunk really uses that address, and the setup must not exclude
+    // the address because the trunk would break.
     const matchesExactHost = identify.matches.includes(host)
     if (section === undefined || matchesExactHost || !pbx.isEditable(section.endLocation.file)) {
       findings.possibleCauses.push(describeConflict(identify, section, exclusion))

@@ -41,9 +41,9 @@ export class ConfigEditor {
   readonly pbx: Pbx
   readonly findings: PlanFindings = { blockers: [], possibleCauses: [], notes: [] }
   /**
-   * The non-root user, if any, who owns Asterisk's configuration. This user can `#include` an
-   * arbitrary path, so included files outside the configuration directory need an ownership check
-   * before root edits them.
+   * The ID of the non-root user, if any, who owns Asterisk's configuration. That user could trick
+   * root into editing any file by naming it in an `#include`. An included file outside the
+   * configuration directory is therefore edited only if that user owns the file or its directory.
    */
   readonly #configOwnerUid: number | undefined
 
@@ -137,9 +137,9 @@ export class ConfigEditor {
   }
 
   /**
-   * Changes the `#include` line that earlier Lampfield releases wrote to `#tryinclude`. Asterisk
-   * stops reading at an `#include` whose file is missing, which can happen after a backup is
-   * restored.
+   * Replaces the `#include` line that earlier Lampfield releases wrote with a `#tryinclude` line.
+   * Asterisk stops reading at an `#include` whose file is missing, which can happen after a backup
+   * is restored.
    */
   #makeIncludeOptional(parent: ParentFile): void {
     const requiredInclude = `#include ${generatedFiles[parent]}`

@@ -23,10 +23,10 @@ import {
 } from './pickup.ts'
 
 /**
- * The `devices_local` pattern for FreePBX, which matches the devices that must not be shared. Each
- * server has its own day/night switch DAYNIGHT0, time condition TC1, parking slot 71, page group
- * 700 and queue 400, and names of trunks and conferences can collide too. The only queue states
- * that are shared are the agents' pause states.
+ * The value of the `devices_local` setting on FreePBX: a pattern for the devices whose states must
+ * not be shared, because the same name means something different on each server. Examples are the
+ * day/night switch DAYNIGHT0, time condition TC1, parking slot 71, page group 700, queue 400,
+ * trunks and conferences. Queue agents' pause states are still shared.
  */
 export const freepbxDevicesLocal =
   '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
@@ -49,9 +49,10 @@ export function planFreepbx(
 }
 
 /**
- * Makes sure that the generated pickup dialplan does not break the administrator's own extensions.
- * By default it matches ring group members with the pattern `_**X.`. If that would override a step
- * of an extension such as `**55`, the members are listed one by one instead.
+ * Makes sure that the generated call pickup dialplan does not break the administrator's own
+ * extensions. By default, that dialplan matches all ring group members with the pattern `_**X.`. If
+ * the pattern would override a step of a custom extension such as `**55`, the dialplan is rewritten
+ * to list the members one by one.
  */
 function preserveCustomSteps(
   editor: ConfigEditor,
@@ -113,9 +114,10 @@ exten => _X.,hint,${devices}&${pauseDeviceOf(number)}
 }
 
 /**
- * Returns a dialplan context with hints for voicemail BLF keys such as `*98102`, for mailboxes on
- * any server. FreePBX's own hint needs the mailbox's voicemail context, which only its home server
- * knows. This hint uses the alias `102@device` instead, which every mailbox has.
+ * Returns a dialplan context with hints that make voicemail BLF keys such as `*98102` work for
+ * mailboxes on any server. FreePBX's own hint needs the mailbox's voicemail context, which is known
+ * only on the server that hosts the mailbox. The generated hint uses the alias `102@device`
+ * instead, which FreePBX defines for every mailbox.
  */
 function formatVoicemailContext(name: string, code: string): string {
   // Generate no voicemail hints if the feature code has only digits. With the code `98`, the

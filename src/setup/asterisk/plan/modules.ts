@@ -74,9 +74,9 @@ function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
 }
 
 /**
- * Guards against side effects on a server that does not use PJSIP yet, where the setup is about to
- * load it. PJSIP must not activate leftover sections in its configuration files, or take WebSocket
- * phones away from chan_sip.
+ * Prevents side effects when the setup loads PJSIP on a server that has not used it so far. The
+ * setup is blocked if loading PJSIP would activate leftover sections in its configuration files.
+ * PJSIP's WebSocket module is disabled if it would take phones away from chan_sip.
  */
 function planFirstPjsipLoad(editor: ConfigEditor): void {
   const { pbx, findings } = editor

@@ -14,8 +14,8 @@ const isAsteriskHeader = (line: string): boolean => /^\s*\[asterisk\]/i.test(lin
 const isGenerated = (line: string): boolean => isMarked(line) && !isAsteriskHeader(line)
 
 /**
- * Replaces the settings that earlier runs of the setup wrote to lampfield.conf with `settings`. A
- * changed file is saved as UTF-8, whatever its encoding was.
+ * Plans to write `settings` to lampfield.conf, replacing the lines that earlier runs of the setup
+ * wrote. A changed file is saved as UTF-8, whatever its encoding was.
  */
 export function planNodeSettings(
   draft: Draft,

@@ -1,12 +1,14 @@
 /**
- * Generates the FreePBX dialplan for picking up a call that rings on another server. A trunk is
- * assumed to lead to another of the company's servers only if its context is from-internal.
+ * Generates the FreePBX dialplan for picking up a call that rings on another server. The pickup is
+ * tried over internal trunks, which are the trunks with the dialplan context `from-internal`. Those
+ * are assumed to lead to the company's other servers.
  */
 import type { PickupFeature } from '../inspect/freepbx.ts'
 
 /**
- * How many seconds another server has to answer when a call pickup is tried over a trunk. After
- * that the attempt is cancelled, also on any further servers that it was forwarded to.
+ * How many seconds another server has to answer a call pickup that is tried over a trunk. After
+ * this time the attempt is cancelled on that server, and on any server to which the attempt was
+ * forwarded.
  */
 const attemptTimeoutSeconds = 5
 
@@ -17,14 +19,14 @@ const attemptTimeoutSeconds = 5
 export type RingGroupMatchStyle = 'pattern' | 'list'
 
 /**
- * Returns the name of the dialplan context that handles pickup for ring group members. Asterisk
- * searches it before FreePBX's own contexts.
+ * Returns the name of the generated dialplan context that handles call pickup for ring group
+ * members. Asterisk searches this context before FreePBX's own contexts.
  */
 export const ringGroupContextOf = (name: string): string => `${name}-pickup-code`
 
 /**
- * Whether it is safe to intercept the pickup of ring group members, such as `**104`, ahead of
- * FreePBX's own contexts. It is not if the pickup code has only digits, because the code plus a
+ * Whether the generated dialplan may override FreePBX's pickup extensions for ring group members,
+ * such as `**104`. Overriding is unsafe if the pickup code has only digits, because the code plus a
  * member's number could then be a real phone number.
  */
 export const canMatchRingGroupMembers = ({ code }: PickupFeature): boolean => !/^\d+$/.test(code)
@@ -45,8 +47,9 @@ export function formatPickupDialplan(
 }
 
 /**
- * Returns a dialplan step that starts the search on other servers. It replaces the `Hangup()` that
- * follows an unsuccessful `Pickup()`, so local pickup behaves as before.
+ * Returns the dialplan step that starts searching other servers for the ringing call. The step
+ * replaces the `Hangup()` that FreePBX runs after a local `Pickup()` has found no call, so local
+ * pickup behaves as before.
  */
 function formatEntryStep(name: string, { code, hangupPriority }: PickupFeature): string {
   return `; Picks up a call that rings on another server.
@@ -56,13 +59,14 @@ exten => _${code}X.,${hangupPriority},${formatGotoSearch(name, code)}
 }
 
 /**
- * Returns the dialplan that extends pickup of ring group members to other servers, using a single
- * pattern. The pattern replaces the `Hangup()` step that follows an unsuccessful `Pickup()`.
+ * Returns the dialplan that picks up calls ringing at ring group members on other servers. A single
+ * pattern for all members replaces one step of FreePBX's dialplan: the `Hangup()` after an
+ * unsuccessful `Pickup()`.
  *
- * Asterisk looks up each step separately, so the pattern also catches that step number in a ring
- * group's own extension, such as `**600`, which has not tried `Pickup()` yet. In that case
- * FreePBX's original step is run, as a subroutine because `Pickup(600)` needs the call to stay in
- * its context.
+ * As a side effect, the pattern replaces the step with the same number in the pickup extension of a
+ * whole ring group, such as `**600`. That extension has not tried `Pickup()` yet, so the dialplan
+ * runs FreePBX's original step instead. The step runs as a subroutine, because `Pickup(600)` needs
+ * the call to stay in FreePBX's context.
  */
 function formatRingGroupPattern(name: string, { code, hangupPriority }: PickupFeature): string {
   const pattern = `_${code}X.`
@@ -81,9 +85,9 @@ exten => ${pattern},${hangupPriority},StackPop()
 }
 
 /**
- * Returns the dialplan that extends pickup of ring group members to other servers, using one
- * literal extension such as `**104` for each member. Unlike a pattern, these cannot override a step
- * of any other extension.
+ * Returns the dialplan that picks up calls ringing at ring group members on other servers, with one
+ * literal extension such as `**104` for each member. Unlike a pattern, the list matches no
+ * unrelated extension, but it must be regenerated when a ring group changes.
  */
 function formatRingGroupList(
   name: string,
@@ -109,12 +113,12 @@ const formatGotoSearch = (name: string, code: string): string =>
   `Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
 
 /**
- * Returns the dialplan that looks for the ringing call on other servers. It dials the pickup code
- * over each internal trunk in turn, and never through an outbound route, which could lead to a
- * carrier.
+ * Returns the dialplan that looks for the ringing call on other servers, by dialling the pickup
+ * code over each trunk between the company's servers in turn. Outbound routes are never used,
+ * because they could lead to a carrier.
  *
- * The loop stores its position in the extension: `101*3` is the attempt to pick up 101 over trunk
- * 3. A channel variable would stay on the call and could affect a later transfer. The unusual
+ * The current trunk number is stored in the extension: `101*3` is the attempt to pick up 101 over
+ * trunk 3. A channel variable would stay on the call and could affect a later transfer. The unusual
  * extension also stops a second person's `Pickup(101)` from grabbing the trunk's channel. The `o`
  * option of `Dial()` makes the caller ID show `101` rather than `101*3`.
  */

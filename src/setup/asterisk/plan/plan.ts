@@ -103,8 +103,8 @@ export function planUndo(running: RunningAsterisk, nodeConf: NodeConf): SetupPla
 }
 
 /**
- * Plans the generated dialplan. Without FreePBX, one is only needed for the `follow` setting, which
- * replicates do-not-disturb and call forwarding.
+ * Plans the dialplan file that the setup generates. Without FreePBX, the file is only needed if the
+ * servers share do-not-disturb or call forwarding (the setting named `follow`).
  */
 async function planDialplan(
   editor: ConfigEditor,

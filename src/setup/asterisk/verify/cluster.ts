@@ -8,8 +8,8 @@ import type { Condition } from '../../../model/condition.ts'
 import { pollUntil } from '../../wait.ts'
 
 /**
- * How long to wait for the node to discover the other servers, or to raise an alarm that says why
- * it cannot reach them.
+ * How long the setup waits for the node to either discover other servers or raise an alarm that
+ * explains why they are unreachable.
  */
 const discoveryTimeoutMs = 15_000
 

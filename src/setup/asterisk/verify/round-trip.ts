@@ -9,8 +9,8 @@ import { pollUntil } from '../../wait.ts'
 export interface RoundTripTimeouts {
   readonly timeoutMs: number
   /**
-   * A shorter timeout that replaces `timeoutMs` while Asterisk is rejecting the node's SIP
-   * requests.
+   * The timeout that applies instead of `timeoutMs` while Asterisk is rejecting the node's SIP
+   * requests. It can be shorter, so that the setup fails early in that case.
    */
   readonly refusalTimeoutMs: number
 }
