@@ -1,11 +1,11 @@
 /**
  * Enforces the cluster-wide limit on entries (`entries_max`). When the cluster is full, each node
- * refuses new keys from its own application, so that existing states are never lost. A member can
- * still exceed the limit if it is configured with a higher one or runs release 0.2. As a last
- * resort, the other nodes then ignore all its entries.
+ * refuses new keys from its own application, so that existing entries are never lost. A member can
+ * still exceed the limit if it is configured with a higher limit or runs release 0.2. As a last
+ * resort, the other nodes then ignore all of that member's entries.
  *
- * Lasting values stay after their author has gone, so the limit also applies to the number of keys
- * in the cluster state.
+ * Lasting values stay after the server that wrote them has gone, so the limit also applies to the
+ * number of keys in the cluster state.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -21,9 +21,10 @@ import type { LastingValues } from './lasting/lasting-values.ts'
 export const fullRatio = 0.9
 
 /**
- * The multiple of the entry limit above which this node starts to ignore feeds. A healthy cluster
- * can exceed the limit, because servers below their share may still add keys, and so may both sides
- * of a partition. Either case stays below this factor.
+ * When the members together publish more than this multiple of the entry limit, this node ignores
+ * the largest members. The factor leaves room for a healthy cluster, which can exceed the limit in
+ * two ways: servers below their share may still add keys, and each side of a network partition may
+ * fill up separately.
  */
 const overdraftFactor = 2
 
@@ -54,8 +55,8 @@ export class EntryLimit {
   }
 
   /**
-   * Returns the live members that cannot add keys, because the cluster is nearly full and they have
-   * used up their share.
+   * Returns the live members that cannot add keys, because the cluster is close to its entry limit
+   * and those members have used up their equal share of the limit.
    */
   fullMembers(): Member[] {
     const stored = this.deps.memberlist.live().filter(({ feed }) => !feed.isIgnored)
@@ -83,9 +84,12 @@ export class EntryLimit {
   }
 
   /**
-   * Whether a member publishes so many entries that this node must ignore it. That is the case if
-   * its entries exceed the limit, or if they exceed `overdraftFactor` times the limit together with
-   * those of all smaller members. The largest members are therefore ignored first.
+   * Whether a member publishes so many entries that this node must ignore the member. There are two
+   * cases:
+   *
+   * - The member alone exceeds the entry limit.
+   * - The member and all smaller members together exceed `overdraftFactor` times the limit. The
+   *   largest members are therefore ignored first.
    */
   isTooLarge(member: Member): boolean {
     const { entryCount } = member.feed
@@ -111,7 +115,10 @@ export class EntryLimit {
     this.#refuse(key)
   }
 
-  /** Throws `limit-reached` if a lasting key has no value yet and its channel is full. */
+  /**
+   * Throws `limit-reached` if a write would add a new lasting key (one that outlives its author) to
+   * a channel that has used up its share of the entry limit in a full cluster.
+   */
   assertLastingCapacity(channel: string, key: string): void {
     if (!this.fullChannels().includes(channel)) return
     if (this.deps.lasting.valueOf(channel, key) === undefined) this.#refuse(key)

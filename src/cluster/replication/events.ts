@@ -22,8 +22,9 @@ export type SyncTrigger =
   | 'member gone'
   | 'lasting values differ'
   /**
-   * A sync only transfers data to the node that requests it. So when a peer's sync finds that the
-   * two nodes' values differ, this node syncs back. A return sync never triggers another one.
+   * A sync in the opposite direction. A sync only transfers data to the requesting node, so when a
+   * peer's request shows that the two nodes' values differ, this node requests a sync too. A return
+   * sync never triggers another return sync.
    */
   | 'return'
   | 'check'
@@ -37,23 +38,24 @@ export type ReplicationEvent =
   /** A member has gossiped a hash (`view`) of the set of members that it considers live. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
   /**
-   * A lasting key (one that outlives its author) may need clean-up. Either its value was deleted or
-   * has expired, or it was set with an `AbortSignal` and must go when its author's process ends.
+   * A lasting key (one that outlives its author) may need clean-up, for one of two reasons. Either
+   * the value was deleted or has expired, or the value was set with an `AbortSignal` and must be
+   * deleted when the process that wrote it ends.
    */
   | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
   /**
-   * The wall clocks that decide when values expire may have changed: a neighbour's clock has
-   * jumped, or the first sync with a neighbour has completed.
+   * Expiry times must be checked again, because they depend on the neighbours' wall clocks. Emitted
+   * when a neighbour's clock has jumped, and after the first sync with a neighbour.
    */
   | { readonly type: 'clock-moved' }
   /**
    * A member has published a new description of itself (name, addresses, channels and metadata).
    */
   | { readonly type: 'described'; readonly member: Member }
-  /** This member's entries have begun to count towards the cluster state. */
+  /** The entries that this member publishes are now included in the cluster state. */
   | { readonly type: 'activated'; readonly member: Member }
   /**
-   * The entries of at least one member no longer count towards the cluster state, for example
-   * because it has died.
+   * The entries of at least one member are no longer included in the cluster state, for example
+   * because the member has died.
    */
   | { readonly type: 'deactivated' }

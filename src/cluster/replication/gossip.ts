@@ -17,24 +17,25 @@ import { PublishRateLimiter } from './rate-limiter.ts'
 import type { Receiver } from './receiver.ts'
 
 /**
- * If one turn of the event loop adds at least this many changes, a burst of writes is assumed to be
- * in progress, and the commit waits for another turn.
+ * If one turn of the event loop adds at least this many changes, a burst of writes is probably in
+ * progress. Publishing then waits for another turn, to fit more changes into one message.
  */
 const minBurstChanges = 100
 
 /**
- * The size limit for sending a batch of changes (a commit) through gossip. The `far` limit applies
- * if any member is across a WAN link. A larger commit is only announced. Each receiver then fetches
- * it with a sync, at its own pace, and compressed if it is far away.
+ * The size limit for sending a batch of changes through gossip. The `far` limit applies if any
+ * member is across a WAN link. For a larger batch, gossip only announces that the batch exists.
+ * Each receiver then fetches the batch with a sync, at its own pace, and compressed on a WAN link.
  */
 const maxMessageBytes = { near: 256 * 1024, far: 16 * 1024 }
 
 /**
- * The most bytes that one bulk write sends through gossip. Its remaining changes are only
- * announced, and receivers fetch them with a sync.
+ * The most bytes that one bulk write sends through gossip. Beyond that, gossip only announces that
+ * there are more changes, and receivers fetch them with a sync.
  *
- * Gossipsub has no back-pressure. When a neighbour's 4 MB buffer is full, it aborts the stream and
- * loses all buffered messages, which may include this node's goodbye.
+ * The limit is needed because gossipsub has no back-pressure. When the 4 MB send buffer for a
+ * neighbour is full, gossipsub aborts the stream and loses all buffered messages, possibly
+ * including the announcement that this node is stopping.
  */
 const maxBacklogBytes = 1024 * 1024
 
@@ -42,8 +43,9 @@ type GossipPhase =
   | { readonly kind: 'preparing' }
   | { readonly kind: 'publishing' }
   /**
-   * This node has stopped gossiping, but may still take part in syncs. Those must repeat its
-   * goodbye (the announcement that it is stopping), or other nodes would think that it is back.
+   * This node has stopped gossiping, but may still take part in syncs. Each sync must repeat the
+   * node's goodbye (the announcement that it is stopping), or other nodes would think that the node
+   * is running again.
    */
   | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
 
@@ -66,11 +68,14 @@ export class Gossip {
   readonly #rateLimiter = new PublishRateLimiter()
   #phase: GossipPhase = { kind: 'preparing' }
   #isCommitScheduled = false
-  /** The size of the messages published since the last time that no changes were left waiting. */
+  /**
+   * The total size of the messages published during the current bulk write. Reset to 0 whenever no
+   * changes are left to publish.
+   */
   #backlogBytes = 0
   /**
-   * Whether another node suspects this node of being down, so that the next message must refute
-   * that.
+   * Whether another node suspects that this node is down. The next message refutes the suspicion,
+   * and must therefore reach every node.
    */
   #isRefuting = false
   #cancelHeartbeat: Cancel = () => {}
@@ -84,8 +89,9 @@ export class Gossip {
   }
 
   /**
-   * Appends all changes made before the network starts to this node's feed (its log of changes).
-   * Otherwise other nodes could start using the feed while it has only some of the initial entries.
+   * Appends all changes made before the network starts to this node's feed (the log that other
+   * nodes replicate). Otherwise other nodes could start using the feed while some of the initial
+   * entries are still missing.
    */
   async prepare(): Promise<void> {
     while (this.#ownFeed.hasChanges) {
@@ -141,8 +147,9 @@ export class Gossip {
   }
 
   /**
-   * Schedules the publication of the pending changes. After an idle period it happens at the end of
-   * the current event loop turn. Further messages are rate-limited, so that changes are batched.
+   * Schedules the publication of the pending changes. After an idle period, they are published at
+   * the end of the current event loop turn. Further messages are rate-limited, so that changes are
+   * batched.
    */
   commitSoon(): void {
     if (this.#isCommitScheduled || !this.isPublishing) return
@@ -175,8 +182,8 @@ export class Gossip {
   }
 
   /**
-   * Commits once a burst of writes has ended or has filled a message, because fewer messages cost
-   * less CPU time.
+   * Publishes the pending changes, but first waits until a burst of writes has ended or has filled
+   * a message. A few large messages cost less CPU time than many small ones.
    */
   #commitAfterBurst(previousCount: number): void {
     const count = this.#ownFeed.pendingChangeCount
@@ -189,8 +196,9 @@ export class Gossip {
     const { memberlist, detector } = this.deps
     const suspects = detector.suspicions()
     // A message that suspects a member of being down, or refutes such a suspicion, must reach every
-    // node even if a connection is broken. Receivers forward a message if its author reports too
-    // few connections to reach everyone, so report none.
+    // node even if a connection is broken. Receivers only forward a message if its author has too
+    // few connections to reach everyone directly. An urgent message therefore reports 0
+    // connections.
     const isUrgent = this.#isRefuting || suspects.length > 0
     return {
       nextMs: memberlist.heartbeatMs,

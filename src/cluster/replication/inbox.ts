@@ -6,8 +6,9 @@ import type { EventSink, Work } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'
 
 /**
- * The most messages that can be queued for one member. Further messages are dropped, and a sync
- * fetches their updates later. The application then sees only the last value of each key.
+ * The most messages that can be queued for one member. Further messages are dropped, and a later
+ * sync fetches the changes that they contained. The application then misses the intermediate values
+ * of each key, and sees only the last value.
  */
 const maxPendingMessages = 64
 
@@ -56,7 +57,8 @@ export class Inbox {
   }
 
   /**
-   * Drops the messages that have not been started, and resolves all pending `whenIdle` promises.
+   * Drops the queued messages that are not yet being applied, and resolves all pending `whenIdle`
+   * promises.
    */
   clear(): void {
     for (const { pending, waiters } of this.#queues.values()) {

@@ -1,5 +1,5 @@
 /**
- * Tracks the entries of this node that are withdrawn automatically, after a time to live or when an
+ * Tracks the entries of this node that are removed automatically, after a time to live or when an
  * `AbortSignal` fires.
  */
 import type { Cancel, Clock } from '../environment.ts'
@@ -39,8 +39,8 @@ export class Lifetimes {
   }
 
   /**
-   * Replaces the lifetime of a key. With neither `ttlMs` nor `signal`, the entry stays
-   * indefinitely.
+   * Sets when a key's entry is removed automatically, replacing any earlier setting. With neither
+   * `ttlMs` nor `signal`, the entry stays indefinitely.
    */
   set(key: ChannelKey, { ttlMs, signal }: Lifetime): void {
     if (this.#activeLifetimes.size > 0) this.#activeLifetimes.get(channelKeyIdOf(key))?.cancel()

@@ -1,6 +1,7 @@
 /**
- * The local write path. `LocalWriter` gives each entry of this node its timestamp and write
- * metadata, publishes and persists it, and withdraws it when its lifetime ends.
+ * The local write path. `LocalWriter` gives each entry of this node a timestamp and write metadata,
+ * and publishes and persists the entry. It removes the entry again when the entry's time to live
+ * runs out or its `AbortSignal` fires.
  */
 import { isLasting, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
@@ -24,9 +25,9 @@ import type { Replica } from './replica.ts'
 import type { Acknowledgements } from './sync/acknowledgements.ts'
 
 /**
- * How long this node keeps publishing a tombstone (deletion marker) in its feed, so that the live
- * nodes receive it. After that, it spreads only when two nodes compare their stored values in a
- * sync.
+ * How long this node keeps a tombstone (the record of a deletion) in the log that it publishes, so
+ * that the live nodes receive the deletion. After that, the tombstone spreads only when two nodes
+ * compare their stored values in a sync.
  */
 const tombstoneInFeedMs = 60_000
 
@@ -36,10 +37,12 @@ export interface WriteOptions extends Lifetime {
 }
 
 /**
- * Why a key is withdrawn. This matters for lasting keys, whose values outlive their author. A
- * `deletion` is requested by a user and always writes a tombstone, so it also overrides earlier
- * writes that have not reached this node yet. A `clean-up` only removes a value that this node
- * knows.
+ * Why a key is being removed. The reason matters for lasting keys, whose values outlive their
+ * author.
+ *
+ * - `deletion`: a user asked for it. A tombstone is written even if this node knows no value, to
+ *   override earlier writes that have not arrived yet.
+ * - `clean-up`: a tombstone is written only if this node knows a value.
  */
 export type WithdrawalIntent = 'deletion' | 'clean-up'
 
@@ -55,14 +58,17 @@ export interface LocalWriterDependencies {
   readonly store: Pick<NodeStore, 'claimEntries' | 'persistEntry'>
 }
 
-/** The lasting keys of one channel that `cleanUp` still has to examine. */
+/** The keys of one channel that the periodic `cleanUp` still has to examine. */
 interface CleanupKeys {
   /**
-   * Keys to examine in the next `cleanUp`. Each has either lost its value, or received one that
-   * must be deleted when its author's process ends.
+   * Keys to examine in the next `cleanUp`. Either the key's value was deleted or has expired, or
+   * the value must be deleted when the process that wrote it ends.
    */
   readonly unsettled: Set<string>
-  /** When `cleanUp` first saw each tombstone in this node's feed. */
+  /**
+   * For each key whose tombstone this node still publishes, when `cleanUp` first saw the tombstone.
+   * The tombstone is unpublished a fixed time later.
+   */
   readonly tombstoneSeenAt: Map<string, number>
 }
 
@@ -83,8 +89,8 @@ export class LocalWriter {
   }
 
   /**
-   * Returns the value that this node has set for a key, or undefined if it was deleted or has
-   * expired.
+   * Returns the value that this node has set for a key, or undefined if the value was deleted or
+   * has expired.
    */
   get(channel: AnyChannel, key: string): unknown {
     const { ownFeed, lasting } = this.deps
@@ -95,24 +101,26 @@ export class LocalWriter {
 
     const visibleValue = lasting.valueOf(channel.name, key)
     if (entry !== undefined) return visibleValue && entry.value
-    // This node stops publishing a value once it appears to have expired. If a wrong clock caused
-    // that and has been corrected, the value is visible again. Return it if this server wrote it.
+    // This node publishes no entry for the key, but may still be the author of the visible value.
+    // That happens when a wrong clock made the value expire early, so that the entry was removed,
+    // and the clock was then corrected. Return the value in that case.
     const isOwn =
       visibleValue?.expiry !== undefined && this.#dotGenerator.isThisServer(visibleValue.writer)
     return isOwn ? visibleValue.value : undefined
   }
 
   /**
-   * Returns when this node's entry for a key expires, in milliseconds since 1970. Lasting values
-   * are not covered, because they carry their own expiry time.
+   * Returns when this node's entry for a key expires, in milliseconds since 1970. Returns undefined
+   * for lasting values (which outlive their author), because those store their expiry time
+   * themselves.
    */
   expiresAt(key: ChannelKey): number | undefined {
     return this.#lifetimes.expiresAt(key)
   }
 
   /**
-   * Republishes the entries that the previous incarnation persisted, with their original timestamps
-   * and write metadata.
+   * Republishes the entries that this server persisted before it restarted, with their original
+   * timestamps and write metadata.
    */
   restore(): void {
     const { settings, store } = this.deps
@@ -156,8 +164,9 @@ export class LocalWriter {
     }
     const diskWrite = store.persistEntry(channel, key, kept ? entry : undefined, expiry)
 
-    // A lasting value (one that outlives its author) needs no expiry timer here. It carries its
-    // time to live, and every node expires it independently.
+    // Schedule the automatic removal of the entry. For a lasting value (one that outlives its
+    // author), pass only the abort signal: the time to live is replicated with the value, and every
+    // node expires the value independently.
     this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
     if (isLastingKey) acks.onWrite()
     this.#publish(channel, key, entry)
@@ -165,8 +174,9 @@ export class LocalWriter {
   }
 
   /**
-   * Withdraws this node's entry for a key. A lasting key has one shared value, which is deleted on
-   * all nodes. Resolves with whether there was a visible value to remove.
+   * Removes this node's entry for a key. A lasting (last-writer-wins) key has a single value for
+   * the whole cluster, so that value is deleted on all nodes. Resolves with whether there was a
+   * visible value to remove.
    */
   async withdraw(channel: AnyChannel, key: string, intent: WithdrawalIntent): Promise<boolean> {
     const { ownFeed, replica, lasting } = this.deps
@@ -176,15 +186,15 @@ export class LocalWriter {
       return wasSet
     }
 
-    // Write a tombstone even if the value has expired and is no longer visible, because a neighbour
-    // with a slow clock could make it visible again.
+    // An expired value is no longer visible, but is still stored. Write a tombstone for such a
+    // value too, because a neighbour whose clock is behind could make the value visible again.
     const wasVisible = replica.states.get(channel.name)?.get(key) !== undefined
     const hasValue = lasting.winnerOf(channel.name, key)?.kind === 'value'
     if (hasValue) await this.#writeTombstone(channel, key, this.#nextTime(channel, key))
     else if (intent === 'deletion' && keyErrorMessage(channel, key) === undefined) {
       // This node knows no value for the key, but an earlier write may still be on its way, so
-      // write a tombstone anyway. If persisting it fails (on a full disk, for example), the caller
-      // should still just learn that the key did not exist.
+      // write a tombstone anyway. Ignore a failure to persist the tombstone (on a full disk, for
+      // example), because the caller only needs to learn that the key did not exist.
       await this.#writeTombstone(channel, key, this.#nextTime(channel, key))?.catch(
         ignoreWriteError,
       )
@@ -193,7 +203,8 @@ export class LocalWriter {
   }
 
   /**
-   * Deletes the lasting values that were set with an `AbortSignal`, as if the signals had fired.
+   * Deletes the lasting (last-writer-wins) values that this node set with an `AbortSignal`, as if
+   * the signals had fired.
    */
   deleteBoundValues(): void {
     for (const key of this.#lifetimes.keys()) {
@@ -208,9 +219,9 @@ export class LocalWriter {
   /**
    * Removes what this node should no longer publish. Call it periodically.
    *
-   * - Deletes the lasting values that an earlier process of this server set with an `AbortSignal`,
-   *   because those must end with their process.
-   * - Removes the entries of deleted and expired keys from this node's feed.
+   * - Deletes the values that an earlier process of this server set with an `AbortSignal`, because
+   *   such a value must not outlive the process that set it.
+   * - Removes the entries of deleted and expired keys from this node's feed (its update log).
    */
   *cleanUp(): Work {
     const now = this.deps.settings.clock.now()
@@ -255,9 +266,10 @@ export class LocalWriter {
       if (winner.isBound && this.#dotGenerator.isEarlierIncarnation(winner.writer)) {
         this.#deleteWinningValue(channel, key)
       }
-      // Keep publishing the entry while the value is visible. Also keep it if the value was set
-      // with an `AbortSignal`, because the abort handler looks the entry up. Otherwise the value
-      // has expired and its entry can go, since the key's register still has a copy.
+      // Keep publishing this node's entry while the value is visible. Also keep the entry if the
+      // value was set with an `AbortSignal`, because the abort handler needs the entry. In any
+      // other case the value has expired, and the entry is removed below. `LastingValues` keeps a
+      // copy of the value.
       if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return
     }
 
@@ -295,7 +307,8 @@ export class LocalWriter {
     if (entry.metadata !== undefined) return
 
     // Upgrade an entry that release 0.4 persisted. That release kept the time to live only on the
-    // author's disk. Publish it as part of the entry, so that every node can expire the value.
+    // author's disk. Publish the time to live as part of the entry, so that every node can expire
+    // the value.
     const ttl = { ms: expiry.ttlMs, expiresAt: expiry.expiresAt }
     const upgradedEntry = {
       ...entry,
@@ -343,8 +356,8 @@ export class LocalWriter {
   }
 
   /**
-   * Deletes the current value of a lasting key. The tombstone's timestamp is only 1 ms after the
-   * value's, so that it cannot override a later write.
+   * Deletes the current value of a lasting (last-writer-wins) key. The tombstone's timestamp is
+   * only 1 ms after the value's, so that the tombstone cannot override a later write.
    */
   #deleteWinningValue(channel: AnyChannel, key: string): void {
     const winner = this.deps.lasting.winnerOf(channel.name, key)
@@ -361,8 +374,8 @@ export class LocalWriter {
   }
 
   /**
-   * Replaces this node's entry for a key, or withdraws it if `entry` is undefined, and cancels the
-   * old entry's lifetime.
+   * Replaces this node's entry for a key, or removes the entry if `entry` is undefined. Also
+   * cancels the old entry's expiry timer and abort listener.
    */
   #replaceEntry(
     channel: AnyChannel,

@@ -19,7 +19,10 @@ const burstAllowance = 3
 const busyBackoff = { delayPerChangeMs: 1, maxIntervalMs: 30 }
 
 export class PublishRateLimiter {
-  /** The time until which the messages sent so far have used up the allowed average rate. */
+  /**
+   * When the token bucket will be full again. Each message that is sent moves this time further
+   * into the future.
+   */
   #busyUntil = Number.NEGATIVE_INFINITY
 
   /** Returns how long the next message must wait. Zero or less means that it can be sent now. */

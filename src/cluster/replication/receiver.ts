@@ -1,17 +1,18 @@
 /**
- * Receives the signed messages of other nodes, from gossip and from syncs. A message has updates of
- * its author's feed (log of changes), which are queued to be applied. It also has a head with a
- * heartbeat number, which goes to the failure detector immediately.
+ * Receives the signed messages of other nodes, from gossip and from syncs. Each message has updates
+ * of its author's feed (log of changes), which are queued to be applied. Each message also has a
+ * header (the head) with a heartbeat number, which goes to the failure detector immediately.
  *
  * A relayed copy of a feed can be older or newer than what the author currently publishes:
  *
- * 1. A publishes RINGING with heartbeat 20, and C stores it.
+ * 1. Node A publishes RINGING with heartbeat 20, and node C stores it.
  * 2. A's machine is restored from a snapshot taken at heartbeat 10, and connects to this node.
- * 3. C relays its copy. That copy is longer, but its RINGING is no longer true.
+ * 3. C relays its copy of A's feed. The copy is longer than A's own feed, but RINGING is no longer
+ *    true.
  *
- * The head of a directly connected author therefore overrides all relayed copies. If C's copy
- * arrives first, A's lower heartbeat does not activate it. A learns about heartbeat 20 in its next
- * sync, and continues from there.
+ * A directly connected author therefore overrides all relayed copies. If C's copy arrives first,
+ * this node does not use the copy while A's heartbeat is below 20. A learns about heartbeat 20 in
+ * its next sync, and continues from there.
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import { Head, type Message } from '../feed/messages.ts'
@@ -66,8 +67,9 @@ export class Receiver {
     const isFromAuthor = delivery.from === message.peer
     if (isFromAuthor) detector.onMessage(member)
 
-    // A message that a third node relays in a sync may be old. It shows that the author is alive
-    // only if the relaying node also says when it last heard from the author (`date`).
+    // A message that a third node relays in a sync may be old. Such a message counts as evidence
+    // that its author is alive only if the relaying node also says when it last heard from the
+    // author (`aliveAt`).
     const isRelayedCopy = delivery.via === 'sync' && !isFromAuthor
     if (!isRelayedCopy) this.receiveHead(member, message, { from: delivery.from })
     else if (delivery.aliveAt !== undefined) this.receiveHead(member, message, delivery)
@@ -78,28 +80,30 @@ export class Receiver {
   }
 
   /**
-   * Passes the head of a verified message, which contains the author's heartbeat number, to the
-   * failure detector as evidence that the author is alive. Outdated heads are ignored.
+   * Passes the signed header (head) of a verified message to the failure detector, as evidence that
+   * the author is alive. A header with an outdated heartbeat number is ignored.
    */
   receiveHead(member: OtherMember, head: Head, evidence: HeartbeatSource): void {
     const { detector, network } = this.deps
     const { feed, health } = member
     const isRelayed = evidence.aliveAt !== undefined
 
-    // Normally only a higher heartbeat number is news. A sync may also repeat the newest number,
-    // because the relaying node may have heard from the author more recently than this node has.
+    // Normally only a higher heartbeat number is new evidence that the member is alive. But also
+    // accept the current number again if another node relays it in a sync, because that node may
+    // have heard from the member more recently than this node has.
     const isNew = head.heartbeat > health.heartbeat
     const isRepeated = isRelayed && head.heartbeat === health.heartbeat
     if (!isNew && !isRepeated) return
 
-    // If a third node has relayed a later heartbeat than this one, the author may have been
-    // restored from a snapshot. Ignore this heartbeat, or this node would start using the relayed
-    // entries, which may no longer be true.
+    // Ignore a heartbeat that is lower than one that a third node has relayed for the same member.
+    // The member may have been restored from a snapshot. Accepting the heartbeat would make this
+    // node start using the relayed entries, which may no longer be true.
     if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
     if (isRelayed && isLiveNeighbour(member)) return
 
-    // A sync delivered a heartbeat that gossip failed to deliver. The connection to this neighbour
-    // may be the only one between two groups of nodes, so add it to the gossipsub mesh.
+    // A neighbour has delivered a member's heartbeat in a sync, after gossip failed to deliver it.
+    // That neighbour may be the only route to the member's part of the cluster, so add the
+    // neighbour to the gossipsub mesh.
     if (isRelayed && isNew && detector.isHeartbeatLate(member)) network.graft?.(evidence.from)
 
     feed.recordAnnouncement(head)
@@ -108,8 +112,9 @@ export class Receiver {
 
   #isAuthentic(message: Message, neighbour: string): boolean {
     const ownFeed = this.deps.memberlist.self.feed
-    // Reject messages that claim to be from this node. If this node forwarded a forged one, its
-    // neighbours would accept it without checking the signature.
+    // Reject messages that claim to be from this node. A neighbour skips the signature check when a
+    // message comes directly from its author, so it would accept a forgery that this node
+    // forwarded.
     if (message.peer === ownFeed.peer) return false
     // A message delivered by its author needs no signature check, because the connection handshake
     // has already authenticated that peer.
@@ -121,15 +126,16 @@ export class Receiver {
   *#apply(member: OtherMember, message: Message, delivery: Delivery): Work {
     const { from, via } = delivery
     const { memberlist, replica, entryLimit, events } = this.deps
-    // A newer incarnation of the server may have replaced this member while the message was queued.
+    // Skip the message if its author was removed from the member list while the message was queued,
+    // for example because the server restarted and joined as a new member.
     if (memberlist.find(member.peer) !== member) return
 
     if (via === 'sync' && from !== member.peer) {
       const { feed } = member
       feed.newestRelayedHeartbeat = Math.max(feed.newestRelayedHeartbeat, message.heartbeat)
-      // Ignore a third node's copy of the feed if this node is connected to the author and up to
-      // date with it. Any extra updates in the copy may date from before the author was restored
-      // from a snapshot.
+      // Ignore a third node's copy of a member's update log (feed) if this node is connected to
+      // that member and already has all its updates. Any extra updates in the copy may date from
+      // before the member was restored from a snapshot.
       if (isLiveNeighbour(member) && feed.isActive && feed.isComplete) return
       feed.entryCount = message.entries
     }
@@ -143,9 +149,10 @@ export class Receiver {
     if (result === 'malformed') this.#drop('undecodable', delivery)
     if (member.feed.isComplete || this.#inbox.hasMore(member)) return
 
-    // Some of the member's updates are still missing, so request a sync. After a gossip message,
-    // ask the neighbour that delivered it. After a sync, only the author is sure to have more. If
-    // the author is not connected, its next heartbeat triggers another attempt.
+    // Some of the member's updates are still missing, so request a sync. If the message came
+    // through gossip, ask the neighbour that delivered it. If it came through a sync, ask the
+    // member itself, because no other node is sure to have more. If the member is not connected,
+    // its next heartbeat triggers another attempt.
     if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' })
     else if (member.isConnected) {
       events.emit({ type: 'sync-wanted', peer: member.peer, trigger: 'gap' })

@@ -7,9 +7,10 @@ import type { PersistedExpiry, PersistedVersion } from '../../storage/node-store
 import { clockJitterMs } from './expiry-clock.ts'
 
 /**
- * Returns a value's expiry time, deriving it if the author did not provide one. Write time plus TTL
- * is preferred, because all nodes compute the same result from it. But an entry's timestamp can be
- * far from the real moment of the write, and in that case `estimateMs` is used.
+ * Returns a value's absolute expiry time, and derives one if the value has only a time to live
+ * (TTL). The preferred result is the write's timestamp plus the TTL, because all nodes compute the
+ * same sum. But the timestamp can be far from the real moment of the write, so `estimateMs` is
+ * returned instead if the sum is far from that estimate.
  */
 export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number {
   if (ttl.expiresAt !== undefined) return ttl.expiresAt
@@ -35,9 +36,10 @@ export const wasStoredAsExpired = ({ entry, localExpiresAt }: PersistedVersion):
   localExpiresAt === 0 && entry.metadata?.ttl?.expiresAt === undefined
 
 /**
- * Estimates the expiry time of a value that release 0.5 stored on disk. That release stores the
- * special time 1 once the value has expired by a wall clock. The clock may have been wrong, so the
- * time is then recomputed from the write time and the time to live.
+ * Estimates the expiry time of a value that release 0.5 stored on disk. Once the wall clock said
+ * that a value had expired, that release replaced the stored expiry time with the special value 1.
+ * The clock may have been wrong, so in that case the expiry time is recomputed as write time plus
+ * time to live.
  */
 export function estimatePersistedExpiry(
   ttl: Ttl,
@@ -47,8 +49,8 @@ export function estimatePersistedExpiry(
 }
 
 /**
- * Returns one of this node's persisted entries with the expiry time added to its metadata. Release
- * 0.5 stored that time only next to the entry.
+ * Returns one of this node's persisted entries with the expiry time added to the entry's metadata.
+ * Release 0.5 stored the expiry time only in a separate field on disk (`expiry`).
  */
 export function withExpiryTime(
   entry: WrittenEntry,

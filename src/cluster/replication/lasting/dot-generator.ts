@@ -7,8 +7,8 @@ import { entityDigitsOf, type Dot } from '../../../model/crdt/version.ts'
 import type { OwnFeed } from '../../feed/own-feed.ts'
 
 /**
- * An ID under which this process has written values, with the inputs that it was derived from. The
- * process needs a new ID when one of those inputs changes.
+ * A writer ID that this process has used to label its writes, together with the inputs from which
+ * the ID was derived. When one of the inputs changes, the process needs a new writer ID.
  */
 interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfterHeartbeat'> {
   readonly id: string
@@ -32,26 +32,30 @@ export class DotGenerator {
   }
 
   /**
-   * Returns the dot (write identifier) for a deletion. Its serial number is always 0, because old
-   * tombstones are discarded by timestamp and need not be identified individually.
+   * Returns the dot (write ID: writer and serial number) for a deletion. The serial number is
+   * always 0, because old tombstones are discarded by timestamp and need no unique ID.
    */
   tombstoneDot(): Dot {
     return { writer: this.#currentWriterId(), serial: 0 }
   }
 
-  /** Whether a writer ID belongs to any incarnation of this server, including the current one. */
+  /**
+   * Whether a writer ID was issued by this server, either by the current process or before a
+   * restart.
+   */
   isThisServer(writer: string): boolean {
     return writer.startsWith(this.#serverId())
   }
 
-  /** Whether a writer ID belongs to an earlier incarnation of this server. */
+  /** Whether a writer ID was issued by an earlier process of this server, before a restart. */
   isEarlierIncarnation(writer: string): boolean {
     return this.isThisServer(writer) && this.#writers.every(({ id }) => id !== writer)
   }
 
   /**
-   * Returns the prefix of all writer IDs of this server. It is stable across restarts, and includes
-   * a hash of the name because the two servers of a standby pair share an entity ID.
+   * Returns the prefix that all writer IDs of this server share, even across restarts. The prefix
+   * includes a hash of the server's name, because the entity ID is not unique: a server and its
+   * standby have the same one.
    */
   #serverId(): string {
     return entityDigitsOf(this.ownFeed.entity) + hash('sha1', this.name, 'base64url').slice(0, 3)

@@ -2,12 +2,13 @@
  * Decides when replicated values with a time to live expire, even if the servers' wall clocks
  * disagree.
  *
- * The author of a value fixes its expiry time, using the clock that is furthest ahead among itself
- * and its neighbours. Readers compare that time with the clock that is furthest behind. A wrong
- * clock therefore never hides a value early, as long as a node with a correct clock is connected.
+ * The node that writes a value computes the expiry time from the wall clock that is furthest ahead,
+ * out of its own and its neighbours' clocks. Reading nodes compare the expiry time with the clock
+ * that is furthest behind. A wrong clock therefore never hides a value early, as long as a node
+ * with a correct clock is connected.
  *
- * To keep a wrong clock from extending a value's life indefinitely, each value also has an upper
- * bound on the monotonic clock. That bound is never earlier than the true expiry.
+ * A wrong clock must not keep a value alive indefinitely either, so each value also has a deadline
+ * on the monotonic clock. That deadline is never earlier than the true expiry.
  */
 import type { Expiry } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
@@ -27,8 +28,9 @@ export const clockJitterMs = 2000
 const clockStepThresholdMs = 50
 
 /**
- * This node's wall clock, and the slowest and fastest wall clocks among it and its neighbours. Each
- * is expressed as its base: the time that it showed when this node's monotonic clock was 0.
+ * Three wall clocks: this node's, and the ones furthest behind and furthest ahead out of this
+ * node's and its neighbours'. Each clock is stored as a base, which is the wall-clock time minus
+ * this node's monotonic time.
  */
 interface ClockBases {
   readonly local: number
@@ -47,8 +49,8 @@ export class ExpiryClock {
   }
 
   /**
-   * Reads all clocks again. Returns true if one of them was adjusted, in which case the caller must
-   * re-evaluate its expiring values.
+   * Measures the wall clocks of this node and its neighbours again. Returns true if a clock that
+   * affects expiry has jumped, in which case the caller must check again which values have expired.
    */
   update(): boolean {
     const bases = this.#measureBases()
@@ -68,14 +70,18 @@ export class ExpiryClock {
     return Math.round(this.clock.wallMs() + (latest - local) + ttlMs)
   }
 
-  /** Returns the time on the monotonic clock from which a value is hidden as expired. */
+  /**
+   * Returns the time on the monotonic clock at which a value counts as expired, and is hidden from
+   * readers.
+   */
   hiddenAt({ expiresAt, upperBoundAt }: Expiry): number {
     return Math.min(upperBoundAt, expiresAt - this.#bases.earliest)
   }
 
   /**
-   * Returns the time on this node's wall clock at which a value will be hidden. If all clocks
-   * agree, this is exactly the expiry time that the author wrote.
+   * Returns the time on this node's wall clock at which a value counts as expired, and is hidden
+   * from readers. If all servers' clocks agree, the result is exactly the expiry time that the
+   * value's author set.
    */
   hiddenAtWallMs({ expiresAt, upperBoundAt }: Expiry): number {
     const { local, earliest } = this.#bases
@@ -92,9 +98,10 @@ export class ExpiryClock {
     const local = this.clock.wallMs() - this.clock.now()
     const skewedBases = this.memberlist
       .neighbours()
-      // Expiry follows the slowest clock, so a neighbour with a slow clock makes expired values
-      // visible again. Use its clock only after a sync has delivered its deletions, so that values
-      // that it has deleted do not reappear.
+      // Expiry follows the clock that is furthest behind, so a new neighbour whose clock is behind
+      // makes expired values visible again. That neighbour may have deleted some of those values.
+      // Ignore its clock until a sync has delivered the deletions, so that deleted values do not
+      // reappear.
       .filter((member) => isSynced(member) || (member.sync.wallClockBaseMs ?? local) > local)
       .flatMap(({ sync }) => sync.wallClockBaseMs ?? [])
       .filter((base) => Math.abs(base - local) > clockJitterMs)

@@ -1,10 +1,11 @@
 /**
  * Manages lasting values, which outlive the server that wrote them. Every node keeps a
- * last-writer-wins register for each such key, and merges all writes (versions) into it. It does so
- * even for channels that it does not use itself, so that it can relay them.
+ * last-writer-wins register for each such key, and merges all writes (versions) into the register.
+ * A node also keeps registers for channels that it does not use itself, in order to relay their
+ * values.
  *
- * Callers only merge versions. Every resulting change goes through `#commit`, which persists it,
- * updates the cluster state and sets the expiry timer.
+ * Callers only merge versions. `#commit` then persists the change, updates the cluster state and
+ * sets the expiry timer.
  */
 import { isLasting, isPersistent } from '../../../model/channel.ts'
 import type { ClusterState } from '../../../model/cluster-state.ts'
@@ -43,8 +44,8 @@ import { ExpiryClock } from './expiry-clock.ts'
 export const defaultMaxTombstones = 10_000
 
 /**
- * The most channels for which a node stores values. One node opens at most 16 channels, but it also
- * stores and relays the channels of other nodes, which may be different ones.
+ * The most channels for which a node stores values. A node's application can open at most 16
+ * channels, but the node also stores and relays the channels that only other nodes have opened.
  */
 const maxChannels = 256
 
@@ -75,7 +76,7 @@ export class LastingValues {
     for (const channel of deps.states.keys()) this.openChannel(channel)
   }
 
-  // Reads
+  // Methods that read the stored values
 
   /** The registers of each channel, by channel name. Callers must not modify them. */
   get registers(): ReadonlyMap<string, Registers> {
@@ -83,8 +84,9 @@ export class LastingValues {
   }
 
   /**
-   * Whether a key may be lasting, meaning that its value outlives its author. The channel's
-   * definition decides that, so for a channel that this node has not opened, any key may be.
+   * Whether a key may be lasting, meaning that its value outlives the server that wrote it. Only
+   * the channel's definition says which keys are lasting, so this returns true for every key of a
+   * channel that this node has not opened.
    */
   canBeLasting({ channel, key }: ChannelKey): boolean {
     const state = this.deps.states.get(channel)
@@ -102,8 +104,8 @@ export class LastingValues {
     if (state === undefined || !isLasting(state.channel, key)) return undefined
 
     const versions = this.#versionsOf({ channel, key })
-    // Fast path for a key with a tombstone or no version, which a bulk deletion looks up several
-    // times.
+    // Fast path for a key that has only a tombstone or was never written. A bulk deletion looks up
+    // each such key several times.
     if (versions.length <= 1 && versions[0]?.kind !== 'value') return versions[0]
 
     const values = versions
@@ -114,7 +116,8 @@ export class LastingValues {
   }
 
   /**
-   * Returns the current value of a lasting key, or undefined if it is unset, deleted or expired.
+   * Returns the current value of a lasting (last-writer-wins) key, or undefined if the key is
+   * unset, deleted or expired.
    */
   valueOf(channel: string, key: string): ValueVersion | undefined {
     const winner = this.winnerOf(channel, key)
@@ -128,8 +131,8 @@ export class LastingValues {
 
   /**
    * Returns the timestamp that a new write of the key must exceed in order to win. The key may have
-   * had a tombstone that was since forgotten, so the result also covers the channel's forgotten
-   * tombstones.
+   * had a tombstone that has since been discarded, so the result is at least the timestamp of the
+   * newest tombstone discarded in the channel.
    */
   newestTime(key: ChannelKey): number {
     const horizon = this.#registers.get(key.channel)?.tombstoneHorizon ?? 0
@@ -143,7 +146,7 @@ export class LastingValues {
     return this.#versionsOf(key).some((version) => matchesEntry(version, entry))
   }
 
-  // Start and stop
+  // Methods for starting and stopping
 
   /**
    * Loads the registers from disk: the values and tombstones, and the record of which earlier
@@ -154,8 +157,9 @@ export class LastingValues {
     for (const [channel, registers] of this.#registers) {
       if (!states.has(channel)) continue
       for (const range of store.claimDotRanges(channel)) Array.from(registers.supersedeRange(range))
-      // The registers queue each added range of write IDs to be persisted. Empty that queue,
-      // because these ranges have just been read from disk.
+      // The loop above restored the ranges of obsolete write IDs, and each restored range was
+      // automatically queued to be written to disk. Discard that queue, because the ranges are
+      // already on disk.
       registers.drainRangeMerges()
 
       for (const [key, persisted] of store.claimVersions(channel)) {
@@ -175,11 +179,12 @@ export class LastingValues {
     for (const { cancel } of this.#expiryTimers.values()) cancel()
   }
 
-  // Merges
+  // Methods that merge new writes
 
   /**
-   * Returns the registers of a channel, and creates them if necessary so that this node relays the
-   * channel. Returns undefined if the name is invalid, or if there are too many channels.
+   * Returns the last-writer-wins registers of a channel. Creates them for an unknown channel, so
+   * that this node can relay that channel's values. Returns undefined if the name is invalid, or if
+   * there are too many channels.
    */
   openChannel(channel: string): Registers | undefined {
     const isNew = !this.#registers.has(channel) && nameErrorMessage(channel, 64) === undefined
@@ -187,30 +192,38 @@ export class LastingValues {
     return this.#registers.get(channel)
   }
 
-  /** Merges a version into the register of its key. Returns whether the register changed. */
+  /**
+   * Merges a write (version) into the key's last-writer-wins register. Returns whether the register
+   * changed.
+   */
   merge(key: ChannelKey, version: Version): boolean {
     const hasChanged = this.#addVersion(key, version)
     if (hasChanged) this.#commit(key, version.entity)
     return hasChanged
   }
 
-  /** Merges a key's entry from another node's feed into the registers. */
+  /**
+   * Merges another node's write of a key, read from that node's feed (its update log), into the
+   * key's last-writer-wins register.
+   */
   mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
-    // Only lasting entries (those that outlive their author) belong in the registers. If this node
-    // has not opened the channel, it can recognise them only by the metadata that they carry.
+    // Skip entries that may not be lasting, since only values that outlive their author are stored
+    // here. Without the channel's definition, the only sign of a lasting entry is that it carries
+    // write metadata.
     if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
-    // If the entry has a time to live, it expires no later than that long from now. The bound is
-    // tight for gossip, which delivers an entry right after it was written. It is loose for a sync,
-    // which may deliver an entry of any age.
+    // An entry with a time to live (TTL) expires at most one TTL from now. That upper bound is
+    // tight if the entry came through gossip, which delivers right after the write. The bound is
+    // loose if the entry came through a sync, because the entry may then be of any age.
     this.merge(key, this.#createVersion(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
   }
 
   /**
-   * Merges this node's own write of a key into the registers. Call it whenever this node sets or
-   * withdraws a lasting entry.
+   * Merges this node's own write of a key into the key's last-writer-wins register. Call it
+   * whenever this node sets or removes its entry for a lasting key (one whose value outlives the
+   * node).
    */
   mergeOwnEntry(key: ChannelKey, expiryOptions: { readonly isLoose: boolean }): void {
     const ownFeed = this.#ownFeed
@@ -222,8 +235,8 @@ export class LastingValues {
   }
 
   /**
-   * Records that the writes in a range of dots (write IDs) are obsolete, and removes them from the
-   * registers. Yields after each affected key, and returns whether there was any.
+   * Marks a range of write IDs (dots) as obsolete, and removes the values and tombstones with those
+   * IDs. Yields after each affected key, and returns whether any key was affected.
    */
   *supersedeRange(channel: string, range: DotRange): Generator<void, boolean> {
     const registers = this.#isStopped ? undefined : this.openChannel(channel)
@@ -238,7 +251,7 @@ export class LastingValues {
     return hasChanged
   }
 
-  // Maintenance
+  // Methods for periodic maintenance
 
   /**
    * Re-evaluates all expiring values if a wall clock was adjusted. Call it whenever that may have
@@ -261,7 +274,7 @@ export class LastingValues {
     }
   }
 
-  // Versions
+  // Helpers that look up, create and store the versions (writes) of a key
 
   get #ownFeed(): Feed {
     return this.deps.memberlist.self.feed
@@ -286,9 +299,9 @@ export class LastingValues {
   }
 
   /**
-   * Rebuilds a version that was loaded from disk. If it has a time to live, the latest moment at
-   * which it can expire is reset to a full time to live from now. Only the wall clock, which may be
-   * wrong, could tell how long this node was down.
+   * Rebuilds a write (version) that was loaded from disk. For a value with a time to live (TTL),
+   * the monotonic deadline restarts at a full TTL from now. The downtime cannot be subtracted,
+   * because only the wall clock could measure it, and that clock may be wrong.
    */
   #restoreVersion(key: string, persisted: PersistedVersion): Version {
     const { entity, entry } = persisted
@@ -309,17 +322,17 @@ export class LastingValues {
     if (this.#isStopped || nameErrorMessage(key) !== undefined) return false
 
     const hasChanged = this.openChannel(channel)?.add(key, version) ?? false
-    // Persist even if the new version lost to an existing one, because the registers have then
-    // recorded its dot (write ID) as obsolete.
+    // Persist the list of obsolete write IDs even if the key did not change. A write that loses to
+    // a newer one leaves the key as it is, but adds its own ID to that list.
     this.#persistRanges(channel)
     return hasChanged
   }
 
-  // Effects
+  // Helpers that apply a changed value to the disk, the cluster state and the expiry timers
 
   /**
-   * Applies the effects of a change to a key's register: on disk, in the cluster state, and on its
-   * expiry timer.
+   * Completes a change to a key's stored value: persists the change, updates the cluster state, and
+   * resets the key's expiry timer.
    */
   #commit(key: ChannelKey, by: EntityId, ownEntry = this.#ownFeed.get(key.channel, key.key)): void {
     if (this.#isStopped) return
@@ -329,12 +342,12 @@ export class LastingValues {
   }
 
   /**
-   * Marks this node's own entry as obsolete if it dates from release 0.4 or earlier, and so has no
-   * write ID, and a newer write has replaced it.
+   * Marks this node's entry for a key as obsolete, if the entry was written by release 0.4 or
+   * earlier and a newer write has replaced it.
    *
-   * The registers do not record that themselves when the newer write has no ID either. But this
-   * node keeps publishing the old entry, which would come back once the key has been deleted and
-   * its tombstone forgotten.
+   * Writes of those releases have no write ID. When the newer write has no ID either, nothing else
+   * records that the old entry was replaced. This node keeps publishing the old entry, so the old
+   * value would come back once the key has been deleted and the tombstone discarded.
    */
   #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
     if (entry === undefined || entry.metadata !== undefined || entry.value === null) return
@@ -347,8 +360,8 @@ export class LastingValues {
   }
 
   /**
-   * Persists the versions of a key. If the only version is this node's entry, no copy is stored,
-   * because `LocalWriter` has already persisted that entry.
+   * Persists the current writes (versions) of a key. If the only write is this node's own entry, no
+   * copy is stored, because `LocalWriter` has already persisted that entry.
    */
   #persistVersions({ channel, key }: ChannelKey, ownEntry: WrittenEntry | undefined): void {
     const { states, store } = this.deps
@@ -397,12 +410,14 @@ export class LastingValues {
   }
 
   /**
-   * Sets the expiry timer of a key. Expiry has two stages. At its expiry time the value is only
-   * hidden, because the wall clocks may be wrong. Once its time to live has certainly run out on
-   * the monotonic clock, a tombstone replaces it.
+   * Sets the expiry timer of a key. Expiry has two stages:
    *
-   * Among values with the same timestamp, only the winner expires. A node that has not opened the
-   * channel cannot pick the winner, and waits for another node's tombstone.
+   * 1. At the expiry time the value is only hidden, because the wall clocks may be wrong.
+   * 2. Once the time to live has certainly run out on the monotonic clock, a tombstone replaces the
+   *    value.
+   *
+   * If several values have the same timestamp, only the one that wins the tie expires. A node that
+   * has not opened the channel cannot break the tie, and waits for another node's tombstone.
    */
   #setExpiryTimer(key: ChannelKey): void {
     const { clock } = this.deps

@@ -1,7 +1,7 @@
 /**
- * Tracks which of this process's lasting writes (which must outlive it) have reached other nodes.
- * Gossip has no acknowledgements, but each sync response reports how much of this node's feed (its
- * log of changes) the responder has.
+ * Tracks whether this node's lasting writes, which must survive after the node stops, have reached
+ * other nodes. Gossip has no acknowledgements. Instead, each sync response reports how much of this
+ * node's feed (log of changes) the responder has.
  */
 import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Member } from '../../membership/member.ts'
@@ -17,13 +17,17 @@ export interface FeedPosition {
 
 export class Acknowledgements {
   /**
-   * How many lasting writes each member has acknowledged.
+   * How many of this node's lasting writes (which must survive after the node stops) each member
+   * has acknowledged.
    *
-   * Invariant: no count exceeds `#maxAcknowledged`. Otherwise a stop would warn about writes that
-   * have in fact arrived.
+   * Invariant: no count exceeds `#maxAcknowledged`. Otherwise this node would warn at shutdown
+   * about writes that have in fact arrived.
    */
   readonly #acknowledgedCounts = new WeakMap<Member, number>()
-  /** The number of lasting writes since this node started. */
+  /**
+   * How many lasting writes (which must survive after it stops) this node has made since it
+   * started.
+   */
   #writeCount = 0
   /**
    * The highest number of writes that any member has acknowledged, even one that is gone by now.
@@ -35,14 +39,18 @@ export class Acknowledgements {
 
   constructor(private readonly ownFeed: OwnFeed) {}
 
-  /** The number of lasting writes that no other node has acknowledged. */
+  /**
+   * How many of this node's lasting writes (which must survive after the node stops) no other node
+   * has acknowledged yet.
+   */
   get unacknowledgedCount(): number {
     return this.#writeCount - this.#maxAcknowledged
   }
 
   /**
-   * The current length of this node's feed, and the number of tracked writes that it contains. That
-   * number is unknown while changes are still waiting to be appended, so 0 is reported then.
+   * The current length of this node's feed (log of changes), and how many of the writes that need
+   * an acknowledgement the feed contains. While changes are still waiting to be appended to the
+   * feed, the write count is unknown and is reported as 0.
    */
   get position(): FeedPosition {
     return {
@@ -60,9 +68,9 @@ export class Acknowledgements {
   }
 
   /**
-   * Handles a sync response in which a member reports having `length` updates of this node's feed.
-   * If that reaches `position`, the writes up to there count as acknowledged. `position` must have
-   * been read before the request was sent.
+   * Handles a sync response in which a member reports that it has `length` updates of this node's
+   * feed (log of changes). If `length` reaches `position`, the writes up to that position count as
+   * acknowledged. The caller must read `position` before sending the request.
    */
   onFeedLength(member: Member, length: number, position: FeedPosition): void {
     if (length < position.length) return

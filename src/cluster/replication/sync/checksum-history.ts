@@ -1,10 +1,11 @@
 /**
- * Determines whether a neighbour has received all the values that this node had at a given moment,
- * so that this node can stop without losing any.
+ * Determines whether a neighbour has received all the values that this node had when it began to
+ * stop, so that no value is lost.
  *
- * While other nodes keep writing, the Merkle trees of two nodes are rarely equal at the same time.
- * But a node never goes back to older values. So a neighbour is up to date for one group (subtree)
- * as soon as it reports any checksum that this group has had locally since that moment.
+ * While other nodes keep writing, the Merkle trees of two nodes are rarely equal at the same
+ * moment. This node therefore records the checksums that each group (subtree) has had since the
+ * stop began. Values only ever get newer, so a neighbour that reports any recorded checksum is up
+ * to date for that group.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
@@ -13,15 +14,15 @@ import type { LastingValues } from '../lasting/lasting-values.ts'
 interface GroupHistory {
   readonly channel: string
   readonly index: number
-  /** Every checksum that this Merkle tree group has been seen to have locally. */
+  /** The checksums that this subtree of the local Merkle tree has had in the samples so far. */
   readonly checksums: Set<number>
 }
 
 export class ChecksumHistory {
   readonly #groups: readonly GroupHistory[]
   /**
-   * For each neighbour, the Merkle tree groups for which it has not yet reported a matching
-   * checksum.
+   * For each neighbour, the groups (Merkle subtrees) that the neighbour may still lack, because it
+   * has not yet reported a checksum that this node has had too.
    */
   readonly #unmatchedGroups = new Map<Member, readonly GroupHistory[]>()
 
@@ -37,8 +38,9 @@ export class ChecksumHistory {
   }
 
   /**
-   * Adds the current checksums to the history. A checksum that is missed between two samples can
-   * delay a match, but never causes a false one.
+   * Adds the current checksums of the local Merkle tree to the history. If a checksum comes and
+   * goes between two samples, a neighbour may be recognised as up to date later than necessary, but
+   * never too early.
    */
   sample(): void {
     for (const { channel, index, checksums } of this.#groups) {
@@ -48,18 +50,19 @@ export class ChecksumHistory {
   }
 
   /**
-   * Checks which of the checksums in a neighbour's sync response this node has had too, and marks
-   * those subtrees as received by the neighbour. The sync must have started after this object was
-   * created.
+   * Compares the subtree checksums in a neighbour's sync response with this node's recorded
+   * checksums, and marks each matching subtree as received by the neighbour. The sync must have
+   * started after this object was created.
    */
   recordResponse(member: Member, { differs, groups }: SyncResponse): void {
-    // Releases up to 0.4 only report that something differs, without the group checksums to
-    // compare.
+    // Skip a response that reports a difference but has no checksums to compare, as releases up to
+    // 0.4 send.
     if (differs === true && (groups ?? []).length === 0) return
     this.sample()
 
     const isUnmatched = ({ channel, index, checksums }: GroupHistory): boolean => {
-      // A response omits the channels whose checksums equal those in the request.
+      // A sync response omits the channels whose checksums equal those in the request, so an
+      // omitted channel counts as a match.
       const reported = groups?.find((group) => group.channel === channel)?.sums[index]
       return reported !== undefined && !checksums.has(reported)
     }

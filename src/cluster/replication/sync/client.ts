@@ -1,8 +1,8 @@
 /**
- * The requesting side of a sync (anti-entropy). The request tells a neighbour what this node has:
- * the length of its copy of each node's feed (log of changes), and checksums of its lasting values
- * (which outlive their author). The response contains whatever this node lacks, and evidence that
- * the authors of the feeds are alive.
+ * The requesting side of a sync (anti-entropy). The request describes what this node has: the
+ * length of each node's feed (log of changes) as stored here, and checksums of the lasting values
+ * (which outlive their author). The neighbour responds with whatever this node lacks, and with
+ * evidence that the other nodes are alive.
  */
 import { LampfieldError, messageOf } from '../../../model/error.ts'
 import type { Clock } from '../../environment.ts'
@@ -71,8 +71,11 @@ export class SyncClient {
   }
 
   /**
-   * Whom this node has completed a sync with so far: at least one member that had `joined` the
-   * cluster, only members that were still `starting`, or `none`.
+   * Which kind of member this node has completed a sync with so far:
+   *
+   * - `joined`: at least one member that had finished joining the cluster.
+   * - `starting`: only members that were still starting up.
+   * - `none`: no member yet.
    */
   get syncedWith(): 'joined' | 'starting' | 'none' {
     if (this.#firstSyncAt === undefined) return 'none'
@@ -83,8 +86,9 @@ export class SyncClient {
   }
 
   /**
-   * Fetches everything that a peer has and this node lacks, except for lasting values whose
-   * comparison `MerkleDiffPolicy` postpones. Never rejects.
+   * Fetches everything that a peer has and this node lacks. The exception is that a background sync
+   * may postpone the Merkle tree comparison, and miss the values that it would find (see
+   * `MerkleDiffPolicy`). Never rejects.
    */
   sync(peer: string, trigger: SyncTrigger, stateQuery: StateQuery = []): Promise<SyncResult> {
     return this.#runSync(peer, trigger, (sync) => this.#fetchAll(sync, stateQuery))
@@ -134,8 +138,9 @@ export class SyncClient {
   async #fetchAll(sync: OutgoingSync, stateQuery: StateQuery): Promise<SyncResponse> {
     const { memberlist, receiver, lastingExchange, diffPolicy, clock } = this.deps
     const header = await this.#performRequest(sync, { inquiry: stateQuery })
-    // The checksums differ, but the updates in this response usually contain most of the missing
-    // values. Wait until they are applied, so that the Merkle diff does not fetch them again.
+    // If the two nodes' checksums differ, the updates that came with this response usually contain
+    // most of the missing values. Wait until those updates are applied, so that the Merkle tree
+    // comparison does not fetch the same values again.
     if (header.differs === true) await receiver.whenApplied()
 
     const responder = memberlist.find(sync.peer)
@@ -182,8 +187,9 @@ export class SyncClient {
   }
 
   /**
-   * Sends one request and processes its response: a header, then lasting values, and then feed
-   * messages. Returns the header.
+   * Sends one sync request and processes the response, which has three sections: a header,
+   * last-writer-wins (lasting) values, and the missing updates of each node's log. Returns the
+   * header.
    */
   async #performRequest(sync: OutgoingSync, overrides: RequestOverrides): Promise<SyncResponse> {
     const { memberlist, lastingExchange, acks, clock, events } = this.deps
@@ -232,8 +238,8 @@ export class SyncClient {
     const ownFeed = memberlist.self.feed
     const others = memberlist.others()
 
-    // This node ignores the feed of a member that exceeds the entry limit. Claim to have all of
-    // such a feed, so that the responder does not send it.
+    // List how many updates this node has from each member. For a member that is ignored for
+    // exceeding the entry limit, claim to have all updates, so that the responder sends none.
     const copies = others.map(({ peer, feed }) => ({
       peer,
       length: feed.isIgnored ? feed.announced.length : feed.length,
@@ -242,8 +248,9 @@ export class SyncClient {
       heartbeat: gossip.signHead(),
       versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...copies],
       lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
-      // Compress for a far (WAN) neighbour, whose link may be slow. Compress periodic syncs even on
-      // a LAN, because their responses repeat the updates that are still queued on the link.
+      // Ask a far (WAN) neighbour to compress its response, because the link may be slow. Also ask
+      // for compression in periodic syncs on a LAN, because such a response repeats any updates
+      // that are still queued on a busy link.
       deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
@@ -270,11 +277,14 @@ export class SyncClient {
   }
 
   /**
-   * Whether a starting node should fetch this responder's values before it considers itself joined.
+   * Whether a sync response suggests that this node, while starting, must fetch the responder's
+   * values before it counts as joined.
    *
-   * Differing checksums alone are no reason, because in a busy cluster writes in flight cause them
-   * in every sync. Values are likely to be missing only if this is the first joined node that this
-   * node syncs with, or if the responder knows a server that is new to this node.
+   * Differing checksums are not enough, because writes in flight make them differ in every sync of
+   * a busy cluster. One of these must also be true:
+   *
+   * - The responder is the first fully joined node that this node syncs with.
+   * - The responder knows a server that is new to this node.
    */
   #indicatesMissingValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
     const { memberlist } = this.deps
@@ -292,8 +302,8 @@ export class SyncClient {
     sync.roundTripMs = Math.round(100 * roundTripMs) / 100
     if (wallMs === undefined) return
 
-    // Estimating the peer's clock assumes equal network delays in both directions, but a queue may
-    // have delayed only one. So tolerate an error of half the round trip.
+    // The estimate of the peer's clock assumes equal network delays in both directions, but a queue
+    // may have delayed only one direction. Tolerate an error of half the round trip for that.
     const toleranceMs = clockJitterMs + roundTripMs / 2
     const measuredBaseMs = wallMs + roundTripMs / 2 - clock.now()
     const ownBaseMs = clock.wallMs() - clock.now()
@@ -306,9 +316,10 @@ export class SyncClient {
   }
 
   /**
-   * Detects and handles a restore of this machine from a snapshot. The responder then knows more
-   * updates or a higher heartbeat number of this node than the node itself. This node continues its
-   * numbering after those, because other nodes would otherwise ignore its messages as outdated.
+   * Detects that this machine was restored from a snapshot, and recovers. After a restore, the
+   * responder reports a higher update count or heartbeat number for this node than this node has
+   * itself. This node then continues counting from the reported numbers, because other nodes would
+   * otherwise ignore its messages as outdated.
    */
   #recoverFromRollback(header: SyncResponse): void {
     const ownFeed = this.deps.memberlist.self.feed
@@ -321,8 +332,8 @@ export class SyncClient {
   }
 
   /**
-   * Handles one chunk of a member's updates in a sync response. The hash can be verified only after
-   * the last chunk, so the updates accumulate in `collected` until then.
+   * Handles one chunk of a member's updates in a sync response. The hash over the member's updates
+   * can be verified only after the last chunk, so the updates accumulate in `collected` until then.
    */
   #handleFeedPart(
     data: Uint8Array,
@@ -335,9 +346,9 @@ export class SyncClient {
 
     const updates = collected.splice(0)
     const message = { ...part, first: part.length - updates.length, updates }
-    // `ageMs` says how long ago the responder last heard from the author. Count it back from the
-    // time of the request, not of the response, so that network delay never makes it look more
-    // recent.
+    // `ageMs` says how long ago the responder last heard from the author of these updates. Subtract
+    // it from the time of the request, not of the response, so that network delay never makes the
+    // contact seem more recent than it was.
     const aliveAt = ageMs === undefined ? undefined : requestedAt - ageMs
     this.deps.receiver.receive(message, { from: peer, via: 'sync', aliveAt })
   }
@@ -357,9 +368,10 @@ export class SyncClient {
   }
 
   /**
-   * Passes on values that this node has just fetched and that gossip will not spread, for example
-   * because their author is gone. It syncs with all other neighbours. One that lacks the values
-   * notices the differing checksums, and syncs back to fetch them.
+   * Spreads values that this node has just fetched from `source` and that gossip will not deliver,
+   * for example because their author is gone. Requests a sync with every other neighbour. A
+   * neighbour that lacks the values notices the differing checksums, and fetches the values with a
+   * sync of its own.
    */
   #syncOtherNeighbours(source: string): void {
     const { memberlist, events } = this.deps
@@ -371,7 +383,7 @@ export class SyncClient {
   }
 }
 
-/** Returns how many updates of a peer's feed the responder has. */
+/** Returns how many updates from the log (feed) of `peer` the sender of a sync response has. */
 export const feedLengthIn = ({ feeds }: SyncResponse, peer: string): number =>
   feeds.find((feed) => feed.peer === peer)?.length ?? 0
 
@@ -380,9 +392,9 @@ export const hasCaughtUp = (header: SyncResponse, ownFeed: OwnFeed): boolean =>
   !ownFeed.hasChanges && feedLengthIn(header, ownFeed.peer) >= ownFeed.length
 
 /**
- * Whether a sync should ask the responder for evidence that a member is alive. That applies to a
- * member that is suspect or has never been heard from, and to one without a direct connection whose
- * heartbeat is late.
+ * Whether a sync should ask the responder for evidence that a member is alive. That is the case if
+ * the member is suspected of being down, has never been heard from, or has no direct connection to
+ * this node and is late with its heartbeat.
  */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {
   if (status === 'alive') {

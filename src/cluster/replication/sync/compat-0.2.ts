@@ -5,14 +5,16 @@
 import type { SyncResponse } from '../../feed/messages.ts'
 
 /**
- * A jump in the heartbeat number that exceeds anything a node could have sent between a snapshot
- * and its restoration.
+ * How far a node that was restored from a snapshot advances its heartbeat number, if the peer does
+ * not report the last number used. This is more heartbeats than the node can have sent since the
+ * snapshot.
  */
 const heartbeatSafetyMargin = 1e9
 
 /**
- * Returns the heartbeat number after which a node must continue when it was restored from a
- * snapshot. If the responder does not report one, the result is a safe overestimate.
+ * Returns the last heartbeat number that this node used before it was restored from a snapshot, as
+ * a sync response reports it. Release 0.2 does not report the number, so the result is then a safe
+ * overestimate.
  */
 export const knownHeartbeatOf = ({ heartbeat }: SyncResponse, ownHeartbeat: number): number =>
   heartbeat ?? ownHeartbeat + heartbeatSafetyMargin

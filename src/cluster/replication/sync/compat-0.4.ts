@@ -1,11 +1,12 @@
 /**
- * Syncs lasting values (which outlive their author) with releases 0.3 and 0.4. Those have no Merkle
- * tree. They compare one digest per channel and, if it differs, send all values that no live node
- * is publishing.
+ * Syncs lasting values (which outlive their author) with nodes of releases 0.3 and 0.4, which have
+ * no Merkle tree. An old node compares one digest per channel. If the digests differ, the old node
+ * sends all values that no live node is publishing.
  *
  * This node computes the digest that an old node would have for the same values. The digests can
- * still differ permanently if the two nodes have forgotten different tombstones. To prevent endless
- * transfers, the values are exchanged again only after one of the two nodes has changed.
+ * still differ permanently if the two nodes have discarded different tombstones. To prevent endless
+ * transfers, the values are exchanged again only after the data on one of the two nodes has
+ * changed.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { latestReducer, newestOf } from '../../../model/reducer.ts'
@@ -28,13 +29,17 @@ const tombstoneRetentionMs = 86_400_000
 
 /** What has been exchanged in one channel with a peer of release 0.3 or 0.4. */
 interface ExchangeRecord {
-  /** The channel digest from the peer's last request. */
+  /** The hash of the channel's values that the peer sent in its last sync request. */
   digest: number
   /**
-   * A fingerprint of both nodes' data (`exchangeStateOf`) when this node last requested all values.
+   * A fingerprint of both nodes' data when this node last requested all of the channel's values.
+   * The values are not requested again until the fingerprint changes.
    */
   stateAtLastFetch?: string
-  /** A fingerprint of both nodes' data (`exchangeStateOf`) when this node last sent all values. */
+  /**
+   * A fingerprint of both nodes' data when this node last sent all of the channel's values. The
+   * values are not sent again until the fingerprint changes.
+   */
   stateAtLastSend?: string
 }
 
@@ -58,8 +63,8 @@ export class DigestExchange {
 
   /**
    * Returns the channel digests for a sync request to a member that may run release 0.3 or 0.4. If
-   * nothing has changed since the last fetch, the member's own digest is echoed, so that it sends
-   * no values.
+   * neither node's data has changed since the last fetch, returns the digest that the member itself
+   * sent. The member then sees no difference, and sends no values.
    */
   digestsForRequest(member: Member): Digests {
     if (this.#merkleCapableMembers.has(member)) return []
@@ -121,8 +126,8 @@ export class DigestExchange {
   }
 
   /**
-   * Computes a channel's digest as releases 0.3 and 0.4 do. Those releases leave all tombstones out
-   * of the digest when they have too many.
+   * Computes a channel's digest as releases 0.3 and 0.4 do. In those releases, a channel with too
+   * many tombstones leaves all tombstones out of its digest.
    */
   #digestOf(channel: string, registers: Registers): number {
     const retentionCutoffMs = this.deps.clock.wallMs() - tombstoneRetentionMs
@@ -160,9 +165,9 @@ export class DigestExchange {
 }
 
 /**
- * Returns a fingerprint of the data that this node and an old peer have in one channel. They
- * exchange their values only once per fingerprint. A reconnection also changes it, because the
- * disconnect may have interrupted an exchange.
+ * Returns a fingerprint of the data that this node and a peer of release 0.3 or 0.4 have in one
+ * channel. The two nodes exchange their values only once per fingerprint. A disconnect also changes
+ * the fingerprint, because it may have interrupted an exchange.
  */
 const exchangeStateOf = (
   { contact }: Member,

@@ -1,15 +1,15 @@
 /**
- * Back-pressure for bulk writes. A node's changes are delivered in order, so an urgent one, such as
- * a ringing phone, queues behind all earlier ones. On a slow link that can take a long time, unless
- * the bulk writer waits for the link to catch up.
+ * Back-pressure for bulk writes. A node's changes are delivered in order, so an urgent change, such
+ * as a ringing phone, queues behind all earlier changes. On a slow link the delay can be long,
+ * unless the bulk writer waits for the link to catch up after each batch.
  *
- * How this node waits depends on the member:
+ * How this node waits depends on the receiving member:
  *
- * - A far (WAN) neighbour fetches large batches itself, so a sync shows whether it has them.
- * - A near (LAN) neighbour receives them through gossip. A ping queues behind them, and is much
- *   cheaper than a sync.
- * - A far member behind a relay cannot be asked, so this node waits as long as a slow link would
- *   need.
+ * - A far (WAN) neighbour fetches large batches itself. A sync shows whether it has them yet.
+ * - A near (LAN) neighbour receives the batches through gossip. A ping queues behind the batch, so
+ *   the reply shows that the batch has arrived. That is much cheaper than a sync.
+ * - A far member with no direct connection cannot be asked, so this node waits as long as a slow
+ *   link would need.
  */
 import { setMaxListeners } from 'node:events'
 import { sleep, allSettledOrAborted, type Clock } from '../../environment.ts'
@@ -21,8 +21,9 @@ import type { Gossip } from '../gossip.ts'
 import { feedLengthIn, type SyncClient } from './client.ts'
 
 /**
- * The longest wait for a neighbour to catch up. A neighbour that exceeds it is skipped for
- * `exemptionMs`, so that one slow link cannot stall a bulk write.
+ * The longest time that a bulk write waits for a neighbour to catch up. After a timeout, that
+ * neighbour is not waited for during the next `exemptionMs`, so that one slow link cannot stall the
+ * write.
  */
 const drainTimeoutMs = 3000
 const exemptionMs = 60_000
@@ -53,7 +54,10 @@ export interface DrainDependencies {
 
 export class Drain {
   readonly #exemptUntil = new WeakMap<Member, number>()
-  /** When the outstanding ping to each near neighbour was sent. The ack removes the entry. */
+  /**
+   * For each near (LAN) neighbour, when this node sent the ping that checks whether the neighbour
+   * has caught up. The neighbour's reply removes the entry.
+   */
   readonly #pingedAt = new WeakMap<Member, number>()
   /** The abort controllers of the running `wait` calls, so that `stop` can end them. */
   readonly #activeWaits = new Set<AbortController>()
@@ -69,15 +73,18 @@ export class Drain {
     for (const controller of this.#activeWaits) controller.abort()
   }
 
-  /** Resolves when no link has a long queue of this node's changes, or after `drainTimeoutMs`. */
+  /**
+   * Waits until the other nodes have caught up with this node's changes, but at most
+   * `drainTimeoutMs`. Neighbours that recently ran into that timeout are not waited for.
+   */
   async wait(): Promise<void> {
     const { memberlist, gossip, clock } = this.deps
     if (this.#canSkipWait()) return
     gossip.commitAll()
 
     const controller = new AbortController()
-    // Each awaited neighbour adds a listener to the signal, which would trigger Node's listener
-    // leak warning.
+    // Turn off Node's listener leak warning, because the wait for each neighbour adds a listener to
+    // this signal.
     setMaxListeners(0, controller.signal)
     const cancelTimeout = clock.after(drainTimeoutMs, () => controller.abort())
     this.#activeWaits.add(controller)
@@ -96,8 +103,9 @@ export class Drain {
     const pingedAt = this.#pingedAt.get(member)
     if (pingedAt === undefined) return
 
-    // The failure detector sends pings too. Ignore the ack of a ping that was sent before ours,
-    // because it does not show that the neighbour has caught up.
+    // The failure detector sends pings too, and the reply to an earlier ping does not show that the
+    // neighbour has caught up. Work out when the answered ping was sent, and ignore the reply if
+    // that was before this class sent its own ping.
     const sentAt = Math.ceil(this.deps.clock.now() - roundTripMs)
     if (sentAt >= Math.floor(pingedAt)) this.#pingedAt.delete(member)
   }
@@ -121,9 +129,9 @@ export class Drain {
   }
 
   /**
-   * Waits until a LAN neighbour has acknowledged the ping that followed the previous batch of
-   * writes, and then sends a ping after the current batch. Staying one batch ahead lets this node
-   * prepare the next batch while the neighbour applies the current one.
+   * Waits until a LAN neighbour has received the previous batch of writes, which its reply to the
+   * ping sent after that batch shows. Then sends a ping after the current batch. Staying one batch
+   * ahead lets this node prepare the next batch while the neighbour applies the current one.
    */
   async #waitForNear(member: Member, signal: AbortSignal): Promise<void> {
     const { network, clock } = this.deps

@@ -1,8 +1,8 @@
 /**
- * Hands lasting values, which must outlive their author, over to other nodes before this node
- * stops. It may hold the only copy even after publishing them: gossip only announces a large batch,
- * and a receiver that has missed an update skips the following ones. The node therefore keeps
- * running until its peers acknowledge the values.
+ * Before this node stops, hands its lasting values (which must outlive their author) over to other
+ * nodes. Publishing a value does not guarantee that another node has it: gossip announces a large
+ * batch without sending the contents, and a receiver that has missed one update skips the following
+ * updates. This node therefore keeps running until its peers acknowledge the values.
  */
 import { setMaxListeners } from 'node:events'
 import {
@@ -24,12 +24,15 @@ import { feedLengthIn, type SyncClient } from './client.ts'
 import type { Acknowledgements } from './acknowledgements.ts'
 
 /**
- * Delay between two syncs with the same neighbour during a handoff, so that it can fetch the
- * missing updates.
+ * The delay between two syncs with the same neighbour while this node hands over its values before
+ * stopping. The delay gives the neighbour time to fetch the missing updates.
  */
 const retryDelayMs = 50
 
-/** How often a handoff checks for acknowledgements and samples the Merkle tree checksums. */
+/**
+ * How often a stopping node checks whether its writes have been acknowledged, and samples its
+ * Merkle tree checksums.
+ */
 const pollIntervalMs = 5
 
 export interface HandoffDependencies {
@@ -59,31 +62,32 @@ export class Handoff {
     this.#cancelTimeout = deps.clock.after(Math.min(timeoutMs, maxTimerDelayMs), () =>
       this.#abortController.abort(),
     )
-    // Each awaited neighbour adds a listener to the signal, which would trigger Node's listener
-    // leak warning.
+    // Turn off Node's listener leak warning, because the wait for each neighbour adds a listener to
+    // this signal.
     setMaxListeners(0, this.#abortController.signal)
   }
 
   /**
-   * Whether this node should delay its stop, because a node that is connected, or is expected to
-   * connect, still needs some of its writes.
+   * Whether this node should delay its stop, because another node still needs some of this node's
+   * writes. Only nodes that are connected, or are expected to connect soon, count.
    */
   get hasWritesToHandOff(): boolean {
     const { memberlist, acks } = this.deps
     const neighbours = memberlist.neighbours()
     if (neighbours.length === 0) return acks.unacknowledgedCount > 0 && this.#expectsNeighbour()
 
-    // An acknowledgement from one permanent server is enough, because anti-entropy spreads the
-    // writes from there. Temporary nodes (which persist nothing) may be stopping too, so if no
-    // server has acknowledged, wait for every neighbour.
+    // One permanent server that has acknowledged all writes is enough, because anti-entropy spreads
+    // the writes from there. Temporary nodes persist nothing and may be stopping too. So if no
+    // permanent server has acknowledged the writes, wait for every neighbour.
     const upToDate = neighbours.filter((member) => this.#hasAcknowledgedAll(member))
     if (upToDate.some(({ description }) => description?.isTemporary === false)) return false
     return neighbours.some((member) => member.status !== 'left' && !upToDate.includes(member))
   }
 
   /**
-   * The number of lasting writes to warn about because no other node has acknowledged them. It is 0
-   * for the last node of a cluster, which has no peer to hand them to.
+   * How many writes a stopping node should warn about, because they must outlive the node and no
+   * other node has acknowledged them. The count is 0 for the last node of a cluster, which has no
+   * peer to hand the writes to.
    */
   get strandedWriteCount(): number {
     const { memberlist, seeds, acks, readiness, settings } = this.deps
@@ -95,7 +99,8 @@ export class Handoff {
     const isTemporary = ({ description }: Member): boolean => description?.isTemporary !== false
     if (isTemporary(memberlist.self) && !others.every(isTemporary)) return acks.unacknowledgedCount
 
-    // A node cannot know that it is alone until mDNS discovery has had time to finish.
+    // This node may only seem to be alone, because mDNS discovery has not yet had time to find the
+    // other nodes.
     const isDiscovering = settings.mdns !== false && !readiness.hasJoined
     const isLastNode =
       others.length === 0
@@ -105,8 +110,9 @@ export class Handoff {
   }
 
   /**
-   * Resolves when every neighbour has all lasting values that this node has now, including those
-   * written by other nodes, or when the handoff times out.
+   * Resolves when every neighbour has all the lasting (last-writer-wins) values that this node has
+   * now, including those written by other nodes, or when the handoff times out. A neighbour that
+   * disconnects or stops being alive is not waited for.
    */
   async handOffValues(): Promise<void> {
     const { memberlist, gossip, lasting, clock } = this.deps
@@ -123,8 +129,8 @@ export class Handoff {
   }
 
   /**
-   * Syncs with the neighbours until enough of them have acknowledged this node's lasting writes, or
-   * until the handoff times out.
+   * Syncs with the neighbours until enough of them have acknowledged the writes that must outlive
+   * this node, or until the handoff times out.
    */
   async handOffWrites(): Promise<void> {
     const { memberlist, clock } = this.deps
@@ -141,8 +147,9 @@ export class Handoff {
   }
 
   /**
-   * Tells each neighbour once more, in a sync, that this node is stopping. The goodbye sent through
-   * gossip can get lost, and the others would then report this node as dead.
+   * Tells each neighbour once more, in a sync, that this node is stopping. The first announcement
+   * (the goodbye) went through gossip and may have been lost, in which case the other nodes would
+   * report this node as dead.
    */
   async repeatGoodbye(): Promise<void> {
     const { memberlist, syncClient } = this.deps

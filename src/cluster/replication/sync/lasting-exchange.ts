@@ -42,26 +42,32 @@ export type GroupChecksums = NonNullable<SyncResponse['groups']>
 type BucketChecksums = NonNullable<SyncRequest['buckets']>
 
 /**
- * The number of keys in one part (chunk) of a sync response. With values of the maximum size, a
- * part has 1.2 MB.
+ * The most keys in one part (chunk) of a sync response. If all values have the maximum size, a part
+ * is 1.2 MB.
  */
 const keysPerPart = 100
 
 /**
- * Parts of a sync response. Their number is known in advance, but each is encoded only when it is
- * sent.
+ * The chunks (parts) of a sync response. The number of chunks is known in advance, but each chunk
+ * is encoded only when it is sent.
  */
 export interface ResponseParts extends Iterable<Uint8Array> {
   readonly count: number
 }
 
-/** The updates of a feed that the requester lacks: those from update number `since` on. */
+/**
+ * The updates in a node's feed (update log) that the requester of a sync lacks: those from update
+ * number `since` on.
+ */
 export interface MissingUpdates {
   readonly feed: Feed
   readonly since: number
 }
 
-/** The portion of a sync response that concerns lasting values. */
+/**
+ * The portion of a sync response that concerns lasting values (which outlive their author): the
+ * result of the checksum comparison, and the values to send.
+ */
 export interface LastingResponse {
   readonly differs: boolean
   readonly groups: GroupChecksums
@@ -69,8 +75,8 @@ export interface LastingResponse {
 }
 
 /**
- * The JSON form of a version in a sync response. Releases up to 0.4 send and read only the first
- * three fields.
+ * The JSON form of one write (version) of a key in a sync response. Releases up to 0.4 send and
+ * read only the first three fields.
  */
 interface WireVersion {
   readonly entity: unknown
@@ -78,8 +84,9 @@ interface WireVersion {
   readonly time: unknown
   readonly stamp: unknown
   /**
-   * For a value with a time to live, the milliseconds until it has certainly expired. If the sender
-   * does not know the value's age, `isLoose` is true and the time is only the sender's estimate.
+   * For a value with a time to live, the milliseconds left until the value has certainly expired.
+   * If the sender does not know the value's age, `isLoose` is true and `remainingMs` is only an
+   * estimate.
    */
   readonly end: readonly [remainingMs: unknown, isLoose: unknown] | undefined
 }
@@ -163,14 +170,15 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the newer writes that override entries in the feeds about to be sent. A node's feed
-   * (its log of changes) keeps an entry even after another node has overwritten the key, so the
-   * newer write must arrive first:
+   * Returns the response parts with the newer writes that override entries in the feeds about to be
+   * sent. A node's feed (log of changes) keeps an entry even after another node has overwritten the
+   * key, so the newer write must arrive before the feed:
    *
-   * 1. A writes `night`.
-   * 2. B writes `day`, and is removed from the cluster. The nodes retain `day`, but no feed has it.
-   * 3. C joins and receives A's feed. Without these parts, it would show `night` until its Merkle
-   *    diff is complete.
+   * 1. Node A sets a key to `night`.
+   * 2. Node B sets the key to `day`, and is removed from the cluster. The other nodes still store
+   *    `day`, but no feed contains it.
+   * 3. Node C joins and receives A's feed. Without these parts, C would show `night` until it has
+   *    compared its Merkle tree with a peer's.
    */
   supersedingPartsFor(missing: readonly MissingUpdates[], channel: string): ResponseParts {
     const sentKeys = new Set<string>()
@@ -187,9 +195,9 @@ export class LastingExchange {
   }
 
   /**
-   * Decodes one chunk of a sync response, and returns a task that merges its values into this
-   * node's. The task appends each item that changed something to `mergedChanges`. Throws if the
-   * chunk is malformed.
+   * Decodes one chunk of a sync response, and returns a task that merges the chunk's values into
+   * the local values. The task appends each item that changed something to `mergedChanges`. Throws
+   * if the chunk is malformed.
    */
   merge(part: Uint8Array, mergedChanges: MergedChange[]): Work {
     const items = LastingItems.decode(part).map((item) => ({
@@ -222,8 +230,9 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the writes of one key that are newer than the entry in `feed`, or have the same
-   * timestamp. `sentKeys` lists the keys whose writes are already in the response.
+   * Returns the response items that may override a key's entry in `feed` (a node's update log):
+   * other writes with a newer or equal timestamp, and a notice if the entry was deleted. `sentKeys`
+   * lists the keys whose writes are already in the response.
    */
   #supersedingItemsFor(
     feed: Feed,
@@ -242,8 +251,9 @@ export class LastingExchange {
       hasNewerOrTiedWrite && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
     if (hasNewerOrTiedWrite) sentKeys.add(key)
 
-    // If the entry has since been deleted, also tell the requester that its dot (write ID) is
-    // obsolete. The tombstone alone is not enough, because either node may forget it at any time.
+    // If the entry has since been deleted, also tell the requester that the entry's write ID (dot)
+    // is obsolete. Sending the tombstone is not enough, because either node may discard the
+    // tombstone at any time.
     const { metadata } = entry
     const isDeleted =
       metadata !== undefined && versions[0]?.kind !== 'value' && registers.isDotSuperseded(metadata)
@@ -286,7 +296,10 @@ export class LastingExchange {
     }
   }
 
-  /** Validates a version received from another node. Returns undefined if it is malformed. */
+  /**
+   * Parses a write (version) of a key that another node has sent. Returns undefined if the data is
+   * malformed.
+   */
   #fromWireVersion(
     key: string,
     { entity, value, time, stamp, end }: Partial<WireVersion>,

@@ -1,14 +1,16 @@
 /**
- * Decides whether a sync runs a Merkle diff on a channel whose checksums differ.
+ * Decides whether a sync runs a Merkle diff (a comparison of two nodes' Merkle trees that transfers
+ * the differing values) when a channel's checksums differ.
  *
- * Writes that are still in flight also make checksums differ. A diff would send them again, in both
- * directions and with all other values in their buckets, just when the link is busiest. A
- * background sync therefore runs a diff only if some differing group (subtree) meets one of these
- * conditions:
+ * Writes that are still in flight also make checksums differ. A diff would send those writes again,
+ * in both directions and along with all other values in the same leaves, just when the link is
+ * busiest. A background sync therefore runs a diff only if some differing group (subtree) meets one
+ * of these conditions:
  *
- * - It has not changed on this node recently.
- * - It has differed in the same way in several samples.
- * - It has differed in all of `maxSamples` samples. Heavy write traffic can mask a real difference.
+ * - The group has not changed on this node recently.
+ * - The group has differed in the same way in several samples (checksum comparisons).
+ * - The group has differed in `maxSamples` samples in a row. Heavy write traffic can hide a real
+ *   difference from the first two tests.
  *
  * The diff then covers every differing group, because `MerkleTree.delta` assumes that the omitted
  * groups are equal.
@@ -22,28 +24,29 @@ import type { LastingValues } from '../lasting/lasting-values.ts'
 import type { GroupChecksums } from './lasting-exchange.ts'
 
 /**
- * The minimum time between two checksum samples. Closer samples could both be affected by the same
- * writes in flight.
+ * The minimum time between two samples (comparisons of this node's checksums with a neighbour's).
+ * If samples were closer, the same writes in flight could make both of them differ.
  */
 const minSampleIntervalMs = 3000
 
 /**
- * A checksum that has differed in this many samples in a row is no longer blamed on writes in
- * flight. With one sample per periodic sync, that takes a minute.
+ * If a checksum differs from a neighbour's in this many comparisons in a row, the difference is
+ * treated as real, and no longer blamed on writes in flight. With one comparison per periodic sync,
+ * that takes a minute.
  */
 const maxSamples = 12
 
 const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat', 'clocks differ'])
 
 /**
- * Whether a sync with this trigger is background work. No caller is waiting for its result, so it
- * may postpone the Merkle diff.
+ * Whether a sync with this trigger is background work. No caller is waiting for such a sync, so it
+ * may postpone the expensive comparison of Merkle trees.
  */
 export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
 /**
- * A checksum difference with one neighbour in one channel, for which the Merkle diff has been
- * postponed.
+ * A difference between this node's and one neighbour's checksums in one channel. The Merkle diff
+ * that would repair it has been postponed, because writes in flight may be the only cause.
  */
 interface PostponedDifference {
   readonly groups: ChecksumDifferences
@@ -51,23 +54,25 @@ interface PostponedDifference {
   nextSampleAt: number
 }
 
-/** The number of the last change to each channel's Merkle tree, by channel name. */
+/** The change counter of each channel's Merkle tree at one moment, by channel name. */
 type ChangeNumbers = ReadonlyMap<string, number>
 
 export class MerkleDiffPolicy {
   /**
-   * The postponed differences by neighbour and then by channel. The neighbour that has waited
-   * longest comes first.
+   * The checksum differences whose Merkle diff has been postponed, by neighbour and then by
+   * channel. The neighbour that has waited longest comes first.
    */
   readonly #postponed = new Map<Member, ReadonlyMap<string, PostponedDifference>>()
   /**
-   * For each neighbour, a hash of the members that this node considered live after its last sync
-   * with that neighbour. A different hash means that the membership has changed since then.
+   * For each neighbour, a hash of this node's set of live members, recorded at the end of the last
+   * sync with that neighbour. If the current hash differs, the membership has changed since that
+   * sync.
    */
   readonly #viewDigests = new WeakMap<Member, number>()
   /**
-   * The change counter of each Merkle tree, as it stood before each of the last two periodic syncs.
-   * A change made after the `older` reading is recent enough to be still in flight.
+   * The change counter of each Merkle tree, as read before each of the last two periodic syncs. A
+   * change made after the `older` reading counts as recent, and may still be on its way to other
+   * nodes.
    */
   #changeNumbers: { readonly older: ChangeNumbers; readonly newer: ChangeNumbers } = {
     older: new Map(),
@@ -106,8 +111,8 @@ export class MerkleDiffPolicy {
   }
 
   /**
-   * Records a failed sync. Unless it was a background sync, its Merkle diff is still needed, so the
-   * next sync with that peer must not postpone the diff.
+   * Records a failed sync. Unless the failed sync was background work, its Merkle diff is still
+   * needed, so the next sync with that peer must not postpone the diff.
    */
   onFailed(peer: string, trigger: SyncTrigger): void {
     const member = this.memberlist.find(peer)
@@ -123,9 +128,9 @@ export class MerkleDiffPolicy {
     trigger: SyncTrigger,
     differing: GroupChecksums,
   ): GroupChecksums {
-    // Never postpone the diff after a membership change. A join or a healed partition, even one far
-    // from this node, can bring values that no live node publishes, so gossip will not deliver
-    // them.
+    // Never postpone the Merkle diff after a membership change. A join or a healed partition
+    // anywhere in the cluster can bring in values whose authors are gone, and gossip does not
+    // deliver such values.
     const isMembershipStable =
       member.sync.stage === 'joined' && this.#viewDigests.get(member) === this.memberlist.viewDigest
     if (!isMembershipStable || !isRoutine(trigger)) {

@@ -70,16 +70,16 @@ export class SyncScheduler {
   }
 
   /**
-   * Starts a sync immediately, in parallel with any others, unless one with this peer is already
-   * running.
+   * Starts a sync immediately, in parallel with any other syncs. Does nothing if a sync with this
+   * peer is already running.
    */
   requestNow(trigger: SyncTrigger, peer: string): void {
     if (!this.#isStopped && !this.#runningSince.has(peer)) void this.#runSync(peer, trigger)
   }
 
   /**
-   * Requests a sync with the next neighbour after half a heartbeat. Another call restarts the
-   * delay.
+   * Requests a sync with the next neighbour in round-robin order, after half of the shortest
+   * heartbeat interval. Another call restarts the delay.
    */
   requestSoon(trigger: SyncTrigger): void {
     const { memberlist, clock } = this.deps
@@ -90,9 +90,9 @@ export class SyncScheduler {
   }
 
   /**
-   * Handles a neighbour's hash of the members that it considers live, and requests a sync if it
-   * keeps differing from this node's. A brief difference is normal while a membership change
-   * spreads.
+   * Handles the hash that a neighbour gossips of its set of live members. Requests a sync if that
+   * hash keeps differing from this node's hash. A brief difference is normal while a membership
+   * change spreads.
    */
   onViewDigest({ peer, isConnected, sync }: Member, viewDigest: number): void {
     const { memberlist, clock } = this.deps
@@ -118,14 +118,16 @@ export class SyncScheduler {
     const { memberlist, diffPolicy, clock } = this.deps
     diffPolicy.beginPeriod()
 
-    // Sync with the next neighbour in round-robin order. Also revisit the neighbour with the oldest
-    // unresolved checksum difference, because waiting for its turn would take too long.
+    // Sync with the next neighbour in round-robin order. Also sync with the neighbour whose
+    // checksums have differed from this node's for the longest time, because waiting for that
+    // neighbour's turn would take too long.
     for (const peer of new Set([this.#nextNeighbour(), diffPolicy.oldestPostponed?.peer])) {
       if (peer !== undefined) this.request('periodic', peer)
     }
 
-    // Sync in every period with a neighbour whose clock is off. A wrong clock delays the expiry of
-    // values, so this node must notice quickly when it is corrected.
+    // In every period, also sync with each neighbour whose wall clock differs from this node's. A
+    // wrong clock delays the expiry of values, so this node must notice quickly when the clock is
+    // corrected.
     for (const member of memberlist.neighbours()) {
       if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) {
         this.request('clocks differ', member.peer)
@@ -163,9 +165,10 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#runningSince.has(peer)) return true
 
-    // Before the failure detector declares a member behind a relay dead, it waits for a sync with
-    // the relay. Let that sync skip the queue. Another sync on a saturated link can take many
-    // seconds, and the dead member's states would stay visible meanwhile.
+    // Let a sync skip the queue if the failure detector is waiting for it. Before declaring an
+    // indirectly connected member dead, the detector waits for a sync with the neighbour that
+    // relays the member's messages. Queueing behind a sync on a saturated link could keep a dead
+    // member's states visible for many seconds.
     const { memberlist, detector } = this.deps
     if (this.#isFar(peer) && detector.isRelaySyncAwaited(peer)) return false
 
@@ -173,9 +176,9 @@ export class SyncScheduler {
       const member = memberlist.find(otherPeer)
       const link = member?.health.link
       const progressAt = Math.max(startedAt, member?.sync.lastPartAt ?? startedAt)
-      // A queued sync waits for a running one until that one stalls. Use the short stall timeout
-      // unless both peers are far (WAN). A LAN peer must not wait long for a WAN sync, which can
-      // take minutes.
+      // A queued sync waits until the running sync ends or stalls. Use the short (LAN) stall
+      // timeout unless both syncs are with far (WAN) peers. A sync with a LAN peer must not be held
+      // up for long by a WAN sync, which can take minutes.
       if (link === undefined || link.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearStallTimeoutMs
       }
@@ -195,8 +198,8 @@ export class SyncScheduler {
     this.#pendingTriggers.delete(peer)
     this.#runningSince.set(peer, this.deps.clock.now())
 
-    // A failed sync is not retried here. Either the peer is dead, or its next heartbeat triggers
-    // another sync.
+    // A failed sync is not retried here. If the peer is alive and updates are still missing, the
+    // peer's next heartbeat triggers another sync.
     await this.deps.syncClient.sync(peer, trigger)
     this.#runningSince.delete(peer)
     this.#startPendingSyncs()
@@ -204,9 +207,10 @@ export class SyncScheduler {
 }
 
 /**
- * Combines two queued sync requests for the same peer into one that does the work of both. A
- * routine (background) sync may skip the Merkle diff, and a `return` sync does not make the peer
- * sync back. Any other trigger causes both the diff and the sync back.
+ * Combines two queued sync requests for the same peer, by choosing a trigger whose sync does the
+ * work of both. Triggers differ in two ways: a routine (background) sync may skip the Merkle diff,
+ * and a `return` sync does not ask the peer to sync in the opposite direction. All other triggers
+ * skip neither step.
  */
 function mergeTriggers(earlier: SyncTrigger, later: SyncTrigger): SyncTrigger {
   const fullTrigger = [earlier, later].find(

@@ -1,7 +1,9 @@
 /**
- * The responding side of a sync (anti-entropy). It streams a header, then the lasting values (which
- * outlive their author) that the requester may lack, and then the missing updates of each node's
- * feed (log of changes).
+ * The responding side of a sync (anti-entropy). A response is streamed in three sections:
+ *
+ * 1. A header.
+ * 2. The lasting values (which outlive their author) that the requester may lack.
+ * 3. The missing updates of each node's feed (log of changes).
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
@@ -33,7 +35,10 @@ export interface SyncServerDependencies {
 interface IncomingSync {
   readonly requester: OtherMember
   readonly request: SyncRequest
-  /** The requester's version vector: the length of its copy of each peer's feed. */
+  /**
+   * The requester's version vector: for each peer, how many of that peer's updates the requester
+   * has.
+   */
   readonly lengths: ReadonlyMap<string, number>
   /** The members whose updates this node can pass on to the requester. */
   readonly relayable: readonly OtherMember[]
@@ -46,9 +51,9 @@ export class SyncServer {
   constructor(private readonly deps: SyncServerDependencies) {}
 
   /**
-   * Returns how many of this node's updates a member claimed to have in its last request. This is
-   * not an acknowledgement. A member that ignores this node for exceeding the entry limit claims to
-   * have all updates, to avoid receiving them.
+   * Returns how many of this node's updates a member claimed to have in its last sync request. The
+   * claim is not an acknowledgement: if the member ignores this node for exceeding the entry limit,
+   * the member claims to have all updates so that none are sent.
    */
   claimedLengthOf(member: Member): number {
     return this.#claimedLengths.get(member) ?? 0
@@ -79,9 +84,9 @@ export class SyncServer {
   }
 
   /**
-   * Compares the requester's Merkle tree checksums with this node's, and builds that portion of the
-   * response. The first request of a sync carries a root checksum per channel. The second adds the
-   * leaf (bucket) checksums of the subtrees that differ.
+   * Compares the requester's Merkle tree checksums with this node's, and builds the portion of the
+   * response that repairs the differences. The first request of a sync carries a root checksum per
+   * channel. The second request adds the leaf (bucket) checksums of the subtrees that differ.
    */
   #compareLasting({ requester, request, lengths, relayable }: IncomingSync): LastingResponse {
     const { memberlist, lastingExchange, digestExchange, events } = this.deps
@@ -142,12 +147,13 @@ export class SyncServer {
 
   *#missingUpdates({ request, lengths, relayable }: IncomingSync): Generator<PassedOn> {
     const { memberlist } = this.deps
-    // The requester lists the members that it has not heard from in time, and wants evidence that
-    // they are alive. Releases before 0.5 send no `overdue` list, and cannot use such evidence.
+    // The requester lists the members whose heartbeats it has missed, and wants evidence that those
+    // members are alive. Releases before 0.5 send no `overdue` list and cannot use such evidence,
+    // so they get none.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedPeersIn(request)
 
-    // Always send a message from this node's own feed, even without new updates, because it serves
-    // as a heartbeat.
+    // Always send at least one message from this node's own feed (update log), even without new
+    // updates, because the message serves as a heartbeat.
     const ownFeed = memberlist.self.feed
     for (const message of ownFeed.messagesSince(lengths.get(ownFeed.peer) ?? 0)) {
       yield { ...message, ageMs: undefined }
@@ -155,7 +161,8 @@ export class SyncServer {
 
     for (const member of relayable) {
       const { feed, peer } = member
-      // Check again, because the member may have died while the earlier parts were being sent.
+      // Check again that this member's updates may be relayed, because the member may have died
+      // while the earlier parts of the response were being sent.
       if (!canRelay(member)) continue
 
       const length = lengths.get(peer) ?? 0
@@ -168,8 +175,8 @@ export class SyncServer {
 
   /**
    * Returns how long ago this node last had evidence that a member is alive. Returns undefined if
-   * this node cannot vouch for the member, because it suspects the member or lacks some of its
-   * updates.
+   * this node cannot vouch for the member, because the member may be down or some of the member's
+   * updates are missing here.
    */
   #evidenceAgeOf({ health, feed }: OtherMember): number | undefined {
     const isTrusted = health.status === 'alive' || health.restartDeadline !== undefined
@@ -180,6 +187,9 @@ export class SyncServer {
 
 const canRelay = (member: OtherMember): boolean => isLive(member) && member.feed.canBeRelayed
 
-/** Returns the peers that the requester considers dead or overdue. */
+/**
+ * Returns the peers that the sender of a sync request considers dead, or has not heard from in
+ * time.
+ */
 const doubtedPeersIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>
   new Set([...missed, ...overdue])

@@ -14,7 +14,10 @@ export type StateQueryResult = NonNullable<SyncResponse['shown']>
  */
 export const maxQuerySlots = 3
 
-/** Longer values are truncated in a query result, so that it fits into one response part. */
+/**
+ * The maximum length of a value in the result of a state query. Longer values are truncated, so
+ * that the result fits into one chunk of a sync response.
+ */
 export const maxQueryValueLength = 200
 
 /**
