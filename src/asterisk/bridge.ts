@@ -24,9 +24,9 @@ import { systemFiles, type Files } from './storage/files.ts'
 import { BridgeStore } from './storage/store.ts'
 
 /**
- * How long a starting bridge waits for its node to join the cluster. Until then, the bridge leaves
- * on the lamps that were lit before it started, because they may belong to a server that has not
- * been found yet. The upper limit allows for a slow join across a WAN.
+ * How long a starting bridge waits for its node to join the cluster. While waiting, the bridge does
+ * not turn off lamps that were already lit in Asterisk, because a server that has not been found
+ * yet may have lit them. The upper limit allows for a slow join across a WAN.
  */
 const joinWaitTiming = { minMs: 5000, maxMs: 2 * wanTimeoutRangeMs.max, pollMs: 500 }
 /** Interval between retries of failed disk writes. */
@@ -52,7 +52,7 @@ export interface BridgeOptions {
 
 interface BridgeStopOptions {
   readonly returns?: boolean
-  /** How long to wait for Asterisk to accept the withdrawal of the device states it was sent. */
+  /** How long to wait for Asterisk to clear the device states that the node had sent to it. */
   readonly withdrawMs?: number
 }
 
@@ -64,8 +64,8 @@ export interface BridgeStatus {
   /** Whether Asterisk responds. */
   readonly connected: boolean
   /**
-   * State of the link to Asterisk. Devices and mailboxes have separate links, and this is the state
-   * of whichever is further behind.
+   * State of the link to Asterisk. If the device link and the mailbox link differ, this is the
+   * state of the less synchronised one.
    */
   readonly link: LinkState
   /**
@@ -81,7 +81,7 @@ export interface BridgeStatus {
   readonly entity: EntityId | null
   /** Number of devices for which the local Asterisk reports a state. */
   readonly devices: number
-  /** Number of device states that were sent to Asterisk and have not been withdrawn. */
+  /** Number of device states that the node has set in Asterisk and has not cleared yet. */
   readonly devicesTold: number
   /** Number of queued or in-flight states that Asterisk has not accepted yet. */
   readonly waiting: number
@@ -99,8 +99,8 @@ export class Bridge {
   readonly #devices: DeviceReconciler
   readonly #mailboxes: MailboxReconciler
   /**
-   * The problems that existed when `stop` was called. They are frozen at that point, because during
-   * a system shutdown Asterisk stops at the same time and would cause a false alarm.
+   * The problems that existed when `stop` was called. The list is frozen at that point, because
+   * during a system shutdown Asterisk stops too, which would raise a false alarm.
    */
   #symptomsAtStop: readonly Symptom[] | undefined
   #cancelDiskRetries: Cancel | undefined
@@ -143,7 +143,7 @@ export class Bridge {
   }
 
   /**
-   * Restores the persisted state, republishes the device states saved before a planned restart, and
+   * Loads the bridge's files, republishes the device states saved before a planned restart, and
    * opens the SIP socket. Call this from the `prepare` hook of the node's start, so that peers
    * learn of the node and of its states at the same time.
    */
@@ -174,9 +174,9 @@ export class Bridge {
   }
 
   /**
-   * Stops the bridge, first withdrawing the device states that were sent to Asterisk so that no BLF
-   * lamp stays on. With `returns` (a planned restart) the states are left in place, and the next
-   * start withdraws any that have become stale.
+   * Stops the bridge. First clears the device states that the node has set in Asterisk, so that no
+   * BLF lamp stays on. With `returns` (a planned restart) the states are left in place, and the
+   * next start clears any stale ones.
    */
   async stop({ returns = false, withdrawMs = 10_000 }: BridgeStopOptions = {}): Promise<void> {
     this.#symptomsAtStop = this.#collectSymptoms()

@@ -22,14 +22,14 @@ export interface AsteriskSettings {
    */
   readonly credentials?: Credentials
   /**
-   * The `…In` patterns select the devices and mailboxes that are accepted from Asterisk, and the
-   * `…Out` patterns select those that are sent to it. By default, all are exchanged.
+   * The `…In` patterns select which devices and mailboxes are accepted from Asterisk, and the
+   * `…Out` patterns which are sent to Asterisk. By default, all are exchanged.
    */
   readonly devicesIn?: RegExp
   readonly devicesOut?: RegExp
   /**
-   * Matches devices whose name refers to something different on each server. They are not
-   * replicated, unless they use the `latest` reducer.
+   * Matches devices whose name means something different on each server. Such a device is not
+   * replicated, unless it uses the `latest` reducer.
    */
   readonly devicesLocal?: RegExp
   /** User features, such as do not disturb, to replicate across all servers. Default: none. */

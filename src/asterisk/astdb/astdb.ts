@@ -1,7 +1,7 @@
 /**
  * Keeps selected keys of Asterisk's internal database (AstDB) the same on all servers, because
- * FreePBX routes calls by them. The keys hold night mode and user features such as call forwarding.
- * Both kinds share one request queue and one polling timer.
+ * FreePBX routes calls by these keys. They hold the night mode, and user features such as call
+ * forwarding. Night mode and user features share one request queue and one polling timer.
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -22,8 +22,8 @@ import { RequestQueue } from './request-queue.ts'
 import { UserKeyReconciler } from './user-keys.ts'
 
 /**
- * Interval between polls of AstDB. Polling is needed because Asterisk reports only BLF lamps, and a
- * key can change while its lamp stays the same.
+ * Interval between polls of AstDB. Asterisk does not report changes to an AstDB key, only to the
+ * BLF lamp that belongs to the key. Polling finds keys that changed while the lamp did not.
  */
 const pollIntervalMs = 10_000
 

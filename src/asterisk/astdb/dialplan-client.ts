@@ -1,7 +1,8 @@
 /**
- * Remote procedure calls into the dialplan that Lampfield installs in Asterisk. A SIP MESSAGE (RFC
- * 3428) runs an extension. The SIP response only says whether the extension exists, so the
- * extension sends its result back in a separate MESSAGE, called the reply.
+ * Remote procedure calls into the dialplan that Lampfield installs in Asterisk. The node runs a
+ * dialplan extension by sending a SIP MESSAGE (RFC 3428). The SIP response only says whether
+ * Asterisk accepted the request, so the extension sends its result back in a separate MESSAGE,
+ * called the reply.
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
@@ -36,8 +37,8 @@ export class DialplanClient {
   ) {}
 
   /**
-   * Runs a dialplan extension and returns a function that cancels the call. The caller must always
-   * cancel the call when it is finished, to release the reply handler.
+   * Runs a dialplan extension and returns a function that cancels the call. Always call that
+   * function, even after the call has succeeded, because it also releases the reply handler.
    */
   call({ extension, args, onResponse, onReply }: DialplanCall): Cancel {
     if (onReply === undefined) return this.#send(extension, args.join('/'), onResponse)
@@ -51,7 +52,10 @@ export class DialplanClient {
     }
   }
 
-  /** Passes the body of a SIP MESSAGE from Asterisk, `ID/RESULT`, to the call that awaits it. */
+  /**
+   * Handles the SIP MESSAGE in which a dialplan extension returns its result. The body is
+   * `ID/RESULT`, and RESULT is passed to the callback of the request with that ID.
+   */
   onMessage(body: string): void {
     const [, requestId = '', result = ''] = /^(\w+)\/(.*)$/s.exec(body) ?? []
     this.#replyHandlers.get(requestId)?.(result.trim())

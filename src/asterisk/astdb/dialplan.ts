@@ -1,6 +1,6 @@
 /**
  * Generates the dialplan through which the node reads and writes AstDB. The node runs this dialplan
- * by sending a SIP MESSAGE, so it needs no other permissions on the server.
+ * by sending a SIP MESSAGE, and therefore needs no other permissions on the server.
  */
 import {
   featureKeyOf,
@@ -37,8 +37,9 @@ exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
 export const maxUsersPerRead = 40
 
 /**
- * Returns the `read` extension, which replies with the AstDB keys of a batch of users. It reads all
- * keys in a single dialplan step, because a loop would log several lines per user.
+ * Returns the dialplan extension `read`, which replies with the AstDB values of a batch of users.
+ * The extension reads all values in a single step, because a loop would make Asterisk log several
+ * lines per user.
  */
 function formatPollExtension(features: readonly UserFeature[], settings: AsteriskSettings): string {
   const numbers = Array.from(
@@ -55,9 +56,9 @@ ${formatReplySteps(settings)}`
 }
 
 /**
- * Returns the dialplan steps that send an extension's result back to the node as a SIP MESSAGE.
- * They first clear the To address left over from the incoming message, because MessageSend would
- * log a warning about it.
+ * Returns the dialplan steps that send an extension's result back to the node as a SIP MESSAGE. The
+ * first step clears the To address left over from the incoming message, because MessageSend would
+ * log a warning about that address.
  */
 const formatReplySteps = ({
   name,

@@ -29,7 +29,10 @@ export interface UserKey {
   readonly lamp: string
 }
 
-/** The value of a feature that is turned off. Its AstDB key does not exist, and reads as empty. */
+/**
+ * The value that stands for a user feature, such as do not disturb, being off. The feature's AstDB
+ * key then does not exist, and Asterisk reads a missing key as an empty string.
+ */
 export const offValue = ''
 
 /**

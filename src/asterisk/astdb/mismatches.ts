@@ -15,7 +15,8 @@ const problemAfterMs = 10_000
 interface Mismatch {
   readonly since: number
   /**
-   * The problem to report. Undefined if the mismatch is harmless or younger than `problemAfterMs`.
+   * The problem to report for this mismatched AstDB key. Undefined if the mismatch is harmless, or
+   * has lasted less than `problemAfterMs`.
    */
   readonly problem: Problem | undefined
   readonly cancelRecheck: Cancel
@@ -41,8 +42,9 @@ export class MismatchTracker {
   record(key: string, problem: Problem | undefined, recheck: () => void): void {
     const ageMs = this.ageMs(key)
     const isPersistent = ageMs >= problemAfterMs
-    // A mismatch is reported by the first recheck after `problemAfterMs`. Cap the backoff so that a
-    // recheck happens at exactly that age.
+    // A mismatch becomes a reported problem when a recheck finds that it has lasted
+    // `problemAfterMs`. Cap the backoff so that a recheck is due at that moment, and the report is
+    // not late.
     const maxMs = isPersistent ? recheckDelayMs.max : problemAfterMs - ageMs
     const delayMs = Math.max(Math.min(ageMs, maxMs), recheckDelayMs.min)
 

@@ -53,8 +53,9 @@ export class NightMode {
   }
 
   /**
-   * Queues a write of a day/night switch's mode, ahead of the requests for user features. If their
-   * dialplan is missing, each of those requests blocks the queue until it times out.
+   * Queues a write of a day/night switch's mode to AstDB. The write goes ahead of the requests for
+   * user features such as call forwarding, because each of those can block the queue until it times
+   * out if its dialplan extension is missing.
    */
   #enqueueWrite(number: string): void {
     this.options.queue.add({
@@ -82,16 +83,16 @@ export class NightMode {
   }
 
   /**
-   * Handles Asterisk's refusal to write a day/night switch, which means that Lampfield's dialplan
-   * is not installed. On FreePBX, the write is retried and eventually raises an alarm. A plain
-   * Asterisk does not need that dialplan, so the node only logs one warning.
+   * Handles Asterisk's refusal to write a day/night switch, which normally means that Lampfield's
+   * dialplan is not installed. On FreePBX, the write is retried and eventually raises an alarm. A
+   * plain Asterisk does not need that dialplan, so the node only logs one warning.
    */
   #onRefused(number: string): void {
     const { settings, mismatches, log } = this.options
     const symptom = 'on this server do not follow the shared day/night switch'
     const setupCommand = '"lampfield asterisk setup"'
-    // Detect FreePBX from the settings: only the setup for FreePBX adds the day/night lamps to
-    // `devices_local`.
+    // Detect FreePBX from the `devices_local` setting. The setup command adds the day/night lamps
+    // to that setting only on a FreePBX server.
     const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true
 
     if (isFreepbx) {

@@ -1,6 +1,6 @@
 /**
- * Polls AstDB to find keys that changed while their BLF lamp stayed the same. Users are read in
- * batches, because Asterisk logs every dialplan step that a message runs.
+ * Polls AstDB to find keys that changed while their BLF lamp stayed the same. One request reads the
+ * keys of many users, because Asterisk logs every dialplan step that a request runs.
  */
 import type { Cancel } from '../../cluster/environment.ts'
 import { featureKeyOf } from '../../model/user-features.ts'
@@ -8,12 +8,14 @@ import type { DialplanClient } from './dialplan-client.ts'
 import { maxUsersPerRead } from './dialplan.ts'
 import { dialplanFeaturesOf } from './keys.ts'
 
-/** Polls cycle through all known AstDB keys, and each poll advances by this many keys. */
+/**
+ * How many AstDB keys get their turn in each poll. Successive polls cycle through all known keys.
+ */
 const rotatedKeysPerPoll = 20
 
 /**
- * Receives the polled value of a key. The value is undefined if the dialplan did not reply, for
- * example because it was installed by release 0.5, which has no `read` extension.
+ * Receives the value that a poll read for an AstDB key. The value is undefined if the dialplan did
+ * not reply. For example, the dialplan installed by release 0.5 has no `read` extension.
  */
 type ValueHandler = (key: string, value: string | undefined) => void
 
@@ -38,8 +40,8 @@ export class Poller {
   }
 
   /**
-   * Reads all feature keys of the given users. Earlier reads that are still waiting for a reply are
-   * abandoned, and report their values as undefined.
+   * Reads the AstDB keys of all replicated features for the given users. Any earlier read that is
+   * still waiting for a reply is abandoned, and its handler receives undefined for each key.
    */
   read(users: readonly string[], onValue: ValueHandler): void {
     for (const batch of this.#pendingBatches) this.#finishBatch(batch, [])

@@ -17,8 +17,8 @@ export interface AstDbRequest {
   /** Whether the request is sent ahead of all non-urgent requests. */
   readonly isUrgent: boolean
   /**
-   * Builds the request from the current values and sends it. Returns undefined if the request is no
-   * longer needed, and otherwise calls `done` when it has completed.
+   * Builds the request from the current values, sends it, and calls `done` on completion. If the
+   * request is no longer needed, sends nothing and returns undefined.
    */
   send(done: () => void): RequestAttempt | undefined
 }
@@ -52,8 +52,8 @@ export class RequestQueue {
   }
 
   /**
-   * Sends the next queued request, unless one is in flight or the node has not caught up with
-   * Asterisk's reports.
+   * Sends the next queued AstDB request. Does nothing while another request is in flight, or while
+   * the link to Asterisk is down or still catching up.
    */
   sendNext(): void {
     while (this.#state.kind === 'idle' && this.link.isInStep) {

@@ -1,8 +1,9 @@
 /**
- * Reconciles the AstDB keys of user features (do not disturb, call forwarding) with the `shared_db`
- * channel. Asterisk does not report changes to AstDB, so the node checks a key whenever its BLF
- * lamp, a poll or the cluster suggests a difference. A check is a compare-and-set that returns the
- * resulting value, so it never overwrites a change that the node has not seen.
+ * Reconciles the AstDB keys of user features (do not disturb, call forwarding) with the cluster's
+ * `shared_db` channel. Asterisk does not report changes to AstDB. The node therefore checks a key
+ * whenever the key's BLF lamp, a poll or the cluster suggests a difference. A check is a
+ * compare-and-set that returns the resulting value, so a check never overwrites a change that the
+ * node has not seen.
  *
  * A lamp and its key can change in either order, and either can change without the other. When they
  * disagree the key wins, because the key decides how calls are routed.
@@ -35,12 +36,12 @@ const correctLampAfterMs = 5000
 const astDbFlushDelayMs = 5000
 
 /**
- * The reason for checking an AstDB key. It determines the timestamp of any change that is found.
+ * Why the node is checking an AstDB key. If the check finds a change, this decides its timestamp.
  *
- * - `lamp`: the key's BLF lamp has just changed, or a mismatch is being rechecked. The change is
- *   treated as having happened just now.
- * - `comparison`: a poll or the cluster disagrees with the known value, so the change happened at
- *   some time since the previous read.
+ * - `lamp`: the key's BLF lamp has just changed, or an earlier mismatch is being rechecked. The
+ *   change is treated as having happened just now.
+ * - `comparison`: a routine check, for example after a poll or a change in the cluster. The change
+ *   happened at an unknown time since the previous read, and is backdated.
  */
 type CheckTrigger = 'lamp' | 'comparison'
 
@@ -97,9 +98,9 @@ export class UserKeyReconciler {
         return ledger.update(key, { syncedTime: clusterTime })
       case 'send':
       case 'await':
-        // The node writes to AstDB with a compare-and-set, called a check. Queue one even if the
-        // value was already sent, because only the reply to a check confirms that the write took
-        // effect.
+        // Queue a compare-and-set that writes the cluster's value to AstDB. Do so even if the value
+        // was already sent (`await`), because only the reply to a compare-and-set confirms the
+        // write.
         return this.#ensureCheck(key, 'comparison')
       case 'leave':
         return
@@ -108,7 +109,8 @@ export class UserKeyReconciler {
 
   /**
    * Handles a device state from Asterisk. If the device is the BLF lamp of a user feature, such as
-   * do not disturb, the feature's AstDB key may have changed too, so a check of the key is queued.
+   * do not disturb, the feature's AstDB key may have changed too. The key is therefore reread if
+   * the lamp was set just now, or if it is on.
    */
   onLampReport(device: string, { value, isLive }: Report): void {
     const { features, mismatches } = this.options
@@ -124,8 +126,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Reads AstDB to find changes that no BLF lamp revealed. Active call forwardings are read every
-   * time, because the target number can change while the lamp stays on. The other keys take turns.
+   * Reads AstDB to find keys that changed while their BLF lamp did not. The key of an active call
+   * forwarding is read in every poll, because the target number can change while the lamp stays on.
+   * The other keys are read a few at a time, in rotation.
    */
   poll(): void {
     const { ledger, poller } = this.options
@@ -140,8 +143,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Handles the value that a poll read for an AstDB key. An unexpected value is read again instead
-   * of being published, because a write may have overtaken the poll's reply.
+   * Handles the value that a poll read for an AstDB key. An unexpected value is not published to
+   * the cluster, because the node may have written the key since the poll read it. The key is read
+   * again instead.
    */
   #onPolled(key: string, value: string | undefined): void {
     const { ledger, link, clock } = this.options
@@ -156,9 +160,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Handles a restart of Asterisk, which may have crashed and lost its last writes to AstDB. If a
-   * key goes back to one of its recent values, that value must not be published as a user's change.
-   * The recent values are therefore treated as if this node had sent them.
+   * Handles a restart of Asterisk, which may have crashed and lost its last writes to AstDB. A key
+   * can then revert to an earlier value, which must not be published as a change by the user. Each
+   * key's recent values are therefore marked as expected, as if this node had written them.
    */
   onAsteriskRestart(): void {
     const { ledger } = this.options
@@ -170,8 +174,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Rereads every known AstDB key once the node has caught up with Asterisk, because any of them
-   * may have changed unnoticed in the meantime.
+   * Rereads every known AstDB key after the node has connected or reconnected to Asterisk, because
+   * any key may have changed while the two were out of touch.
    */
   onCaughtUp(): void {
     const { ledger, cluster } = this.options
@@ -180,8 +184,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Queues a check (a compare-and-set) of an AstDB key. If one is already queued, it stays as it
-   * is, with its original `trigger`.
+   * Queues a check (a compare-and-set) of an AstDB key, unless the key already has one queued. In
+   * that case, the new `trigger` is ignored.
    */
   #ensureCheck(key: string, trigger: CheckTrigger): void {
     const userKey = this.#parseKey(key)
@@ -243,8 +247,9 @@ export class UserKeyReconciler {
     if (value !== ledger.get(key).observed) mismatches.clear(key)
     this.#compareLamp(userKey, value)
 
-    // A change counts as live (made just now) if the key's BLF lamp changed, either before this
-    // request was sent or while it was in flight.
+    // Treat the value as set just now if this read was prompted by the key's BLF lamp (a change of
+    // the lamp, or the recheck of a mismatch), or if such a prompt came while the read was in
+    // flight.
     const isLive = trigger === 'lamp' || this.#checkTriggers.get(key) === 'lamp'
     const notBeforeMs = this.#lastReadAtMs.get(key)
     this.#lastReadAtMs.set(key, clock.wallMs())
@@ -254,8 +259,9 @@ export class UserKeyReconciler {
   #applyReport(key: string, report: Report): void {
     const { cluster, ledger, log } = this.options
     const record = ledger.get(key)
-    // If the BLF lamp has just changed but the key has never been read, assume that the feature was
-    // off until now.
+    // If the key has never been read but its BLF lamp has just changed, assume that the feature
+    // (such as do not disturb) was off until now, so that there is a previous value to compare
+    // with.
     const observed = report.isLive ? (record.observed ?? offValue) : record.observed
     const verdict = classifyReport(report, { ...record, observed })
     logReport(log, key, report.value, verdict)
@@ -313,9 +319,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Returns whether a BLF lamp has disagreed with its AstDB key for so long that the next request
-   * should correct the lamp. A lamp that uses the `latest` reducer is never corrected here, because
-   * the cluster decides its state.
+   * Returns whether the next AstDB request should also set the key's BLF lamp, because the lamp has
+   * disagreed with the key for too long. A lamp that uses the `latest` (last-writer-wins) reducer
+   * is never corrected this way, because the cluster decides its state.
    */
   #mustCorrectLamp({ key, lamp }: UserKey): boolean {
     const { settings, isLatest, mismatches } = this.options

@@ -1,6 +1,7 @@
 /**
- * The connection to the local Asterisk, made up of one SIP socket and one link per event package
- * (device states and mailboxes). Routes each incoming SIP request to its handler.
+ * The connection to the local Asterisk. It consists of one SIP socket and two links (state
+ * machines), one for device states and one for mailboxes, and routes each incoming SIP request to
+ * its handler.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import { setupRemedy, type Problem } from '../problems.ts'
@@ -55,8 +56,8 @@ export class AsteriskConnection {
   }
 
   /**
-   * The overall state of the connection. Devices and mailboxes each have a link to Asterisk, and
-   * this is the state of whichever is further from being synchronised.
+   * The overall state of the connection to Asterisk. Devices and mailboxes are synchronised over
+   * separate links. If the two links are in different states, the less advanced state is returned.
    */
   get state(): LinkState {
     if (!this.isConnected) return 'absent'
@@ -111,9 +112,9 @@ export class AsteriskConnection {
   }
 
   /**
-   * Handles a PUBLISH request from Asterisk. It avoids error responses, because Asterisk never
-   * resends a state that was refused. The SIP-If-Match header is not verified, since each request
-   * carries a complete state.
+   * Handles a PUBLISH request from Asterisk. Error responses are avoided where possible, because
+   * Asterisk never resends a state that the node has refused. The SIP-If-Match header is not
+   * verified, since each request carries a complete state.
    */
   #onPublish(request: SipRequest): SipReply {
     const expires = headerOf(request, 'expires') ?? String(defaultExpiresSeconds)
@@ -144,9 +145,8 @@ export class AsteriskConnection {
   }
 
   /**
-   * Records Asterisk's entity ID (its server ID), as found in one of its messages. The device
-   * states of other servers may have been held back until that ID was known, in which case they are
-   * sent now.
+   * Records Asterisk's entity ID (server ID), taken from a message that Asterisk sent. If the node
+   * was holding back the device states of other servers until it knew that ID, it sends them now.
    */
   #recordAsteriskEntityId(entity: string): void {
     const link = this.links['asterisk-devicestate']

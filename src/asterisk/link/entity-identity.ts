@@ -1,6 +1,6 @@
 /**
- * Makes a node adopt the entity ID of its Asterisk, or reports a conflict if the user has
- * configured a different ID for the node.
+ * Makes a node adopt the entity ID (server ID) of its Asterisk, or reports a conflict if the user
+ * has configured a different ID for the node.
  */
 import type { Log } from '../../cluster/environment.ts'
 import { dockerMacAddresses } from '../../cluster/network/identity.ts'
@@ -36,15 +36,15 @@ export class EntityIdentity {
 
   constructor(private readonly options: EntityIdentityOptions) {}
 
-  /** Asterisk's entity ID. Until Asterisk has reported it, it is assumed to equal the node's. */
+  /** Asterisk's entity ID. Before Asterisk's first report, the node's own ID is assumed. */
   get asteriskId(): EntityId {
     return this.reportedId ?? this.options.node.entity
   }
 
   /**
-   * Whether the node must wait for a report from Asterisk to know Asterisk's entity ID. This is the
-   * case in Docker, where containers on different hosts can have the same MAC address. Asterisk
-   * derives its ID from that address, so the ID may equal that of any other node.
+   * Whether Asterisk's entity ID is still unknown and cannot safely be guessed. This happens in
+   * Docker before Asterisk's first report. Asterisk derives its ID from its MAC address, and
+   * containers on different hosts can have the same address, so the ID may be that of another node.
    */
   get isUncertain(): boolean {
     return this.reportedId === undefined && this.#ambiguousIds.length > 0
@@ -63,8 +63,9 @@ export class EntityIdentity {
 
   /**
    * Restores the entity ID that the node last adopted from Asterisk. A standby server depends on
-   * this, because it has no running Asterisk to learn the ID from. The adopted ID is stored under
-   * the node's default ID, so a copy of the disk on another machine does not inherit it.
+   * this, because it has no running Asterisk to learn the ID from. The adopted ID is stored with
+   * the node's default ID as its key. A copy of the disk on another machine has a different default
+   * ID, and so does not inherit the adopted one.
    */
   async restore(): Promise<void> {
     const { node, isEntityFixed, store } = this.options
@@ -76,8 +77,9 @@ export class EntityIdentity {
   }
 
   /**
-   * Handles the entity ID in a report from Asterisk. If it differs from the node's ID, the node
-   * adopts it, or raises a conflict if the node's ID was configured explicitly.
+   * Handles the entity ID in a report from Asterisk. The node adopts an ID that differs from its
+   * own, or raises a conflict if its own ID was configured explicitly. An ID that is a MAC address
+   * assigned by Docker causes neither, because it may not be unique.
    */
   onReport(entity: EntityId): void {
     const { node, isEntityFixed, store, problems, log } = this.options

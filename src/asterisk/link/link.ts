@@ -1,8 +1,9 @@
 /**
  * State machine for the link to Asterisk, with one instance for device states and one for
  * mailboxes. After a start or an outage, Asterisk first reports old values, which must not be
- * mistaken for new changes. To find where they end, the link sends a marker: a dummy state that
- * Asterisk reports back after everything that it has already queued (see `marker.ts`).
+ * mistaken for new changes. To find where the old values end, the link sends a marker: a dummy
+ * state that Asterisk reports back after all the reports that were already queued (see
+ * `marker.ts`).
  *
  * ```text
  * any state ── an initial PUBLISH ───────► starting ───┐
@@ -46,8 +47,8 @@ export type LinkState = (typeof linkStates)[number]
 export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
 
 /**
- * Delay before retrying a handshake that Asterisk refused. Retrying is worthwhile because the user
- * may load the missing configuration at any time.
+ * Delay before reconnecting after Asterisk rejected the node's first request (the handshake). The
+ * usual cause is missing configuration, which the user may load into Asterisk at any time.
  */
 export const handshakeRetryDelayMs = 5000
 /**
@@ -67,10 +68,11 @@ export interface LinkOptions extends PublicationOptions {
   readonly identity: EntityIdentity
   readonly clock: Clock
   readonly log: Log
-  /** Called when Asterisk accepts the handshake. */
+  /** Called when Asterisk accepts the handshake, which is the first request of a connection. */
   readonly onAccepted: () => void
   /**
-   * Called when Asterisk responds with an error to the handshake or to a marker (a dummy state).
+   * Called when Asterisk rejects one of the link's control requests: the initial handshake, or a
+   * marker (a dummy state that Asterisk should report back).
    */
   readonly onRefused: (response: SipResponse) => void
 }
@@ -78,8 +80,8 @@ export interface LinkOptions extends PublicationOptions {
 export class Link {
   readonly publisher: StatePublisher
   /**
-   * Whether Asterisk reported back the last marker (dummy state) that the node sent, which proves
-   * that states flow both ways.
+   * Whether states are known to flow both ways. The node tests this by sending a marker, a dummy
+   * state that Asterisk should report back.
    */
   hasRoundTrip = false
   reportCount = 0
@@ -87,27 +89,28 @@ export class Link {
   #reconcilers: readonly Reconciler[] = []
   #state: LinkState = 'catching up'
   /**
-   * Whether the handshake must ask Asterisk for all of its states, because reports may have been
-   * missed. A freshly started Asterisk reports everything without being asked.
+   * Whether the node must ask Asterisk for all states when it next connects, because reports may
+   * have been missed. A freshly started Asterisk reports everything without being asked.
    */
   #needsRefresh = true
   /**
-   * Reports that arrive while the node is still catching up with Asterisk. They are merged into one
-   * report per key, and are processed when the catch-up is complete.
+   * Reports that arrive after connecting, while Asterisk is still sending old values. They are
+   * merged into one report per key, and are processed once Asterisk has sent all of the old values.
    */
   readonly #backlog = new Map<string, Report>()
 
   /**
-   * The SIP publication for control traffic: handshakes, liveness probes and markers (dummy
-   * states). They share one publication so that Asterisk processes them in order.
+   * The SIP publication for requests that carry no real state: handshakes, liveness probes and
+   * markers (dummy states). Sharing one publication makes Asterisk process these requests in order.
    */
   #controlPublication: Publication
   #cancelRetry: Cancel | undefined
   #lastRefreshProbeAt = Number.NEGATIVE_INFINITY
 
   /**
-   * The ID in the markers (dummy states) that the node currently sends through Asterisk. A marker
-   * that comes back with another ID is left over from an earlier attempt, and is ignored.
+   * The ID that the node currently puts in its markers, the dummy states that Asterisk reports
+   * back. A marker that comes back with another ID is left over from an earlier attempt, and is
+   * ignored.
    */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
@@ -129,8 +132,9 @@ export class Link {
   // The methods below move the link from one state to another.
 
   /**
-   * Starts the link by sending the handshake. Any reports that Asterisk has already sent are passed
-   * to `reconcilers` later, when the catch-up is complete.
+   * Starts the link by sending Asterisk the first request (the handshake). Reports that have
+   * already arrived are held, and are passed to `reconcilers` once Asterisk has sent all of its
+   * current values.
    */
   start(reconcilers: readonly Reconciler[]): void {
     this.#reconcilers = reconcilers
@@ -146,8 +150,8 @@ export class Link {
   }
 
   /**
-   * Handles a PUBLISH that starts a new SIP publication. Asterisk sends such a request only until
-   * it gets its first response, so this means that Asterisk has restarted.
+   * Handles a PUBLISH with which Asterisk starts a new SIP publication. Asterisk normally continues
+   * one publication for as long as it runs, so this is taken to mean that Asterisk has restarted.
    */
   onInitialPublish(): void {
     if (this.#state !== 'starting') {
@@ -168,8 +172,8 @@ export class Link {
   }
 
   /**
-   * Marks Asterisk as absent, and starts one request that is retransmitted until Asterisk responds.
-   * The response shows that Asterisk is back, and the node then requests all states again.
+   * Marks Asterisk as absent, and sends one request that is retransmitted until Asterisk responds.
+   * Once Asterisk is back and responds, the node asks it for all states again.
    */
   disconnect(): void {
     this.#enterDownState('absent')
@@ -281,8 +285,8 @@ export class Link {
   // The methods below send handshakes and liveness probes to Asterisk.
 
   /**
-   * Sends a request to test whether Asterisk is still responding. If Asterisk refuses it, for
-   * example after restarting with a different configuration, the link starts over with a handshake.
+   * Sends a request to test whether Asterisk is still responding. If Asterisk rejects the request,
+   * for example after restarting with a different configuration, the link reconnects from scratch.
    */
   probe(): void {
     if (this.#state === 'refused' || this.#controlPublication.isBusy) return
@@ -303,8 +307,9 @@ export class Link {
   }
 
   /**
-   * Sends the first request of a connection, and starts sending states once Asterisk accepts it.
-   * Asterisk drops all requests while it boots, so a response proves that it is ready.
+   * Sends the first request of a connection, and starts sending states once Asterisk accepts that
+   * request. Asterisk drops all requests while it boots, so a response proves that Asterisk is
+   * ready.
    */
   #sendHandshake(): void {
     if (this.#reconcilers.length === 0) return
@@ -333,8 +338,9 @@ export class Link {
   // all the reports that it has already queued.
 
   /**
-   * Calls `callback` once Asterisk has reported every state that it has accepted so far. The
-   * callback is dropped if the link is reset before then.
+   * Calls `callback` once Asterisk has sent all the reports that are in its queue at this moment,
+   * including any echo of a state from this node. The callback is dropped if the link is reset
+   * first.
    */
   afterQueuedReports(callback: () => void): void {
     this.#nextMarkerCallbacks.push(callback)
@@ -342,8 +348,8 @@ export class Link {
   }
 
   /**
-   * Called periodically. Stops waiting for Asterisk to report back a marker (dummy state) if
-   * Asterisk appears to have dropped it.
+   * Called periodically. The node may be waiting for Asterisk to report back a marker (a dummy
+   * state). Gives up that wait if Asterisk appears to have dropped the marker.
    */
   onTick(asterisk: { readonly isResponsive: boolean }): void {
     if (this.#pendingMarker === undefined) return
@@ -368,15 +374,16 @@ export class Link {
     const { callbacks } = this.#pendingMarker
     this.#pendingMarker = undefined
     this.hasRoundTrip = result === 'returned'
-    // A marker (dummy state) that was presumed lost may still come back. Switch to a new ID, so
-    // that it is not mistaken for the next marker.
+    // The node has given up waiting for this marker (a dummy state sent through Asterisk), but it
+    // may still come back. Use a new ID from now on, so that the late marker is not mistaken for
+    // the next one.
     if (result === 'lost') this.#markerId = newMarkerId()
 
     for (const callback of callbacks) callback()
 
-    // Asterisk caches the dummy mailbox that serves as the marker. After a downgrade, an older
-    // release would replicate it as a real mailbox, so overwrite it with a value that Asterisk
-    // never reports.
+    // The marker for mailboxes is a dummy mailbox, which stays in Asterisk's cache. After a
+    // downgrade, an older Lampfield would replicate it as a real mailbox. Overwrite the dummy under
+    // a foreign entity ID, so that Asterisk no longer reports it.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendNextMarkerIfNeeded()

@@ -1,7 +1,8 @@
 /**
  * Markers are dummy states that show when Asterisk has finished sending its queued reports, which
  * Asterisk itself does not signal. The node publishes a marker under Asterisk's entity ID. Asterisk
- * then reports it back like any local state, after all the reports that were already queued.
+ * then reports the marker back like any local state, after all the reports that were already
+ * queued.
  */
 import { randomInt } from 'node:crypto'
 import type { Clock } from '../../cluster/environment.ts'
@@ -9,14 +10,14 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 
 /**
- * Names of the dummy device and mailbox that the node sends through Asterisk as markers. No phone
- * subscribes to them, and typical filters in pjsip.conf let them through.
+ * Names of the dummy device and mailbox (the markers) that the node sends for Asterisk to report
+ * back. No phone subscribes to these names, and typical filters in pjsip.conf let them through.
  */
 const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
 
 /**
- * When to stop waiting for Asterisk to report back a marker (dummy state), since a filter in
- * pjsip.conf may have dropped it. The node gives up once Asterisk has been responsive but quiet for
+ * When to stop waiting for Asterisk to report back a marker (dummy state), which a filter in
+ * pjsip.conf may have dropped. The node gives up once Asterisk has been responsive but quiet for
  * `durationMs`. Quiet means at most `maxReports` reports, and none for a new device or mailbox. The
  * duration exceeds Asterisk's longest retransmission interval (timer T2 of RFC 3261).
  */
@@ -29,8 +30,8 @@ export class PendingMarker {
 
   constructor(
     /**
-     * The entity ID under which the marker was sent. Asterisk reports back only states with its own
-     * ID, so a marker with any other ID never returns.
+     * The entity ID under which the marker (dummy state) was sent. Asterisk reports back only
+     * states that carry Asterisk's own ID, so a marker with any other ID never returns.
      */
     readonly entity: EntityId,
     readonly callbacks: readonly (() => void)[],
@@ -40,8 +41,9 @@ export class PendingMarker {
   }
 
   /**
-   * Whether to stop waiting for this marker (dummy state). If Asterisk has been quiet for this
-   * long, its queue is empty and it must have dropped the marker.
+   * Whether to stop waiting for Asterisk to report back this marker (dummy state). Once Asterisk
+   * has been quiet for the whole `quietPeriod`, its queue of reports is assumed to be empty, so the
+   * marker must have been dropped.
    */
   get isLost(): boolean {
     return this.clock.now() - this.#quietSince >= quietPeriod.durationMs
@@ -66,8 +68,8 @@ export const newMarkerId = (): number => randomInt(1, 2 ** 31)
 
 /**
  * Builds a marker, a dummy state that Asterisk reports back but that lights no lamp. A device
- * marker has the ID in its name, and is flagged as not cachable. A mailbox marker has no new
- * messages, and carries the ID as its count of old messages.
+ * marker has `id` in its device name, and is flagged as not cachable. A mailbox marker has no new
+ * messages, and carries `id` as its count of old messages.
  */
 export function createMarkerMessage(event: EventPackage, id: number, eid: EntityId): StateMessage {
   if (event === 'asterisk-mwi') {
@@ -78,8 +80,8 @@ export function createMarkerMessage(event: EventPackage, id: number, eid: Entity
 }
 
 /**
- * Builds a dummy state that Asterisk accepts but never reports back, because it has a foreign
- * entity ID.
+ * Builds a dummy state that Asterisk accepts but never reports back, because the state's entity ID
+ * is not Asterisk's own.
  */
 export const createSilentMarker = (event: EventPackage): StateMessage =>
   createMarkerMessage(event, 0, unreportedEntityId)

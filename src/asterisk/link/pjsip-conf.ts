@@ -64,8 +64,8 @@ username=${escapeConfValue(credentials.username)}
 password=${escapeConfValue(credentials.password)}
 `
   const authLine = credentials === undefined ? '' : `\nauth=${name}-auth`
-  // If the node listens on a host name, identify it by username instead of by address. Asterisk
-  // would resolve the name only once, and a container's address changes.
+  // If the node listens on a host name, have Asterisk identify the node by username instead of by
+  // address. Asterisk would resolve the name only once, and a container's address changes.
   const hasIpAddress = isIP(settings.sipListen.host) > 0
   const identifySection = `
 ; Of all sections that match an address, Asterisk takes the one whose name comes first.
@@ -83,8 +83,8 @@ ${hasIpAddress ? identifySection : ''}${authConf}`
 }
 
 /**
- * Returns the node's endpoint in the format of pjsip_wizard.conf. Asterisk reads that file even
- * when it loads its other endpoints from a database.
+ * Returns the node's SIP endpoint in the format of pjsip_wizard.conf. This is for an Asterisk that
+ * loads its endpoints from a database instead of pjsip.conf, but still reads the wizard file.
  */
 export function formatWizardConf(
   settings: AsteriskSettings,

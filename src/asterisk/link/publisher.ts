@@ -3,7 +3,10 @@ import { isSuccess } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'
 
-/** Queue length at which coalescing starts: a new state then replaces those queued for its key. */
+/**
+ * Once this many states are queued in total, a new state replaces the queued states of the same
+ * device or mailbox, instead of waiting behind them.
+ */
 const coalesceThreshold = 500
 
 /**
@@ -19,7 +22,7 @@ interface QueuedState {
 }
 
 export class StatePublisher {
-  /** The number of states that Asterisk has accepted. */
+  /** The number of states that this publisher has sent and Asterisk has accepted. */
   deliveredCount = 0
   /** The queued states of each key, oldest first. Invariant: no list in the map is empty. */
   readonly #queues = new Map<string, QueuedState[]>()
@@ -38,7 +41,7 @@ export class StatePublisher {
     return this.#publications.length > 0
   }
 
-  /** The number of states that Asterisk has not accepted yet. */
+  /** The number of states that are queued or in flight, and that Asterisk has not accepted yet. */
   get pendingCount(): number {
     return this.#queuedCount + this.#keysInFlight.size
   }

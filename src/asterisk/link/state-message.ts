@@ -11,7 +11,9 @@ export const eventPackages: readonly EventPackage[] = ['asterisk-devicestate', '
 /** The JSON body of a PUBLISH request. The field names are defined by Asterisk. */
 export type StateMessage = RefreshMessage | ValueMessage
 
-/** Asks the receiver to publish all of its states for the event package again. */
+/**
+ * A message that asks the receiver to publish all of its device states, or all mailboxes, again.
+ */
 interface RefreshMessage {
   readonly type: 'refresh'
   readonly eid: EntityId
@@ -90,8 +92,8 @@ const parseMessageCount = (value: unknown): number =>
 
 /**
  * An entity ID for states that Asterisk should accept without reporting them back. Asterisk reports
- * only states with its own ID, which is normally a MAC address. No network interface has a MAC
- * address that starts with 03.
+ * only states that carry its own ID, which is normally a MAC address. This ID is a multicast
+ * address, which no network interface has.
  */
 export const unreportedEntityId: EntityId = '03:00:00:00:00:00'
 
@@ -103,8 +105,9 @@ export function keyAndValueOf(message: ValueMessage): { key: string; value: stri
 }
 
 /**
- * Returns whether a device state is a one-off event that should not be replicated. Analogue (DAHDI)
- * phones are exempt, because Asterisk wrongly flags their states as not cachable.
+ * Returns whether a device state is a one-off event that should not be replicated, which Asterisk
+ * signals by flagging it as not cachable. The flag is ignored for analogue (DAHDI) phones, because
+ * Asterisk sets it wrongly for them.
  */
 export const isTransient = (message: ValueMessage): boolean =>
   message.type === 'devicestate' && message.cachable === 0 && !/^DAHDI\/\d+$/i.test(message.device)

@@ -13,7 +13,7 @@ import { eventPackages, type EventPackage } from './state-message.ts'
 
 /** How long Asterisk may be silent before the node sends it a probe. */
 const probeAfterSilenceMs = 1000
-/** How long Asterisk may be silent before it is declared down, if its UDP port is closed. */
+/** How long Asterisk may be silent before it is declared down, if Asterisk's UDP port is closed. */
 const closedPortTimeoutMs = 3000
 /**
  * How long Asterisk may be silent before it is declared down even though its port is open. The
@@ -22,8 +22,9 @@ const closedPortTimeoutMs = 3000
 const hungTimeoutMs = 30_000
 const tickIntervalMs = 500
 /**
- * If two timer ticks are further apart than this, the node's process was stalled. It could not
- * receive anything during that time, so the silence does not mean that Asterisk is down.
+ * If two timer ticks are further apart than this, the node's own process was stalled. A stalled
+ * node receives nothing, so Asterisk's silence during that time does not mean that Asterisk is
+ * down.
  */
 const stallThresholdMs = 2000
 /**
@@ -84,7 +85,10 @@ export class Watchdog {
     log.info(`asterisk: connected to Asterisk at ${this.#address}`)
   }
 
-  /** Records a PUBLISH from Asterisk, which is due to send the next one within `lifetimeMs`. */
+  /**
+   * Records a PUBLISH from Asterisk. Even when idle, Asterisk must send the next PUBLISH within
+   * `lifetimeMs`, the SIP Expires time.
+   */
   onPublication(lifetimeMs: number): void {
     this.#publicationDueAt = this.options.clock.now() + maxMissedLifetimes * lifetimeMs
   }
@@ -129,8 +133,8 @@ export class Watchdog {
   }
 
   /**
-   * Sends Asterisk a liveness probe over the device link or the mailbox link. A link whose requests
-   * Asterisk rejects is skipped, because an Asterisk that is not configured for Lampfield would log
+   * Sends Asterisk a liveness probe over the device link or the mailbox link. A link that Asterisk
+   * has rejected is not used, because an Asterisk that is not configured for Lampfield would log
    * every probe.
    */
   #probe(): void {
@@ -159,8 +163,8 @@ export class Watchdog {
 
   #disconnect(): void {
     const { node, socket, problems } = this.options
-    // If Asterisk has never responded, hold back the alarm: after a reboot, the node is up long
-    // before Asterisk.
+    // If Asterisk has never responded, report the problem as `pending` instead of raising the alarm
+    // at once. After a reboot, the node is up long before Asterisk.
     const severity = this.#asteriskState === 'unknown' ? 'pending' : 'alarm'
     this.#asteriskState = 'gone'
     this.#publicationDueAt = Number.POSITIVE_INFINITY
@@ -172,8 +176,8 @@ export class Watchdog {
       message: `Asterisk does not answer at ${this.#address}.`,
     })
 
-    // Fall back to the configured port. If Asterisk uses a different one, the node learns it again
-    // from the first PUBLISH after Asterisk starts.
+    // Asterisk is down, so forget the port that it last sent from and use the configured port. If
+    // Asterisk comes back on another port, the node learns that port from Asterisk's first PUBLISH.
     socket.resetPeer()
     for (const link of this.#links) link.disconnect()
   }

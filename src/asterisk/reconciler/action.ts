@@ -1,6 +1,7 @@
 /**
  * A pure function that compares the cluster's value for a key with Asterisk's, and decides what the
- * bridge must do. The row numbers refer to the table "What to send" in `src/asterisk/README.md`.
+ * bridge must do. Its branches follow the rows of the decision table "What to send" in
+ * `src/asterisk/README.md`.
  */
 
 export interface ActionInputs<Value extends string> {
@@ -15,8 +16,8 @@ export interface ActionInputs<Value extends string> {
   /** Whether Asterisk's value may be published as the cluster's initial value for the key. */
   readonly canSeed?: boolean
   /**
-   * Whether sending the desired value would turn off a voicemail lamp. This must wait until the
-   * node has joined the cluster, because a server that it has not found yet may have new messages.
+   * Whether sending the desired value would turn off a voicemail lamp. Such a value is not sent
+   * until the node has joined the cluster, because an undiscovered server may have new messages.
    */
   readonly clearsLamp?: boolean
 }
@@ -27,8 +28,8 @@ export type Action<Value extends string> =
   /** Do nothing, and leave Asterisk's value unchanged. */
   | { readonly kind: 'leave' }
   /**
-   * Asterisk already has the desired value. Record this, so that Asterisk's next change is known to
-   * be newer than the cluster's entry.
+   * Asterisk already has the desired value. The caller records the timestamp of the cluster's
+   * entry, so that Asterisk's next change can be dated after that entry.
    */
   | { readonly kind: 'confirm' }
   /** Wait for Asterisk to acknowledge the desired value, which has already been sent. */
@@ -36,7 +37,10 @@ export type Action<Value extends string> =
   /** Send the desired value to Asterisk. */
   | { readonly kind: 'send'; readonly value: Value }
 
-/** Timestamp for publishing a value of unknown age. It is 0, so that any real change wins. */
+/**
+ * Timestamp for publishing a value of unknown age as a key's initial value. It is 0, so that any
+ * real change is newer and wins.
+ */
 export const seedTime = 0
 
 export function decideAction<Value extends string>(inputs: ActionInputs<Value>): Action<Value> {
@@ -44,17 +48,19 @@ export function decideAction<Value extends string>(inputs: ActionInputs<Value>):
   const { canSeed = false, clearsLamp = false } = inputs
 
   if (desired === undefined) {
-    // Row 1: no server has a value for this key, so Asterisk's value becomes the initial one.
+    // No server has a value for this key, so publish Asterisk's value as the initial one (table row
+    // 1).
     if (observed !== undefined && canSeed && hasJoined) return { kind: 'seed', value: observed }
-    // Row 2: the cluster has no value, so there is nothing to send.
+    // The cluster has no value, so there is nothing to send to Asterisk (table row 2).
     return { kind: 'leave' }
   }
-  // Row 3: Asterisk has the desired value, and no earlier write is still in flight.
+  // Asterisk has the desired value, and no earlier write is still in flight (table row 3).
   if (desired === observed && unacknowledged.length === 0) return { kind: 'confirm' }
-  // Row 4: the desired value is the last one sent, so sending it again would be redundant.
+  // The desired value was the last one sent to Asterisk, so do not send it again (table row 4).
   if (desired === unacknowledged.at(-1)) return { kind: 'await' }
-  // Row 5: do not turn off a lamp before the node has received the other servers' values.
+  // Do not turn off a voicemail lamp before the other servers' counts have arrived (table row 5).
   if (clearsLamp && !hasJoined) return { kind: 'leave' }
-  // Row 6: Asterisk has a different value, or a write of a different value is in flight.
+  // Asterisk has a different value, or is about to receive one, so send the desired value (table
+  // row 6).
   return { kind: 'send', value: desired }
 }

@@ -1,7 +1,7 @@
 /**
- * Wraps one of the node's channels, such as `device_state`, for use by the bridge. The bridge reads
- * the cluster's values from it, and publishes Asterisk's changes to it. Reads return nothing,
- * instead of throwing, if the node does not publish or subscribe to the channel.
+ * Wraps one of the node's channels, such as `device_state`, through which the bridge reads the
+ * cluster's values and publishes Asterisk's changes. If the node is not configured to subscribe or
+ * publish to the channel, the affected reads return nothing instead of throwing.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node, SetOptions } from '../../cluster/node.ts'
@@ -11,7 +11,10 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 export interface ChannelWatcher<Value> {
-  /** Called when one server's entry for a key changes. `value` is undefined if it was withdrawn. */
+  /**
+   * Called when one server's entry for a key changes. `value` is undefined if the entry was
+   * removed.
+   */
   onEntry(key: string, entity: EntityId, value: Value | undefined): void
   /** Called when the combined, cluster-wide value of a key changes. */
   onChange(key: string, before: Value | undefined): void
@@ -19,8 +22,8 @@ export interface ChannelWatcher<Value> {
 
 export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInValues[Name]> {
   /**
-   * Whether the node has joined the cluster, or has waited long enough for the other servers. Until
-   * then, their entries may be missing.
+   * Whether the node has joined the cluster, or has given up waiting for the other servers. Until
+   * then, the entries of other servers may be missing.
    */
   hasJoined = false
   readonly #abortController = new AbortController()
@@ -89,8 +92,8 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   /**
-   * Returns the timestamp of the write or deletion that determines a key's current value. This
-   * applies to lasting values, which outlive the server that wrote them.
+   * Returns the timestamp of the write or deletion that determines a key's current value. This is
+   * meant for lasting (last-writer-wins) keys, whose values outlive the server that wrote them.
    */
   timeOfWinner(key: string): number | undefined {
     return this.#hasRole('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
@@ -103,9 +106,9 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   /**
-   * Publishes a value, or withdraws this node's entry if `value` is undefined. A write can be
-   * backdated with `options.time`. Such a write does not replace this node's existing entry if any
-   * server has written the key since that time.
+   * Publishes a value, or removes this node's entry if `value` is undefined. A write can be
+   * backdated with `options.time`. A backdated write is skipped if this node already has an entry
+   * for the key and any server's entry is newer than the write.
    */
   publish(key: string, value: Value | undefined, options: SetOptions = {}): void {
     if (options.time !== undefined && this.#isBackdatedWriteObsolete(key, options.time)) return
@@ -116,8 +119,8 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
         : this.node.set(this.name, key, value as ValueOf<Name>, options)
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
-      // A debug line is enough for a failed write, because the node already raises an alarm when
-      // the disk is full or the cluster has reached its entry limit.
+      // A debug line is enough for a failed write, because the node raises its own alarm for the
+      // likely causes: a full disk, or too many entries in the cluster.
       this.log.debug(`asterisk: cannot publish ${key}: ${error.message}`)
     })
   }

@@ -1,6 +1,8 @@
 /**
- * The ledger records what the node knows about each key in its Asterisk: the last reported value,
- * and the values that were sent but not acknowledged. A journal persists it across node restarts.
+ * The ledger records what the node knows about each device, mailbox or AstDB key in the local
+ * Asterisk: the value that Asterisk last reported, and the values that the node has sent but
+ * Asterisk has not acknowledged. The records are persisted in a journal, so they survive a restart
+ * of the node.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Journal } from '../storage/journal.ts'
@@ -9,8 +11,8 @@ export interface KeyRecord<Value extends string = string> {
   /** The value that Asterisk last reported for the key. */
   readonly observed?: Value | undefined
   /**
-   * Values whose report by Asterisk must not be treated as a new change, oldest first. Most of them
-   * were sent by this node, and Asterisk may still echo them back.
+   * Values that Asterisk may still report without anyone having changed the key, oldest first. Most
+   * are values that this node sent, and that Asterisk may echo back.
    */
   readonly unacknowledged: readonly Value[]
   /**
@@ -19,8 +21,9 @@ export interface KeyRecord<Value extends string = string> {
    */
   readonly unsaved?: readonly Value[] | undefined
   /**
-   * Timestamp of the cluster's newest entry when Asterisk last agreed with the cluster. Any later
-   * change in Asterisk must be newer than this, even if the node does not know its exact time.
+   * The timestamp that the cluster's newest entry for the key had when Asterisk was last in sync
+   * with the cluster. If the node later finds a change in Asterisk and does not know its exact
+   * time, the change is dated after this timestamp.
    */
   readonly syncedTime?: number | undefined
 }
@@ -82,8 +85,9 @@ export class Ledger<Value extends string = string> {
   }
 
   /**
-   * Records that Asterisk may report `value` back, so that the report is not mistaken for a change.
-   * Returns the key's new list of expected values, to be passed to `acknowledge` later.
+   * Records that Asterisk may report `value` back (an echo), so that the report is not mistaken for
+   * a change. Returns the key's updated list of expected echoes, to be passed to `acknowledge`
+   * later.
    */
   expectEcho(key: string, value: Value): readonly Value[] {
     const otherValues = this.get(key).unacknowledged.filter(
@@ -95,9 +99,9 @@ export class Ledger<Value extends string = string> {
   }
 
   /**
-   * Stops expecting Asterisk to echo earlier values of a key. `expected` is the list that
-   * `expectEcho` returned. If the key's list has changed since, nothing is cleared and the result
-   * is false.
+   * Clears the list of values that Asterisk may still echo for a key. `expected` is the list that
+   * `expectEcho` returned. If the list has changed since then, for example because another value
+   * was sent, nothing is cleared and the result is false.
    */
   acknowledge(key: string, expected: readonly Value[]): boolean {
     if (this.get(key).unacknowledged !== expected) return false

@@ -1,6 +1,6 @@
 /**
  * The interface of a reconciler, which keeps one kind of data the same in Asterisk and in the
- * cluster. There is one each for devices, mailboxes and AstDB.
+ * cluster. Devices, mailboxes and AstDB each have a reconciler.
  */
 import type { Report } from './report.ts'
 
@@ -11,7 +11,9 @@ export interface Reconciler {
   onJoined(): void
   stop(): void
 
-  /** Called when Asterisk has restarted, and has therefore lost the states that it was sent. */
+  /**
+   * Called when Asterisk has restarted, and has therefore lost the states that the node sent it.
+   */
   onAsteriskRestart(): void
   /**
    * Called when the node should send all states to Asterisk again, for example after reconnecting.
@@ -20,8 +22,8 @@ export interface Reconciler {
   onReport(key: string, report: Report): void
   /**
    * Called after connecting, once Asterisk has sent all of its queued reports and current values.
-   * `keys` lists the keys that it reported. No echo of a value that the node sent earlier can
-   * arrive after this.
+   * `keys` lists the devices or mailboxes that Asterisk reported. From now on, Asterisk can no
+   * longer echo a value that the node sent before this connection.
    */
   onCaughtUp(keys: ReadonlySet<string>): void
   /** Called when Asterisk stops responding, or starts refusing this node's requests. */

@@ -1,7 +1,8 @@
 /**
- * A pure function that classifies a report from Asterisk as a change, a repetition or an echo. This
- * has to be inferred, because Asterisk reports a value but never who set it or when. The row
- * numbers refer to the table "What a report means" in `src/asterisk/README.md`.
+ * A pure function that classifies a value reported by Asterisk as a change (newly set), a
+ * repetition (an old value reported again) or an echo (a value that this node sent). The kind has
+ * to be inferred, because Asterisk never says who set a value or when. The branches follow the rows
+ * of the decision table "What a report means" in `src/asterisk/README.md`.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { KeyRecord } from './ledger.ts'
@@ -15,12 +16,12 @@ export interface Report {
    */
   readonly isLive: boolean
   /**
-   * While the node is catching up with Asterisk, all reports of a key are merged into one. This is
-   * the value in the earliest of them, and `value` is that in the latest.
+   * After connecting, the node merges the old reports that Asterisk had queued into one report per
+   * key. `first` is the value in the oldest of the merged reports, and `value` is the newest.
    */
   readonly first?: string
   /**
-   * The earliest wall-clock time at which the change can have happened, which is when the node last
+   * The earliest wall-clock time at which the value can have changed, which is when the node last
    * read the old value. Only set for AstDB keys.
    */
   readonly notBeforeMs?: number | undefined
@@ -44,19 +45,21 @@ export function classifyReport(
 ): ReportVerdict {
   const { value, first, isLive, isFromSharedStorage = false } = report
 
-  // Row 1: Asterisk is reporting back a value that this node expects it to echo.
+  // Asterisk is reporting back a value that the node expects as an echo, normally because the node
+  // sent it (table row 1).
   if (unacknowledged.includes(value)) return { kind: 'echo', rule: 'unacknowledged' }
-  // Row 2: Asterisk has just set a different value, which is an ordinary change.
+  // Asterisk has just set a different value, which is an ordinary change (table row 2).
   if (isLive && value !== observed) return { kind: 'change', rule: 'differs' }
-  // Row 3: if servers share their voicemail storage, another server may have changed the count
-  // since this Asterisk last reported it. A fresh report is then a change even if it has the same
-  // count.
+  // With shared voicemail storage, a fresh report is a change even if Asterisk reported the same
+  // count last time, because another server may have changed the count in between (table row 3).
   if (isLive && isFromSharedStorage) return { kind: 'change', rule: 'shared-storage' }
-  // Row 4: Asterisk repeats old values when it starts, reloads or polls.
+  // The value is the same as last time. Asterisk repeats old values when it starts, reloads or
+  // polls (table row 4).
   if (value === observed) return { kind: 'repetition', rule: 'unchanged' }
-  // Row 5: the node has no earlier value to compare with, and the report may be arbitrarily old.
+  // The node knows no earlier value for this key, and the report may be arbitrarily old, so do not
+  // treat the report as a change (table row 5).
   if (observed === undefined && value === first) return { kind: 'repetition', rule: 'unknown-age' }
-  // Row 6: the value changed unnoticed, for example while the node was down.
+  // The value changed unnoticed, for example while the node was down (table row 6).
   return { kind: 'change', rule: 'missed' }
 }
 
@@ -68,8 +71,8 @@ export function classifyReport(
  * 1. User 104 forwards calls to 102, and servers A and B both have that value.
  * 2. On B, the user changes the target to 202. The lamp stays on, so Asterisk reports nothing.
  * 3. On A, the user cancels the forwarding.
- * 4. B tries to apply the cancellation and finds 202. It backdates 202 to its last read of 102, so
- *    the cancellation wins.
+ * 4. B tries to apply the cancellation and finds 202. B dates that change to the time when it last
+ *    read 102, so the cancellation wins.
  */
 export function timeOfChange(report: Report, { syncedTime = 0 }: KeyRecord): number | undefined {
   return report.isLive ? undefined : Math.max(syncedTime + 1, report.notBeforeMs ?? 0)

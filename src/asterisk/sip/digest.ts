@@ -11,7 +11,7 @@ export interface DigestRequest {
   readonly method: string
   readonly uri: string
   readonly credentials: Credentials
-  /** The number of requests that have used the challenge, including this one. Default: 1. */
+  /** How many requests have used the server's nonce, including this request. Default: 1. */
   readonly nonceCount?: number
   readonly cnonce?: string
 }

@@ -18,9 +18,9 @@ const resolveHost = async (host: string): Promise<string> =>
   isIP(host) > 0 ? host : (await lookup(host, 4)).address
 
 /**
- * Returns this host's address on the same subnet as `peer`, falling back to `resolvedAddress`.
- * Docker resolves a container's name to its address on its first network, which may not be the
- * network that it shares with the peer.
+ * Chooses the local address to listen on: one on the same subnet as `peer`, or else
+ * `resolvedAddress`. This matters for a container on several Docker networks. Docker resolves the
+ * container's name to the address on the first network, which the peer may not be on.
  */
 function findLocalAddressFor(peer: string, resolvedAddress: string): string {
   const interfaces = Object.values(readInterfaceTable()).flatMap((infos = []) =>
@@ -39,8 +39,8 @@ function findLocalAddressFor(peer: string, resolvedAddress: string): string {
 }
 
 /**
- * Wraps `udp` so that it accepts host names and follows changes of their addresses. `peer` is
- * Asterisk's host, whose name does not have to resolve yet.
+ * Wraps `udp` so that it accepts host names, and keeps working when the address behind a name
+ * changes. `peer` is Asterisk's host name or address. The name does not have to resolve yet.
  */
 export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
   let peerAddress = isIP(peer) > 0 ? peer : undefined
@@ -49,7 +49,8 @@ export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
     try {
       peerAddress = await resolveHost(peer)
     } catch (error) {
-      // Forget the address only if the name no longer exists, not when the DNS server is failing.
+      // Forget Asterisk's address only if its name no longer exists, not if the DNS server is
+      // failing.
       if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') peerAddress = undefined
       onError(error as Error)
     }

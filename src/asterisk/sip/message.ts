@@ -20,8 +20,8 @@ export interface SipResponse {
 }
 
 /**
- * Size limit for an incoming SIP message. Asterisk's longest state message, with a 512-byte name,
- * is about 1,500 bytes.
+ * Size limit for an incoming SIP message. The longest message expected from Asterisk, the state of
+ * a device with a 512-byte name, is about 1,500 bytes.
  */
 const maxMessageBytes = 8192
 

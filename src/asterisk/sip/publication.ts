@@ -17,7 +17,10 @@ import {
 } from './message.ts'
 import type { SipSocket } from './socket.ts'
 
-/** Requested lifetime of a publication. If Asterisk expires it, the next state starts a new one. */
+/**
+ * Lifetime that the node requests for a SIP publication. If a publication does expire, the next
+ * state that is sent starts a new publication.
+ */
 const expiresSeconds = 86_400
 
 type ResponseHandler = (response: SipResponse) => void
@@ -61,8 +64,9 @@ export class Publication {
   }
 
   /**
-   * Tests whether Asterisk is running, without authenticating. It sends a CANCEL that matches no
-   * request, which gets a 481 response and is never challenged (RFC 3261, 9.2 and 22.1).
+   * Tests whether Asterisk is running, without authenticating. Sends a CANCEL that matches no
+   * request, because Asterisk answers such a CANCEL with 481 and never asks for a password (RFC
+   * 3261, 9.2 and 22.1).
    */
   ping(onResponse: ResponseHandler): void {
     const { uri } = this.options
@@ -136,8 +140,9 @@ export class Publication {
   }
 
   /**
-   * Stores the authentication challenge in a response, if there is one, and returns whether to
-   * retry the request. Returns false if freshly computed credentials have just been rejected.
+   * Stores the response's authentication challenge, if it has one, and returns whether to retry the
+   * request with credentials. Returns false if Asterisk has just rejected the first answer to its
+   * previous challenge, which means that the credentials are wrong.
    */
   #acceptChallenge(response: SipResponse): boolean {
     const header = challengeOf(response)

@@ -15,9 +15,9 @@ import type { Udp, UdpSocket } from './udp.ts'
 
 /**
  * How often, and for how long, to resend the response to Asterisk's first PUBLISH. A booting
- * Asterisk sends that request but drops everything it receives, and retries only after 0.5, 1, 2
- * and 4 s. Resending the response avoids that wait. The timeout matches that of Asterisk's SIP
- * transaction (timer F).
+ * Asterisk sends that request, but drops all incoming packets, including the response. Asterisk
+ * retries only after 0.5, 1, 2 and 4 s, so resending the response connects sooner. The timeout
+ * matches that of Asterisk's SIP transaction (timer F).
  */
 const bootRetransmission = { intervalMs: 50, timeoutMs: 32_000 }
 
@@ -26,7 +26,7 @@ export type SipReply = Pick<SipResponse, 'status' | 'headers'>
 export interface SipHandler {
   /** Called for every well-formed request or response from Asterisk. */
   onActivity(): void
-  /** Returns the reply to a request. Throws an `invalid-argument` error if it is malformed. */
+  /** Returns the reply to a request. Throws an `invalid-argument` error for a malformed request. */
   onRequest(request: SipRequest): SipReply
 }
 
@@ -49,8 +49,8 @@ export class SipSocket {
   #socket: UdpSocket | undefined
   #peer: Address
   /**
-   * A booting Asterisk drops everything it receives, so the node resends its responses on a timer.
-   * Holds those responses and the timer, and is undefined once Asterisk has booted.
+   * The responses that the node keeps resending while Asterisk boots, and the timer that resends
+   * them. A booting Asterisk drops all incoming packets. Undefined when Asterisk is not booting.
    */
   #bootRetransmission:
     | { readonly responses: readonly Datagram[]; readonly cancelRepeat: Cancel }
@@ -63,7 +63,9 @@ export class SipSocket {
     )
   }
 
-  /** Asterisk's address. The port is the source port of its last PUBLISH, if there has been one. */
+  /**
+   * Asterisk's address. Once Asterisk has sent a PUBLISH, the port is that request's source port.
+   */
   get peer(): Address {
     return this.#peer
   }
@@ -120,9 +122,9 @@ export class SipSocket {
 
   #onDatagram(data: Buffer, from: Address, handler: SipHandler): void {
     const { listen, peer } = this.options
-    // Accept datagrams only from Asterisk's host or from this node's listen address. If Asterisk is
-    // bound to all addresses, the kernel gives its local datagrams the destination address as their
-    // source.
+    // Accept datagrams only from Asterisk's host or from this node's own IP address. The latter is
+    // needed if a local Asterisk is bound to all addresses, because the kernel then uses the
+    // destination address of a datagram as its source address too.
     if (from.host !== peer.host && from.host !== listen.host) {
       this.dropped.foreign += 1
       return
@@ -175,8 +177,9 @@ export class SipSocket {
   }
 
   /**
-   * Stops treating Asterisk as booting, normally because it has started reading its socket.
-   * Immediately resends the responses and pending requests that Asterisk dropped while booting.
+   * Ends the periodic resending of responses to a booting Asterisk, normally because Asterisk has
+   * started reading its socket. Sends those responses one last time, along with any pending
+   * requests, because Asterisk dropped all packets while booting.
    */
   #endBoot(): void {
     if (this.#bootRetransmission === undefined) return

@@ -13,9 +13,7 @@ export interface Udp {
     onDatagram: (data: Buffer, from: Address) => void,
     onError: (error: Error) => void,
   ): Promise<UdpSocket>
-  /**
-   * Resolves to true if no program receives datagrams sent from the local address `host` to `to`.
-   */
+  /** Tests from the local address `host` whether the UDP port `to` is closed (nothing listens). */
   isPortClosed(host: string, to: Address): Promise<boolean>
 }
 
@@ -58,9 +56,9 @@ export const systemUdp: Udp = {
         socket.close()
         resolve(isClosed)
       }
-      // ECONNREFUSED means that the port is closed, and only a connected UDP socket receives it.
-      // The other codes occur when Asterisk's address is a floating IP that has moved to another
-      // server, and so cannot be reached from loopback.
+      // ECONNREFUSED means that the port is closed. The socket is connected below, because only a
+      // connected UDP socket gets that error. The other two codes occur when Asterisk's address is
+      // a floating IP that has moved to another server, and so cannot be reached from loopback.
       socket.once('error', ({ code = '' }: NodeJS.ErrnoException) =>
         finish(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)),
       )

@@ -1,4 +1,7 @@
-/** The dependencies, device filter and send function shared by the device reconciler's classes. */
+/**
+ * What the classes that synchronise device states have in common: their dependencies, the filter
+ * that selects the devices to replicate, and the function that sends a state to Asterisk.
+ */
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import type { EntityIdentity } from '../link/entity-identity.ts'
@@ -8,9 +11,9 @@ import type { AsteriskSettings } from '../settings.ts'
 import { slotKey, type DeviceSlot, type SentStates } from '../storage/sent-states.ts'
 
 /**
- * The device state that withdraws a state sent earlier, since Asterisk has no way to delete one.
- * UNKNOWN makes Asterisk ask the device's driver again, whereas INVALID would be cached and used as
- * the answer.
+ * The state that the node sends to clear a device state, since Asterisk has no way to delete one.
+ * UNKNOWN makes Asterisk ask the device's driver for the real state again, whereas INVALID would be
+ * cached and treated as the real state.
  */
 export const noState = 'UNKNOWN'
 
@@ -27,8 +30,8 @@ export class DeviceFilter {
   constructor(
     readonly settings: AsteriskSettings,
     /**
-     * Returns whether a device is a shared switch, such as night mode: it uses the `latest`
-     * reducer, and so has a single state for all servers.
+     * Returns whether a device is a shared switch, such as night mode. Such a device has a single
+     * state for all servers, because it uses the `latest` (last-writer-wins) reducer.
      */
     readonly isSharedSwitch: (device: string) => boolean,
   ) {}

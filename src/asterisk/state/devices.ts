@@ -1,7 +1,8 @@
 /**
- * Keeps device states the same in Asterisk and in the cluster. Asterisk stores one state per device
- * and server, and combines them in the same way as the cluster. This file routes each event to
- * `LocalDevices` for this server's states, or to `RemoteDevices` for those of other servers.
+ * Keeps device states the same in Asterisk and in the cluster. Like the cluster, Asterisk stores a
+ * separate state of each device for each server, and combines those states into one. This file
+ * routes each event to `LocalDevices` for this server's states, or to `RemoteDevices` for the
+ * states of other servers.
  */
 import { sleep, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -18,8 +19,8 @@ import { LocalDevices } from './local-devices.ts'
 import { RemoteDevices } from './remote-devices.ts'
 
 /**
- * During a stop, how often to check whether Asterisk has accepted the requests that clear the
- * device states it was sent.
+ * A stopping node clears the device states that it has set in Asterisk. This is how often the node
+ * checks whether Asterisk has accepted all of those requests.
  */
 const withdrawalPollIntervalMs = 10
 
@@ -87,8 +88,9 @@ export class DeviceReconciler implements Reconciler {
   }
 
   /**
-   * Stops reconciling and withdraws the device states that were sent to Asterisk, waiting up to
-   * `timeoutMs` for it to accept. Shared switches, such as night mode, stay as they are.
+   * Stops reconciling, and clears the device states that the node has set in Asterisk. Waits up to
+   * `timeoutMs` for Asterisk to accept the requests. Switches that all servers share, such as night
+   * mode, are not cleared.
    */
   async withdrawAll(timeoutMs: number): Promise<void> {
     const { node, sentStates, link, clock, log } = this.#context
@@ -127,8 +129,8 @@ export class DeviceReconciler implements Reconciler {
   }
 
   onCaughtUp(reportedDevices: ReadonlySet<string>): void {
-    // In Docker, the states of other servers are held back until a report reveals Asterisk's entity
-    // ID. If Asterisk has reported nothing by now, stop waiting and send them.
+    // In Docker, the node holds back the states of other servers until a report reveals Asterisk's
+    // entity ID. If Asterisk had no device to report, stop waiting and send those states now.
     if (reportedDevices.size === 0) this.#remoteDevices.resync()
     this.#localDevices.onCaughtUp(reportedDevices)
   }

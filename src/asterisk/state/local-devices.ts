@@ -1,8 +1,8 @@
 /**
  * Keeps this server's device states the same in Asterisk and in the cluster. A state normally flows
- * from Asterisk to the cluster. It flows the other way if a program set it through the node, or if
- * all servers share it, as with night mode (see `ownership.ts`). Asterisk reports these states even
- * when this node has set them.
+ * from Asterisk to the cluster. It flows the other way if a program set the state through the node,
+ * or if all servers share the state, as with night mode (see `ownership.ts`). Asterisk may report
+ * such a state back to the node (an echo), which must not be mistaken for a change.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -16,8 +16,8 @@ import { noState, sendDeviceState, type DeviceContext } from './device-context.t
 import { DeviceOwnership } from './ownership.ts'
 
 /**
- * Matches the devices that Asterisk creates for a single call and then leaves idle forever. They
- * are withdrawn when the call is over, so that they do not pile up.
+ * Matches the devices that Asterisk creates for a single call and then leaves idle forever. So that
+ * such devices do not pile up in the cluster, the node removes each one when its call is over.
  */
 const perCallDevicePattern = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
 
@@ -31,8 +31,8 @@ export class LocalDevices {
   readonly #ownership: DeviceOwnership
   readonly #ledger: Ledger<DeviceState>
   /**
-   * The devices that Asterisk has reported while a state that the node sent for them was still
-   * unacknowledged.
+   * The devices for which a report arrived from Asterisk while the node was still waiting for
+   * Asterisk to acknowledge a state of the same device.
    */
   readonly #reportedSinceSent = new Set<string>()
 
@@ -97,8 +97,9 @@ export class LocalDevices {
     ) {
       this.#ownership.releaseClaim(device)
       this.#ownership.copyToCluster(device, state)
-      // This change may have raced with a state that the node has just sent, which would then
-      // overwrite it in Asterisk. Send the newer state too, so that Asterisk ends up with it.
+      // Asterisk changed the device while an older state from this node was still in flight, and
+      // the older state may overwrite the change. Send the changed state too, so that Asterisk ends
+      // up with the newer one.
       if (report.isLive && previousRecord.unacknowledged.length > 0) {
         this.#sendIfNeeded(device, state)
       }
@@ -107,9 +108,9 @@ export class LocalDevices {
   }
 
   /**
-   * Forgets Asterisk's last reported states after it restarts, so that its first reports are not
-   * mistaken for changes. They can be arbitrarily old, because Asterisk does not persist the
-   * `Custom:` states that it receives from the node.
+   * Forgets the last reported states when Asterisk restarts, so that the reports after the restart
+   * are not mistaken for changes. Those reports can contain very old states, because Asterisk does
+   * not persist the `Custom:` states that the node sends.
    */
   onAsteriskRestart(): void {
     for (const device of this.#ledger.keys()) {
@@ -119,8 +120,9 @@ export class LocalDevices {
   }
 
   /**
-   * Called once Asterisk has reported all of its current states. Withdraws the devices that it left
-   * out, because they no longer exist, and then sends Asterisk any states that it lacks.
+   * Called after connecting, once Asterisk has reported all of its current states. Stops publishing
+   * the devices that Asterisk did not report, because they no longer exist. Then sends Asterisk any
+   * states that it lacks.
    */
   onCaughtUp(reportedDevices: ReadonlySet<string>): void {
     this.#reportedSinceSent.clear()
@@ -136,8 +138,8 @@ export class LocalDevices {
   }
 
   /**
-   * Withdraws the states that were copied from Asterisk, which are no longer valid without it.
-   * States that programs set through the node remain published.
+   * Called when Asterisk goes down. Stops publishing the device states that came from Asterisk,
+   * because they are no longer valid. States that programs set through the node remain published.
    */
   onAsteriskLost(): void {
     for (const device of this.#ownership.copiedStates.keys()) {
@@ -170,17 +172,18 @@ export class LocalDevices {
   }
 
   /**
-   * Records that the stopping node is about to clear a device's state in Asterisk. Asterisk may
-   * report that back after the node's next start, and the report must not be mistaken for a change.
+   * Records that the node, which is stopping, is about to clear a device's state in Asterisk.
+   * Asterisk may report the cleared state back after the node's next start, and that report must
+   * not be mistaken for a change.
    */
   expectWithdrawal(device: string): void {
     this.#ledger.expectEcho(device, noState)
   }
 
   /**
-   * Sends Asterisk the cluster's state of a device, if a program set it or if all servers share it
-   * (as with night mode). Does nothing while the node is catching up, because Asterisk may have a
-   * newer state to report.
+   * Sends a device's state from the cluster to Asterisk, if a program set the state or if all
+   * servers share it (as with night mode). Does nothing until Asterisk has reported all of its
+   * current states, because one of those may be newer.
    */
   reconcile(device: string): void {
     const { link, cluster } = this.options
@@ -246,9 +249,9 @@ export class LocalDevices {
   }
 
   /**
-   * Sends a device state to Asterisk. Asterisk does not always echo the state, so the node follows
-   * it with a marker, a dummy state that Asterisk does report back. Once the marker returns, no
-   * echo is outstanding.
+   * Sends a device state to Asterisk. Asterisk may or may not report the state back (an echo). The
+   * node therefore also sends a marker, a dummy state that Asterisk reports back after any echo.
+   * Once the marker returns, the node stops expecting an echo.
    */
   #send(device: string, state: DeviceState): void {
     const { node, link } = this.options
@@ -257,9 +260,9 @@ export class LocalDevices {
 
     const onMarker = (): void => {
       if (!this.#ledger.acknowledge(device, expectedEchoes)) return
-      // Compare Asterisk's state with the cluster's again only if Asterisk reported the device in
-      // the meantime. Otherwise, the state of a device that Asterisk ignores would be resent
-      // forever.
+      // Now that Asterisk has processed the sent state, reconcile the device again, but only if
+      // Asterisk reported the device in the meantime. Without that condition, the node would keep
+      // resending the state of a device that Asterisk ignores.
       const wasReported = this.#reportedSinceSent.delete(device)
       if (wasReported) this.reconcile(device)
     }

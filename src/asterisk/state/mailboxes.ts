@@ -1,8 +1,8 @@
 /**
  * Keeps voicemail counts the same in Asterisk and in the cluster. Asterisk caches one count per
- * mailbox, whichever server it came from, and the MWI lamp shows that cached count. The node
- * therefore tracks two values per mailbox: what Asterisk last counted in its voicemail storage (in
- * the ledger), and what Asterisk has in its cache.
+ * mailbox, whichever server the count came from, and the MWI lamp shows that cached count. The node
+ * therefore tracks two values per mailbox: what Asterisk last counted in its own voicemail storage
+ * (persisted in the `Ledger`), and what Asterisk has in its cache.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -24,16 +24,19 @@ import type { AsteriskSettings } from '../settings.ts'
 import { SharedStorageDetector } from './shared-storage-detector.ts'
 
 /**
- * A voicemail count sent by the node can race with a report from Asterisk. For this long after
- * Asterisk accepts the count, the node cannot tell whether an incoming report is older or newer.
+ * A voicemail count sent by the node can race with a count reported by Asterisk. For this long
+ * after Asterisk accepts the node's count, the node cannot tell which of the two Asterisk has kept.
  */
 const crossingWindowMs = 5000
 
 const emptyCounts = '0/0'
 
 /**
- * The counts in Asterisk's cache, and how they got there: Asterisk `reported` them, or this node
- * `sent` them and is waiting for the response, or they were `delivered` at the given time.
+ * The voicemail counts that Asterisk has cached for a mailbox, and where they came from.
+ *
+ * - `reported`: Asterisk reported the counts itself.
+ * - `sent`: this node sent the counts, and is waiting for the response.
+ * - `delivered`: this node sent the counts, and Asterisk accepted them at the time `at`.
  */
 type CachedCounts =
   | { readonly kind: 'reported'; readonly value: string }
@@ -54,7 +57,8 @@ export class MailboxReconciler implements Reconciler {
   readonly #ledger: Ledger
   readonly #storageDetector: SharedStorageDetector
   /**
-   * What Asterisk is believed to have cached for each mailbox. No entry means that it is unknown.
+   * The counts that Asterisk is believed to have cached, by mailbox. A mailbox has no entry if the
+   * node does not know what Asterisk has cached.
    */
   readonly #asteriskCache = new Map<string, CachedCounts>()
 
@@ -85,7 +89,7 @@ export class MailboxReconciler implements Reconciler {
     this.#storageDetector.discardAll()
   }
 
-  // The methods below copy voicemail counts from Asterisk to the cluster.
+  // The methods below handle events from Asterisk, and publish its voicemail counts to the cluster.
 
   onAsteriskRestart(): void {
     this.#asteriskCache.clear()
@@ -99,9 +103,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Called once Asterisk has reported all of its current counts. A mailbox that it left out may
-   * still exist and is not withdrawn, because Asterisk omits any mailbox whose last update came
-   * from another server.
+   * Called after connecting, once Asterisk has reported all of its current counts. A mailbox that
+   * Asterisk did not report stays in the cluster and may well exist, because Asterisk omits any
+   * mailbox whose last update came from another server.
    */
   onCaughtUp(): void {
     for (const mailbox of this.#ledger.keys()) this.#ledger.update(mailbox, { unacknowledged: [] })
@@ -109,8 +113,8 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Drops the reports that are still waiting to be processed when Asterisk goes down. The published
-   * counts stay in the cluster, because the voicemail messages still exist.
+   * Called when Asterisk goes down. Drops the reports that are still waiting to be processed. The
+   * published counts stay in the cluster, because the voicemail messages still exist.
    */
   onAsteriskLost(): void {
     this.#storageDetector.discardAll()
@@ -163,9 +167,9 @@ export class MailboxReconciler implements Reconciler {
     const counts = parseCounts(value)
 
     if (verdict.kind === 'change') {
-      // A change that is discovered late is normally backdated, and may lose to another server's
-      // count. New messages that exist only on this server must light the MWI lamp however old they
-      // are, so they are published with the current time.
+      // A change that the node discovers late is normally backdated, and may lose to another
+      // server's count. Make an exception for new messages in this server's own storage. They must
+      // light the MWI lamp however old they are, so their count is published with the current time.
       const hasLocalNewMessages =
         counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
       if (isLive || hasLocalNewMessages) {
@@ -179,17 +183,18 @@ export class MailboxReconciler implements Reconciler {
       }
     }
 
-    // Publish a first report with the oldest possible timestamp, so that the empty voicemail spool
-    // of a new server does not turn off MWI lamps that other servers have lit.
+    // If this node has not published a count for the mailbox yet, publish this one with the oldest
+    // possible timestamp. The empty mailboxes of a new server then cannot turn off MWI lamps that
+    // other servers have lit.
     if (this.#cluster.ownValue(mailbox) === undefined) {
       this.#cluster.publish(mailbox, counts, { time: seedTime })
     }
   }
 
   /**
-   * Returns what the node knows about a mailbox, for comparing with a new report from Asterisk. A
-   * new or withdrawn mailbox is treated as empty. If no count was saved, as after upgrading from an
-   * older release, the count that this node publishes is used instead.
+   * Returns the record of a mailbox's previous count, to compare a new report from Asterisk with. A
+   * mailbox that is new, or was deleted from the cluster, is treated as empty. If no count was
+   * saved, as after an upgrade from an older release, the count that this node publishes is used.
    */
   #effectiveRecordOf(mailbox: string): KeyRecord {
     const record = this.#ledger.get(mailbox)
@@ -222,9 +227,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Sends the cluster's count for a mailbox to Asterisk, if Asterisk has a different one.
-   * `isReplaced` means that the cluster's previous count was just changed or withdrawn. Only then
-   * may the MWI lamp be turned off before the node has joined the cluster.
+   * Sends the cluster's count for a mailbox to Asterisk, if Asterisk has a different count. Pass
+   * `isReplaced` if the cluster had a count that has just been changed or removed. Without it, the
+   * MWI lamp is not turned off until the node has joined the cluster.
    */
   #reconcile(mailbox: string, { isReplaced = false } = {}): void {
     const { settings, link } = this.options
@@ -264,23 +269,25 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Records the timestamp of the cluster's newest entry for a mailbox, so that any count that
-   * Asterisk reports from now on is dated after that entry.
+   * Records the timestamp of the cluster's newest entry for a mailbox. If the node later has to
+   * backdate a change that it missed in Asterisk, the change is still dated after that entry.
    */
   #markSynced(mailbox: string): void {
     const { link, settings } = this.options
     if (!link.isInStep) return
 
-    // If all servers share one voicemail storage, this Asterisk would find the same messages there
-    // as the server that reported last. Treat the cluster's count as Asterisk's count.
+    // If all servers share one voicemail storage, the local Asterisk would count the same messages
+    // as the server that reported last. Record the cluster's count as if the local Asterisk had
+    // reported it.
     const previous = this.#ledger.get(mailbox).observed
     const isShared = settings.mailboxStorage === 'shared'
     const observed = isShared ? (this.#clusterValue(mailbox) ?? previous) : previous
     if (observed === undefined) return
     this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.newestTimeOf(mailbox) })
 
-    // Asterisk may still have a report of the previous count in its queue. Until that queue has
-    // drained, such a report must not be treated as a change.
+    // The recorded count has just been replaced with the cluster's, but Asterisk may still have a
+    // report of the previous count queued. Expect that report until Asterisk's queue has drained,
+    // so that it is not mistaken for a change.
     if (previous === undefined || previous === observed) return
     const expectedEchoes = this.#ledger.expectEcho(mailbox, previous)
     link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expectedEchoes))

@@ -1,4 +1,7 @@
-/** Tracks who controls this server's state of each device: Asterisk, a program or the cluster. */
+/**
+ * Tracks who controls this server's state of each device: Asterisk, a program that sets the state
+ * through the node, or the cluster as a whole.
+ */
 import type { DeviceState } from '../../model/device-state.ts'
 import type { DeviceSlot } from '../storage/sent-states.ts'
 import { noState, type DeviceContext } from './device-context.ts'
@@ -6,10 +9,10 @@ import { noState, type DeviceContext } from './device-context.ts'
 /**
  * Who controls this server's state of a device.
  *
- * - `asterisk`: this node's entry mirrors Asterisk's state, and is withdrawn along with it.
- * - `program`: a program has set or unset this node's entry, and Asterisk must follow.
+ * - `asterisk`: the node publishes a copy of Asterisk's state, for as long as Asterisk has one.
+ * - `program`: a program has set or unset the state through the node, and Asterisk must follow.
  * - `cluster`: all servers share one state, as with night mode, so Asterisk must follow the newest
- *   entry of any server.
+ *   write of any server.
  *
  * Between Asterisk and a program, whichever changed the state last owns the device.
  */
@@ -34,8 +37,9 @@ export class DeviceOwnership {
   }
 
   /**
-   * Publishes a state from Asterisk as this node's entry, or withdraws the entry for `noState`. The
-   * entry is not persisted, because Asterisk reports its states again after a restart.
+   * Publishes a device state from Asterisk to the cluster, or removes this node's entry if the
+   * state is `noState` (UNKNOWN). The entry is not persisted, because Asterisk reports its states
+   * again after a restart.
    */
   copyToCluster(device: string, state: DeviceState): void {
     const { cluster } = this.context
@@ -48,8 +52,9 @@ export class DeviceOwnership {
   }
 
   /**
-   * Handles a change to this node's entry for a device. If the entry no longer matches the state
-   * copied from Asterisk, a program has overwritten it and now owns the device.
+   * Handles a change to the state that this node publishes for a device. If that state was a copy
+   * of Asterisk's and no longer matches, a program has overwritten it, and the program now controls
+   * the device.
    */
   onOwnEntry(device: string): void {
     const { cluster, filter } = this.context

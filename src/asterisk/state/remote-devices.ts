@@ -1,16 +1,17 @@
 /**
- * Sends the device states of other servers to Asterisk, each under its server's entity ID. Asterisk
- * never reports these states back, so there is nothing to compare with and every state is sent.
+ * Sends the device states of other servers to Asterisk, each under the entity ID of the server that
+ * it came from. Asterisk never reports these states back, so the node cannot check what Asterisk
+ * already has, and sends every update.
  */
 import type { DeviceState } from '../../model/device-state.ts'
 import { slotKey, type DeviceSlot } from '../storage/sent-states.ts'
 import { noState, sendDeviceState, type DeviceContext } from './device-context.ts'
 
 /**
- * Matches the device names of phones. To clear another server's phone in Asterisk, the node sends
- * INVALID instead of UNKNOWN, because since Asterisk 20.21, 22.11 and 23.5 a hint shows UNKNOWN as
- * idle. INVALID is also what Asterisk's channel driver answers for a phone that it does not have,
- * and any local state of the same device outranks it.
+ * Matches the device names of phones, which are cleared differently from other devices. To clear
+ * another server's phone in Asterisk, the node sends INVALID instead of UNKNOWN, because since
+ * Asterisk 20.21, 22.11 and 23.5 a hint shows UNKNOWN as idle. INVALID is safe here: Asterisk uses
+ * it for any phone that does not exist locally, and every other state takes precedence over it.
  */
 const phonePattern = /^(PJSIP|SIP|IAX2)\//i
 
@@ -34,7 +35,7 @@ export class RemoteDevices {
     sendDeviceState(this.context, slot, state, () => sentStates.delete(slot))
   }
 
-  /** Sends all current device states of other servers to Asterisk, and withdraws stale ones. */
+  /** Sends Asterisk all current device states of other servers, and clears those that are gone. */
   resync(): void {
     for (const { slot, state } of this.#desiredStates()) this.send(slot, state)
     this.withdrawStale()
@@ -63,10 +64,10 @@ export class RemoteDevices {
   }
 
   /**
-   * Whether the states of other servers can be sent to Asterisk. In Docker, another server may have
-   * the same entity ID as Asterisk, which would treat that server's states as its own. Sending
-   * therefore waits until a report reveals Asterisk's ID, or until the catch-up ends without any
-   * report.
+   * Whether the states of other servers can be sent to Asterisk yet. In Docker, another server may
+   * have the same entity ID as the local Asterisk, which would then treat that server's states as
+   * its own. Sending therefore waits until a report reveals Asterisk's ID, or until it is clear
+   * that Asterisk has nothing to report.
    */
   get #canSend(): boolean {
     const { link, identity } = this.context

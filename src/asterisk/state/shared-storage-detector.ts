@@ -21,8 +21,9 @@ export class SharedStorageDetector {
   constructor(readonly clock: Clock) {}
 
   /**
-   * Holds the report of an unchanged voicemail count for up to `reloadWindowMs`, and then passes it
-   * to `accept`. `isFromSharedStorage` is set if no other mailbox was reported in that time.
+   * Holds the report of an unchanged voicemail count for up to `reloadWindowMs`, and then passes
+   * the report to `accept`. If no other mailbox had an unchanged count reported in that time, the
+   * cause was not a `voicemail reload`, and the report is flagged with `isFromSharedStorage`.
    */
   delayReport(
     mailbox: string,

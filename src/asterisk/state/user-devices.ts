@@ -1,9 +1,10 @@
 /**
- * Publishes synthetic devices that summarise a FreePBX user. A hint on another server knows only
- * the user's number, not the user's phones or queues. For user 200, the server that has the phones
- * therefore publishes:
+ * Publishes synthetic devices that summarise a FreePBX user. A dialplan hint on another server
+ * knows only the user's number, not the user's phones or queues. For user 200, the server that has
+ * the phones therefore publishes:
  *
- * - `User:200`, the combined state of the phones whose device names do not follow from the number.
+ * - `User:200`, the combined state of the user's phones that are not named after the number, such
+ *   as `DAHDI/1`.
  * - `Pause:200`, while the user is paused in a queue.
  */
 import type { Log } from '../../cluster/environment.ts'
@@ -33,7 +34,8 @@ export const pauseDeviceOf = (number: string): string => `Pause:${number}`
 const queuePausePattern = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
 
 /**
- * Maps a user's number to the phones whose device names do not follow from it, such as `DAHDI/1`.
+ * Maps a user's number to the user's phones that are not named after that number, such as
+ * `DAHDI/1`.
  */
 type UserPhones = ReadonlyMap<string, readonly string[]>
 
@@ -51,7 +53,10 @@ export function publishUserDevices(node: Node, phones: UserPhones, log: Log): vo
 
 class UserDevices {
   readonly #usersByPhone = new Map<string, string[]>()
-  /** The devices that show whether a queue agent is paused, one per queue, by agent number. */
+  /**
+   * Asterisk's pause devices, by agent number. An agent has one such device for each call queue,
+   * which shows whether the agent is paused in that queue.
+   */
   readonly #pauseDevicesByAgent = new Map<string, Set<string>>()
 
   constructor(
@@ -75,9 +80,9 @@ class UserDevices {
         new Set(this.#pauseDevicesByAgent.get(agent)).add(device),
       )
     }
-    // An agent's `Pause:` device is published only by the server that has the agent's phone.
-    // Asterisk may report that phone after the pause, so update the device when a phone changes
-    // too.
+    // Update the agent's `Pause:` device both when a queue pause changes and when a phone changes.
+    // Only the server that has the agent's phone publishes `Pause:`, and Asterisk may report the
+    // phone later than the pause.
     this.#updatePause(agent ?? device.slice(device.indexOf('/') + 1))
   }
 

@@ -6,8 +6,8 @@
 import type { Files } from './files.ts'
 
 /**
- * The journal file is compacted when its line count reaches twice the number of keys plus this
- * slack, which prevents a small journal from being rewritten constantly.
+ * The journal file is compacted when its line count reaches twice the number of keys, plus this
+ * many lines. The extra lines prevent a small journal from being rewritten constantly.
  */
 const compactionSlackLines = 10_000
 

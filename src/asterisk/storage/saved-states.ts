@@ -9,7 +9,7 @@ import { RestartFile } from './restart-file.ts'
 
 /**
  * Maximum age at which saved device states are still restored. The other servers wait at most this
- * long for a restarting node, and then drop its states.
+ * long for a restarting node, and then drop that node's states.
  */
 const maxAgeMs = 60_000
 

@@ -1,6 +1,7 @@
 /**
- * Records which device states were sent to Asterisk and have not been withdrawn yet. Asterisk never
- * expires these states and cannot list them, so the node must remember them across a crash.
+ * Records which device states the node has set in Asterisk and has not cleared yet. Asterisk never
+ * expires these states and cannot list them, so the node must remember them, even across a crash,
+ * to be able to clear them.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Journal } from './journal.ts'

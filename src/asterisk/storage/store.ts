@@ -19,15 +19,15 @@ export class BridgeStore {
   readonly sentStates: SentStates
   readonly savedStates: SavedStates
   /**
-   * Persists Asterisk's last known state of each device that the node sets in Asterisk: those set
-   * by a program, and switches that all servers share.
+   * Persists the state that Asterisk last reported for each device that Asterisk does not control
+   * itself: devices set by a program, and switches that all servers share, such as night mode.
    */
   readonly deviceJournal: Journal
   /** Persists the voicemail counts that Asterisk last reported. */
   readonly mailboxJournal: Journal
   /** Persists the last known values of AstDB keys. */
   readonly astDbJournal: Journal
-  /** Maps the node's default entity ID to the one that it adopted from Asterisk. */
+  /** Persists the entity ID that the node adopted from Asterisk, keyed by the node's default ID. */
   readonly adoptedEntityIds: Journal
   readonly #journals: Journal[] = []
   /** File name suffixes of the journals whose last read or write failed. */
