@@ -88,8 +88,9 @@ export const codec = <T>(field: Field<T>): Codec<T> => ({
 })
 
 /**
- * Creates the codec for a message to which later releases have appended optional fields. Such a
- * message ends only where the data ends, so it cannot be nested inside another one.
+ * Creates the codec for a message to which later releases have appended optional fields. The
+ * optional fields extend to the end of the data, so such a message cannot be nested inside another
+ * message.
  *
  * The decoder recognizes appended fields only by their position, so none may be skipped. The
  * encoder throws if a field is present while an earlier one is absent.

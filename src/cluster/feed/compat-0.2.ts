@@ -1,15 +1,17 @@
 /**
- * Tracks the keys that were withdrawn (removed by their author) in a feed segment, for
- * compatibility with release 0.2.
+ * Tracks which keys a node has withdrawn (removed), to work around a bug in release 0.2.
  *
- * A withdrawal is normally stored as an empty string, which hides the key's value in the previous
- * segment. Release 0.2 ignores an update that gives a key the same string as in the previous
- * segment, so it would miss the withdrawal of a key that is withdrawn there too. In that case there
- * is no older value to hide, so the author deletes the key from the Yjs map instead, which release
- * 0.2 does notice.
+ * A node's update log is split into segments. A withdrawal is normally stored as an empty string,
+ * which hides any value that the key has in the previous segment. However, release 0.2 ignores an
+ * update that gives a key the same string as in the previous segment. It would therefore miss the
+ * second withdrawal of a key that is withdrawn, set again in the next segment, and withdrawn again.
+ * In that case there is no older value to hide, so the node deletes the key from the Yjs map
+ * instead, which release 0.2 does notice.
  */
 export class Withdrawals {
-  /** IDs of the keys that the feed's author has withdrawn (removed) in this segment of the feed. */
+  /**
+   * IDs of the keys that are marked as withdrawn (removed) in this segment of a node's update log.
+   */
   readonly #ids = new Set<string>()
   readonly #previousSegmentIds: ReadonlySet<string>
 
@@ -18,8 +20,8 @@ export class Withdrawals {
   }
 
   /**
-   * Returns whether a node on release 0.2 would overlook that this key is being withdrawn
-   * (removed). That happens if the key is also marked as withdrawn in the feed's previous segment.
+   * Returns whether a node on release 0.2 would fail to notice the removal of this key. Release 0.2
+   * misses a removal if the previous segment of the update log already marks the key as removed.
    */
   wouldBeOverlooked(id: string): boolean {
     return this.#previousSegmentIds.has(id)

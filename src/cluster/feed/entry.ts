@@ -1,6 +1,6 @@
 /**
- * Converts entries and ranges of dots (write IDs) to and from the JSON arrays used on the wire and
- * on disk.
+ * Converts entries (timestamped values) and ranges of write IDs ("dots") to and from the JSON
+ * arrays that are used on the wire and on disk.
  */
 import { tombstoneWriter } from '../../model/crdt/registers.ts'
 import type { DotRange } from '../../model/crdt/causal-context.ts'

@@ -1,6 +1,7 @@
 /**
- * This node's copy of another node's feed (its log of updates). The copy is verified against heads,
- * the summaries of the feed's length and hash that its author signs.
+ * This node's copy of another node's feed (its log of updates). The copy is verified against heads.
+ * A head is a summary that the feed's author signs, with the feed's length, its hash and a message
+ * counter (the heartbeat number).
  *
  * A feed has a single writer, so its updates have a single order. The exception is a fork, caused
  * by restoring the author's machine from a snapshot:
@@ -10,8 +11,8 @@
  * 3. A is restored, and publishes different updates 11 and 12, signed with the same key.
  * 4. The hash in A's next head does not match, so this node marks its copy as corrupt and fetches
  *    the whole feed again.
- * 5. C still has the fork from step 2 and offers it. This node rejects that fork, because its
- *    heartbeat number is too old.
+ * 5. C offers the abandoned updates from step 2. This node rejects them, because their heartbeat
+ *    number is lower than the one from step 4.
  */
 import { Feed } from './feed.ts'
 import type { Head, Message, SignedHead } from './messages.ts'
@@ -22,36 +23,44 @@ import { extendHashChain, emptyHash, channelKeyIdOf, Segment, type ChannelKey } 
 export type DeliveryPath = 'gossip' | 'sync'
 
 /**
- * The outcome of applying a message to a feed copy. A message is `skipped` if it is outdated, or if
- * updates are missing between the copy and the message.
+ * The outcome of applying a message with updates to this node's copy of another node's update log.
+ * A message is `skipped` if it is outdated, if earlier updates are still missing, or if it came
+ * through gossip and would replace the whole copy.
  */
 export type ApplyResult = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
 
 /**
- * Work that can pause between steps. Each step yields the keys whose entries it changed, if any.
+ * A generator that applies updates in short steps, so that the caller can pause in between. Each
+ * step yields the keys that it changed, if any.
  */
 type Steps<Result> = Generator<readonly ChannelKey[] | void, Result>
 
-/** The latest state of a feed that its author has announced. The local copy may still be behind. */
+/**
+ * What a node has most recently announced about its feed (update log): its message counter, and the
+ * feed's length and hash. The local copy of that feed may still be behind.
+ */
 type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
 
 type CopyState =
   | { readonly kind: 'sound' }
-  /** A message is being applied that extends the copy to `length`. Other messages must wait. */
+  /**
+   * A message is being applied, after which the copy will have `length` updates. Other messages
+   * must wait.
+   */
   | { readonly kind: 'receiving'; readonly length: number }
   /**
-   * The copy does not match the hash that its author signed, and must be fetched again. This can
-   * happen when the author's machine is restored from a snapshot, which forks the feed. To avoid
-   * fetching the abandoned fork, the new copy must be at least as recent as `minHeartbeat`: the
-   * author's heartbeat number when the mismatch was found.
+   * The copy does not match the hash that the feed's author signed, and must be fetched again. This
+   * can happen when the author's machine is restored from a snapshot, which forks the feed.
+   * `minHeartbeat` is the author's message counter at the time of the mismatch. Messages with a
+   * lower counter are rejected, because they may belong to the abandoned fork.
    */
   | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
 const soundState: CopyState = { kind: 'sound' }
 
 /**
- * The sections of the feed's log to which a received message's updates will be appended. There is
- * an old segment only during a compaction.
+ * The segments (consecutive sections of an update log) that received updates build on. There is an
+ * old segment only while the log's author is compacting it.
  */
 interface Segments {
   readonly oldSegment: Segment | undefined
@@ -61,28 +70,29 @@ interface Segments {
 export class FeedCopy extends Feed {
   entryCount = 0
   /**
-   * Whether this node discards the feed's updates, because their author has published more entries
-   * than this node's limit allows.
+   * Whether this node discards the updates of this feed (another node's update log), because that
+   * node has published more entries than this node's limit allows.
    *
-   * Invariant: an ignored copy has no head and no updates, and is not active.
+   * Invariant: an ignored copy stores no updates and no signed `head`, and does not contribute to
+   * the cluster state.
    */
   isIgnored = false
   /**
-   * The feed's length and hash as its author last announced them, in the newest message that
-   * counted as a sign of life. This copy may still be behind.
+   * The length and hash of the feed (update log) according to the latest accepted heartbeat of its
+   * author. This copy is incomplete until it has caught up with them.
    */
   announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
   /**
    * The highest heartbeat number (the author's message counter) in any copy of this feed that a
-   * third node has relayed. If the author's machine is restored from a snapshot, its counter goes
-   * back, and it must skip past this number.
+   * third node has relayed. Restoring the author's machine from a snapshot sets its counter back.
+   * The author is then sent this number, so that it can continue counting from there.
    */
   newestRelayedHeartbeat = 0
   /**
    * Whether the copy is intact (`sound`), is being extended, or is corrupt.
    *
-   * Invariant: a sound copy has exactly the updates that its signed `head` covers, and no updates
-   * if there is no head.
+   * Invariant: a sound copy has exactly the updates that the author's signed summary (`head`)
+   * covers. Without a `head`, a sound copy is empty.
    *
    * Invariant: the state is `receiving` only during a call of `receive`.
    */
@@ -102,8 +112,8 @@ export class FeedCopy extends Feed {
     if (this.isReceiving || length < announced.length) return false
     if (head === undefined || head.heartbeat >= announced.heartbeat) return true
 
-    // Compare the hash as well as the length, because an author that was restored from a snapshot
-    // publishes different updates under the same numbers.
+    // Compare the hash as well as the length. If the feed's author was restored from a snapshot,
+    // its log can have the same length as this copy, but different updates.
     return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
   }
 
@@ -113,8 +123,8 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Returns an empty placeholder for this copy, which is used while the feed's author has more
-   * entries than this node's limit allows.
+   * Returns an empty placeholder that replaces this copy of another node's update log while that
+   * node exceeds this node's limit on entries.
    */
   createIgnoredCopy(): FeedCopy {
     const ignoredCopy = new FeedCopy(this.peer)
@@ -126,11 +136,11 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Applies a message if its updates continue this copy without a gap, and the result matches the
-   * hash in the message's head.
+   * Appends a message's updates to this copy, provided that they follow the stored updates without
+   * a gap, and that the result matches the hash that the author signed.
    *
-   * The generator works in short steps, because one message can contain a whole feed. It yields the
-   * changed keys in the order of their updates.
+   * The generator works in short steps, because one message can contain the author's whole log. It
+   * yields the changed keys in the order of their updates.
    */
   *receive({ first, updates, ...head }: Message, via: DeliveryPath): Steps<ApplyResult> {
     const state = this.#state
@@ -140,9 +150,9 @@ export class FeedCopy extends Feed {
     const isWholeFeed = first === head.oldStart
     const isReplaced =
       isWholeFeed && (state.kind === 'corrupt' || this.currentSegment.length < first)
-    // Only a sync may replace the whole copy. A whole feed can contain old values that other nodes
-    // have long since overwritten. A sync delivers the newer values first, whereas gossip would let
-    // the old ones reappear.
+    // Skip a gossip message that would replace this whole copy of the author's log. A whole log can
+    // contain old values that other nodes have long since overwritten, and those values would
+    // reappear. A sync is safe, because it delivers the newer values first.
     if (isReplaced && via === 'gossip') return 'skipped'
 
     const base: Segments = isReplaced
@@ -191,10 +201,10 @@ export class FeedCopy extends Feed {
     newUpdates: readonly Uint8Array[],
     { isBacklog }: { readonly isBacklog: boolean },
   ): Steps<boolean> {
-    // If the author has already dropped every update that this copy has, the signed hash says
-    // nothing about our existing entries. They could even be unknown to the author, if its machine
-    // was restored from a snapshot, and then no update will ever remove them. Remember their keys,
-    // so that we can report those that disappear with the old segment.
+    // If the author's compaction has discarded all the updates in this copy, the signed hash no
+    // longer verifies our existing entries. After a restore from a snapshot, the author may not
+    // even know those entries, and would never send updates that remove them. Remember their keys,
+    // so that we can report the ones that vanish when we discard the old updates too.
     const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
     const backlog = new Map<string, ChannelKey>()
@@ -215,7 +225,10 @@ export class FeedCopy extends Feed {
     return true
   }
 
-  /** Applies one Yjs update. Returns the keys that it changed, or undefined if it is malformed. */
+  /**
+   * Applies one Yjs update. Returns the keys that it changed, or undefined if the update is
+   * malformed.
+   */
   #applyUpdate(head: Head, update: Uint8Array): readonly ChannelKey[] | undefined {
     if (isSegmentBoundary(head, this.currentSegment)) {
       this.oldSegment = this.currentSegment
@@ -228,9 +241,10 @@ export class FeedCopy extends Feed {
       return applied?.keys
     }
 
-    // During a compaction the author copies unchanged entries from the old segment into the new
-    // one. Filter out those copies, because they are not changes. A key that really changes back to
-    // its old value is already in the new segment, so the early return above reports it.
+    // During a compaction, the author rewrites unchanged entries from the old segment of its log
+    // into the new segment. Filter out those keys, because their values have not changed. This
+    // cannot hide a real change back to an old value: that would overwrite a key in the new
+    // segment, which the early return above handles.
     return applied.keys.filter(
       ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )
@@ -290,8 +304,9 @@ export class FeedCopy extends Feed {
 const isCompacting = (head: Head): boolean => head.start !== head.oldStart
 
 /**
- * Returns whether the author started a new segment of its feed right after the given one. The
- * signed head lists the update numbers at which segments start.
+ * Returns whether the given segment (a section of a node's update log) is finished, so that the
+ * next update belongs to a new segment. `head` gives the update numbers at which the segments
+ * start.
  */
 const isSegmentBoundary = (
   head: Head,
@@ -299,8 +314,9 @@ const isSegmentBoundary = (
 ): boolean => start < length && (length === head.start || length === head.oldStart)
 
 /**
- * Checks that appending the updates would produce the length and hash in the signed head. This runs
- * before the first update is applied, so that a forged update never takes effect.
+ * Checks that appending the updates would produce the length and hash that their author signed
+ * (`head`). This runs before the first update is applied, so that a forged update never takes
+ * effect.
  */
 function* matchesHash(
   head: Head,

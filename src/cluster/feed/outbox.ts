@@ -1,10 +1,10 @@
-/** Queues this node's changes until a commit writes them to its feed. */
+/** Queues this node's changes until a commit appends them to the node's feed (its update log). */
 import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 
 /**
- * Readers normally see every value of a key that changes quickly. Once more than this many
- * overwrites are queued for sending, or more than this many updates arrive in one sync, they see
- * only the latest value of each key.
+ * The backlog size above which intermediate values are skipped. Normally, readers see every value
+ * of a key that changes quickly. They see only the latest value if the send queue has had more
+ * overwrites than this, or if one sync delivers more updates than this.
  */
 export const maxBacklog = 64
 
@@ -31,8 +31,8 @@ export class CommitBudget {
 interface PendingChange extends KeyChange {
   json: string
   /**
-   * The Yjs transaction that will carry this change. A transaction never has two changes of one
-   * key, so that readers see every value.
+   * The number of the Yjs transaction that will carry this change. Two changes of the same key
+   * always go into separate transactions, so that readers see both values.
    */
   readonly transaction: number
 }
@@ -57,7 +57,7 @@ export class Outbox {
     return this.#latestByChannel.get(channel)?.get(key)?.json
   }
 
-  /** Returns the keys whose latest pending change sets an entry, rather than withdrawing it. */
+  /** Returns the keys whose latest pending change sets an entry, rather than removing one. */
   keys(): ChannelKey[] {
     const latest = [...this.#latestByChannel.values()].flatMap((changes) => [...changes.values()])
     return latest.filter(({ json }) => json !== withdrawnMarker)
@@ -87,8 +87,8 @@ export class Outbox {
   }
 
   /**
-   * Like `add`, but overwrites a pending change of the key, so that no reader sees the earlier
-   * value.
+   * Queues a change like `add`, but overwrites the key's pending change if there is one, so that
+   * the earlier value is never published.
    */
   replace(channel: string, key: string, json: string): void {
     const pending = this.#latestByChannel.get(channel)?.get(key)

@@ -1,6 +1,6 @@
 /**
- * The feed (log of updates) that this node writes. It commits local changes, compacts itself, and
- * signs its length and hash, so that other nodes can verify their copies.
+ * The feed (log of updates) that this node writes. This class commits local changes and compacts
+ * the log. It also signs the log's length and hash, so that other nodes can verify their copies.
  */
 import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
@@ -18,8 +18,8 @@ import {
 } from './segment.ts'
 
 /**
- * The fields of a signed feed summary (`Head`) that concern failure detection and forwarding,
- * rather than the feed's content.
+ * The fields of a node's signed heartbeat (`Head`) that concern failure detection and message
+ * forwarding, rather than the node's data.
  */
 export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
 
@@ -31,9 +31,9 @@ export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 
 export const commitLimits = { changes: 2000, characters: 64 * 1024 }
 
 /**
- * A compaction copies the live entries to a new segment of the feed, a few with each commit. A
- * commit with changes copies `busy` entries plus one per change, and a commit without changes
- * copies `idle` entries.
+ * How many entries each commit copies during a compaction, which gradually moves the live entries
+ * to a new segment of the log. A commit with changes copies up to `busy` entries plus one per
+ * change. A commit without changes copies up to `idle` entries.
  */
 const copiesPerCommit = { busy: 32, idle: 1000 }
 
@@ -52,18 +52,19 @@ export class OwnFeed extends Feed {
   readonly isComplete = true
   readonly isIgnored = false
   /**
-   * The number of live entries in this feed. Other nodes check it against their entry limit.
+   * The number of keys that have a value in this feed (this node's update log). Other nodes check
+   * the number against their entry limit.
    *
    * Invariant: `entryCount` is the sum of `#entryCounts`.
    */
   entryCount = 0
   /**
-   * When this machine is restored from a snapshot, its heartbeat number (message counter) goes
-   * back, and the node skips past the number that other nodes have already seen. This field holds
-   * that number, or 0 if there was no restore.
+   * The heartbeat number (message counter) to which this node skipped ahead after its machine was
+   * restored from a snapshot, or 0 if there was no restore. A restore sets the counter back, below
+   * the numbers that other nodes have already seen.
    *
-   * Invariant: `head.heartbeat` is not lower, or other nodes would discard the next message as
-   * outdated.
+   * Invariant: `head.heartbeat` is at least this number, or other nodes would discard the next
+   * message as outdated.
    */
   continuedAfterHeartbeat = 0
   /**
@@ -75,10 +76,11 @@ export class OwnFeed extends Feed {
   readonly #entryCounts = new Map<string, number>()
   readonly #outbox = new Outbox()
   /**
-   * Iterates over the keys that the running compaction has yet to copy from the old segment.
+   * Iterates over the keys that the running compaction has yet to copy from the old segment of the
+   * log.
    *
-   * Invariant: the iterator is defined exactly while `oldSegment` is. A compaction could not finish
-   * without it, and afterwards it would keep the old segment in memory.
+   * Invariant: the iterator exists if and only if `oldSegment` does. Without the iterator, a
+   * compaction could not finish. A leftover iterator would keep the old segment in memory.
    */
   #uncopiedKeys: Iterator<ChannelKey> | undefined
 
@@ -115,7 +117,7 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Sets an entry, or withdraws it if `entry` is undefined. Other nodes see the change after the
+   * Sets a key's entry, or removes it if `entry` is undefined. Other nodes see the change after the
    * next commit.
    */
   set(channel: string, key: string, entry: WrittenEntry | undefined): void {
@@ -128,18 +130,18 @@ export class OwnFeed extends Feed {
       this.entryCount += countDelta
     }
 
-    // A node updates its description of itself several times before its first commit. Publish only
-    // the last version, because other nodes announce the new member as soon as they read a
-    // description. That description must include everything that the application set before the
-    // start.
+    // A starting node updates its own description (name, addresses and metadata) several times
+    // before its first commit. Publish only the last version. Other nodes announce a new member as
+    // soon as they read its description, so that first description must include everything that the
+    // application set before the start.
     const isFirstDescription = channel === descriptionKey.channel && this.length === 0
     if (isFirstDescription) this.#outbox.replace(channel, key, json)
     else this.#outbox.add(channel, key, json)
   }
 
   /**
-   * Writes pending changes to the feed, up to `commitLimits`, and advances a running compaction.
-   * Returns the message that publishes the new updates.
+   * Appends the pending changes to this node's update log, up to `commitLimits`, and advances a
+   * running compaction. Returns the message that publishes the new updates.
    */
   commit(liveness: LivenessFields = livenessBeforeStart): Message {
     const first = this.length
@@ -159,9 +161,9 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Signs a new head (the feed's current length and hash), and returns it as a heartbeat message,
-   * which has no updates. Every head is signed, so that other nodes can relay their copy of this
-   * feed at any time.
+   * Signs the current length and hash of this node's update log, and returns them as a heartbeat
+   * message, which has no updates. Signing every message lets other nodes relay their copy of the
+   * log at any time.
    */
   signHead({ nextMs, connections, suspects, goodbye }: LivenessFields): Message {
     const { start, length } = this.currentSegment
@@ -186,10 +188,11 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Recovers after this machine was restored from a snapshot. Other nodes have then seen a later
-   * state of this feed, with the given heartbeat number and length, so this node skips past both.
-   * If their copy is longer, it rewrites all entries into a new segment that starts beyond the end
-   * of that copy, which makes them replace it.
+   * Recovers after this machine was restored from a snapshot. The arguments are the message counter
+   * and log length that other nodes saw before the restore, and this node skips ahead to continue
+   * after them. If its own log is shorter than `length`, this node rewrites all entries into a new
+   * segment that starts beyond `length`. That makes the other nodes replace their copies of the
+   * log.
    */
   continueAfter(heartbeat: number, length: number): void {
     this.continuedAfterHeartbeat = heartbeat
@@ -252,14 +255,15 @@ export class OwnFeed extends Feed {
 
   #dropOldSegment(): void {
     this.oldSegment = undefined
-    // Release the iterator too, because even a finished generator keeps its segment in memory.
+    // Release the iterator too, because even a finished generator would keep the old segment in
+    // memory.
     this.#uncopiedKeys = undefined
   }
 
   /**
-   * Performs one step of a compaction. Reads up to `count` more entries from the old segment, and
-   * returns those that still need copying to the current segment. Drops the old segment after its
-   * last entry.
+   * Performs one step of a compaction. Reads up to `count` more entries from the old segment of the
+   * log, and returns those that the current segment does not have yet. Drops the old segment once
+   * all its entries have been read.
    */
   #takeEntriesToCopy(count: number): KeyChange[] {
     const { oldSegment } = this
@@ -285,9 +289,9 @@ export class OwnFeed extends Feed {
 }
 
 /**
- * Returns whether an entry's JSON holds a value, rather than marking the key as removed (withdrawn,
- * or deleted by a tombstone). Only values count towards the limit on entries, so that deleting a
- * key can never exceed it.
+ * Returns whether an entry's JSON holds a value, rather than a marker for a removed key (an empty
+ * string or a tombstone). Only values count towards the entry limit, so that deleting a key can
+ * never exceed the limit.
  */
 function isLiveValue(json: string): boolean {
   // Detect a tombstone without parsing. It looks like `[null,time,"writer",serial]`, whereas an

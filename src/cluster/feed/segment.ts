@@ -25,8 +25,8 @@ export interface KeyChange extends ChannelKey {
 
 /**
  * Stored in place of an entry's JSON when its author withdraws (removes) the key. Deleting the key
- * from the map would not be enough: during a compaction, lookups fall back to the previous segment,
- * which may still have a value.
+ * from the Yjs map would not be enough: during a compaction, lookups fall back to the previous
+ * segment of the log, which may still have a value for the key.
  */
 export const withdrawnMarker = ''
 
@@ -71,15 +71,15 @@ export class Segment {
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
   #newestUpdates = encoding.createEncoder()
   /**
-   * Which update wrote which key. This is recorded separately because an encoded Yjs update does
-   * not contain the name of a key that it overwrites.
+   * For each channel, which update wrote which key. This is recorded separately, because a Yjs
+   * update that overwrites a key does not contain the key's name.
    */
   readonly #writesByChannel = new Map<string, ChannelWrites>()
   #updateCount = 0
   #liveCount = 0
   #writeCount = 0
 
-  /** `start` is the number of updates in the feed before this segment. */
+  /** `start` is the number of updates that precede this segment in the node's update log. */
   constructor(
     readonly start: number,
     private readonly withdrawals: Withdrawals = new Withdrawals(),
@@ -90,16 +90,17 @@ export class Segment {
   }
 
   /**
-   * Whether compacting this segment is worthwhile. Yjs keeps a record of every overwritten value
-   * and withdrawn key, so compaction pays off once those records outnumber the live entries.
+   * Whether compacting this segment of the update log is worthwhile. Yjs keeps a record of every
+   * overwritten value and removed key, so compaction pays off once those records outnumber the live
+   * entries.
    */
   get needsCompaction(): boolean {
     return this.#writeCount > 2 * this.#liveCount + 64
   }
 
   /**
-   * Starts a compaction by creating the empty segment that follows this one. The feed's author then
-   * copies the live entries into it.
+   * Starts a compaction by creating the empty segment that follows this one in the update log. The
+   * caller then copies the live entries into the new segment.
    */
   createNext(): Segment {
     return new Segment(this.length, new Withdrawals(this.withdrawals))
@@ -129,8 +130,8 @@ export class Segment {
 
   /** Writes one or more changes in a single Yjs transaction, and returns the resulting update. */
   write(changes: readonly KeyChange[]): Uint8Array {
-    // A feed has a single writer, so Yjs client IDs cannot collide. A small fixed ID keeps the
-    // updates short.
+    // Use a small, fixed Yjs client ID to keep the updates short. Only one node ever writes to this
+    // document, so client IDs cannot collide.
     this.#document.clientID = 1
 
     let update: Uint8Array = new Uint8Array()
@@ -145,7 +146,9 @@ export class Segment {
     return update
   }
 
-  /** Applies a Yjs update received from the feed's author. Returns undefined if it is malformed. */
+  /**
+   * Applies a Yjs update received from another node. Returns undefined if the update is malformed.
+   */
   apply(update: Uint8Array): AppliedUpdate | undefined {
     const keys: ChannelKey[] = []
     let areKeysNew = true

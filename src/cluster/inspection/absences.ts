@@ -26,8 +26,9 @@ export function* absenceSymptomsOf({
     }
   }
 
-  // A known server that has not appeared since this node started raises no alarm yet, and is only
-  // reported as `pending`. After a site-wide power failure, it may still be booting.
+  // Report a previously known server that has not appeared since this node started as a `pending`
+  // problem, rather than raising an alarm at once. After a site-wide power failure, that server may
+  // still be booting.
   const missing = knownServers.missing()
   for (const server of missing) yield { ...deadServerSymptom(server), severity: 'pending' }
 

@@ -19,8 +19,8 @@ import { connectivityAlarms, type AlarmSymptom } from './connectivity-alarms.ts'
 import type { InspectedNode } from './inspected.ts'
 
 /**
- * A larger clock offset between two servers raises an alarm. A smaller one may be a measurement
- * error, caused by message delays on a busy machine.
+ * The largest clock offset between two servers that raises no alarm. A smaller offset may be just a
+ * measurement error, caused by message delays on a busy machine.
  */
 const maxClockOffsetMs = 5000
 
@@ -211,12 +211,12 @@ function* differingChannels(node: InspectedNode): Generator<AlarmSymptom> {
 }
 
 /**
- * Whether two servers describe the same rule for combining a channel's entries, such as "asterisk,
- * latest for Custom:a*, Custom:b*". A pattern that is configured twice appears twice in that text,
- * so duplicates are ignored here.
+ * Whether two servers use the same rule for combining a channel's entries. Each server publishes
+ * its rule as text, such as "asterisk, latest for Custom:a*, Custom:b*". A pattern that is
+ * configured twice appears twice in that text, so this comparison ignores duplicates.
  *
- * The duplicates cannot be dropped from the published text instead. Some earlier releases compare
- * it exactly, and would raise an alarm about a server with the same configuration.
+ * Removing duplicates before publishing is not an option. Some earlier releases compare the texts
+ * exactly, and would raise an alarm about a server with the same configuration.
  */
 function isSameRule(a: string, b: string): boolean {
   const distinctParts = (rule: string): string =>

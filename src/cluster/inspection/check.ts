@@ -19,7 +19,7 @@ import { StateComparison } from './state-comparison.ts'
 /**
  * How many times, and how far apart, a check compares two nodes before it reports a problem. One
  * sample is not enough, because nodes differ briefly while a change is in flight or a connection is
- * being replaced. Missing updates get `lateUpdateGraceMs` to arrive.
+ * being replaced. If a node lacks updates, the check keeps sampling for up to `lateUpdateGraceMs`.
  */
 const sampling = { count: 4, intervalMs: 250, lateUpdateGraceMs: 3000 }
 
@@ -40,8 +40,8 @@ export interface ClusterCheckResult {
   readonly report: CheckReport
   /**
    * Whether replication has caught up: all reachable members have received the same data, as far as
-   * their entry limits allow. The states that they compute from it may still differ, for example
-   * because they combine entries by different rules.
+   * their entry limits allow. The members may still compute different states from that data, for
+   * example if they combine entries by different rules.
    */
   readonly isReplicated: boolean
 }
@@ -94,9 +94,9 @@ export async function checkCluster(
 }
 
 /**
- * Whether waiting cannot resolve the differences between this node and a member. That is the case
- * if an entry limit blocks some data, or if the two nodes compute different states from the same
- * data.
+ * Whether the differences between this node and a member will remain however long we wait. That is
+ * the case if an entry limit blocks some data, or if the two nodes compute different states from
+ * the same data.
  */
 function isPermanentDifference(
   { memberlist }: InspectedNode,
@@ -170,18 +170,19 @@ async function compareUntilDecided(
         ...stateComparison.addSample(stateQuery, result.header.shown ?? []),
       ]
 
-      // A member can lack this node's feed (its log of changes) for two reasons: it is still
-      // fetching the feed, or it rejects the feed as exceeding its entry limit. Only in the second
-      // case do its sync requests claim to have the feed, so that nobody sends it.
+      // Detect a member that rejects this node's feed (update log) for exceeding the member's entry
+      // limit. Such a member has no copy of the feed, but claims to have one in its sync requests,
+      // so that nobody sends it. A member that is merely still fetching the feed makes no such
+      // claim.
       const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
       const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')
       if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
 
       const areEqual =
         replicaFindings.length === 0 && !replicaComparison.differs && !stateComparison.differs
-      // If the two nodes' data differs, updates may just be late, so give them more time. That does
-      // not apply if the member knows a server that this node does not, because this sync would
-      // already have delivered that server's data.
+      // If the two nodes' data differs, some updates may just be late, so allow more time. Waiting
+      // does not help if the member uses data from a server that is unknown to this node, because
+      // the sync above would already have delivered that data.
       const mayBeLateUpdates =
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
@@ -193,8 +194,9 @@ async function compareUntilDecided(
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     }
 
-    // Pause before the next sample. If the sync failed, pause even when there will be no retry: the
-    // member may be shutting down, and its goodbye message would explain the failure better.
+    // Pause before the next sample. After a failed sync, pause even if there will be no retry. The
+    // member may be shutting down, and if its goodbye message arrives during the pause, the check
+    // can report that instead of the error.
     const isFailureFinal = member.isConnected || hasEnoughSamples
     await sleep(clock, sampling.intervalMs, signal)
     if (result.kind === 'failed' && isFailureFinal) {

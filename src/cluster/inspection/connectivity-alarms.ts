@@ -13,8 +13,9 @@ export type AlarmSymptom = Symptom & Omit<Alarm, 'sentence'>
 type Advice = Pick<Condition, 'message' | 'remedy'>
 
 /**
- * Advice for a server with only a loopback address. It mentions both the cable and the IP address,
- * because the operating system omits an unplugged interface just like one without an address.
+ * Advice for a server with only a loopback address. The remedy mentions both the cable and the IP
+ * address, because the two causes look the same: the operating system lists neither an unplugged
+ * interface nor one without an address.
  */
 const offlineAdvice: Advice = {
   message: 'Other servers cannot reach this one: it has only a loopback address.',
@@ -43,7 +44,8 @@ export function* connectivityAlarms({
     else yield { kind: 'unheard', subject: 'network', entity, message }
   }
   if (isolation.kind === 'alone') {
-    // Deduplicate the causes, because several incarnations of one server can produce the same one.
+    // Deduplicate the causes of the isolation. A server that has restarted is known under several
+    // peer IDs, and each of them can produce the same cause.
     const causes = new Map(isolation.causes.map((cause) => [subjectOf(cause), cause]))
     for (const [subject, cause] of causes) {
       const advice = adviceFor(cause)

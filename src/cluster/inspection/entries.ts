@@ -1,6 +1,6 @@
 /**
- * Lists the entries that each server publishes, and explains how they result in a key's cluster
- * state.
+ * Lists the entries (values for keys) that each server publishes, and explains how a key's entries
+ * are combined into its cluster-wide value.
  */
 import { isLasting, keyErrorMessage, reducerOf } from '../../model/channel.ts'
 import type { ClusterState } from '../../model/cluster-state.ts'
@@ -72,14 +72,14 @@ export function explain(node: InspectedNode, state: ClusterState, key: string): 
 
 /**
  * Returns when a key's value expires, if this node knows that. A lasting value (one that outlives
- * its author) carries its expiry time to all nodes. For any other key, this node knows the time
- * only if it is the sole publisher.
+ * its author) is replicated together with its expiry time. For any other key, the time is known
+ * only if this node is the key's sole publisher.
  */
 export function expiryOf(node: InspectedNode, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
   if (isLasting(state.channel, key)) {
-    // Ask the cluster state whether the value is visible, rather than the clock. A value stays
-    // visible until its timer fires, which can be slightly after its expiry time.
+    // To find out whether the value has expired, look at the cluster state rather than the clock. A
+    // value stays visible until its timer fires, which can be slightly after its expiry time.
     const winner = node.lasting.winnerOf(channel, key)
     const isVisible = winner?.kind === 'value' && state.get(key) !== undefined
     return lastingExpiryOf(node, isVisible ? winner : undefined)
@@ -91,8 +91,9 @@ export function expiryOf(node: InspectedNode, state: ClusterState, key: string):
 }
 
 /**
- * Returns the keys whose value was left behind by one of the given servers (`entities`). These are
- * lasting keys, whose values outlive their author, for which no live member publishes a value.
+ * Returns the keys whose value was left behind by one of the given servers (`entities`): that
+ * server wrote the current value, and no live member publishes a value for the key. This only
+ * happens with lasting keys, whose values outlive their author.
  */
 export function orphanedKeysOf(
   node: InspectedNode,
@@ -161,9 +162,9 @@ function publishedEntryViews(
 }
 
 /**
- * Returns a listing entry for a value that the cluster retains although none of the given servers
- * publishes it any more, for example because its author was removed. Returns an empty list if the
- * key has no such value.
+ * Lists a key's value if the cluster still retains it although none of `servers` publishes it any
+ * more, for example because the server that wrote it was removed. Returns one row for such a value,
+ * and otherwise an empty list.
  */
 function retainedEntryViews(
   node: InspectedNode,

@@ -14,7 +14,10 @@ export type Finding =
   | { readonly kind: 'only-found' }
   | { readonly kind: 'no-answer'; readonly error: string }
   | { readonly kind: 'inactive-there'; readonly server: string }
-  /** The server ignores the entries of this node, because there are more than its limit allows. */
+  /**
+   * The other server ignores this node's entries, because their number exceeds that server's entry
+   * limit.
+   */
   | { readonly kind: 'over-limit' }
   | { readonly kind: 'inactive-here'; readonly server: string }
   | { readonly kind: 'behind-there'; readonly server: string; readonly updates: number }
@@ -34,14 +37,15 @@ export type Finding =
     }
 
   /**
-   * The two nodes disagree on at least one of these keys, as a checksum shows. The check cannot
-   * tell on which, because the values are too long to be sent in full.
+   * A checksum shows that the two nodes disagree on at least one of these keys. The check cannot
+   * tell which key, because the values are too long to be sent in full.
    */
   | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
 
 /**
- * Whether a finding only means that the server could not be compared, for a reason that does not
- * fail the check.
+ * Whether a finding is harmless: the server could not be compared, but only because it is
+ * restarting, has just left, or is reachable only through other nodes. Such a finding does not fail
+ * the consistency check.
  */
 export const isHarmless = ({ kind }: Finding): boolean =>
   kind === 'relayed' || kind === 'restarts' || kind === 'left'
@@ -54,7 +58,10 @@ export const isHarmless = ({ kind }: Finding): boolean =>
 export const isClusterStateDifference = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
 
-/** Returns the message for a finding, in which "it" refers to the other server. */
+/**
+ * Returns the message for a finding of the consistency check. In these messages, "it" is the server
+ * that was compared with this node.
+ */
 export function describeFinding(finding: Finding): string {
   switch (finding.kind) {
     case 'gone':

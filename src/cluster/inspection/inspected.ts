@@ -26,7 +26,10 @@ export interface InspectedNode {
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
   readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss' | 'persistsLastingValues'>
-  /** Consistency checks and round-trip measurements query the neighbours through ordinary syncs. */
+  /**
+   * Sends sync requests, which consistency checks and latency measurements use to query other
+   * nodes.
+   */
   readonly syncClient: Pick<SyncClient, 'sync'>
   readonly syncServer: Pick<SyncServer, 'claimedLengthOf'>
 }

@@ -78,9 +78,10 @@ function lastingCountsOf(
 }
 
 /**
- * Returns the member that represents an entity ID in listings. After a restart there can be
- * several, one per process (incarnation). Prefers the one whose entries are in use, then one that
- * is alive. `name` selects one server of a standby pair, whose two servers share an entity ID.
+ * Returns the member that represents a server (`entity`) in listings. After a restart, the server's
+ * old and new processes can both be members. The member whose entries are in use is preferred, and
+ * then one that is alive. The two servers of a standby pair share an entity ID, so `name` can
+ * select one of them.
  */
 export function activeIncarnationOf(
   memberlist: Memberlist,

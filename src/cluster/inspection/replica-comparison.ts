@@ -17,14 +17,14 @@ type RemoteFeedState = SyncResponse['feeds'][number]
 
 export class ReplicaComparison {
   /**
-   * For each peer's feed (its log of changes), the length that the copies on both nodes must reach
-   * to count as equal, or `reached` once they have.
+   * For each peer's feed (update log), the length that both nodes' copies must reach to count as
+   * equal. The value becomes `reached` once both copies are that long.
    */
   readonly #targetLengths = new Map<string, number | 'reached'>()
   /**
-   * For each channel, the Merkle tree groups (subtrees) that differ between the two nodes.
-   * `initialChangeNumber` is the local tree's change counter at the first sample, which shows
-   * whether a group has been written to since.
+   * For each channel, the Merkle subtrees (`groups`) that have differed between the two nodes in
+   * every sample. `initialChangeNumber` is the local tree's change counter at the first sample. It
+   * is used to tell whether a subtree has changed since then.
    */
   readonly #treeDifferences = new Map<
     string,
@@ -41,7 +41,8 @@ export class ReplicaComparison {
   }
 
   /**
-   * Compares this node with the header of a sync response, and returns the differences that remain.
+   * Takes one sample: compares this node's data with the log lengths and checksums in another
+   * node's sync response. Returns the differences that updates in flight do not explain so far.
    */
   addSample({ feeds, groups = [] }: SyncResponse): Finding[] {
     const servers = this.node.memberlist.servers()
@@ -57,8 +58,8 @@ export class ReplicaComparison {
     }
 
     for (const [channel, { merkleTree }] of this.node.lasting.registers) {
-      // A response omits the channels whose checksums are equal, so use the local checksums for
-      // those.
+      // The other node's response omits the channels in which its checksums equal ours, so use the
+      // local checksums for those channels.
       const remoteChecksums =
         groups.find((remoteTree) => remoteTree.channel === channel)?.sums ??
         merkleTree.groupChecksums
@@ -70,9 +71,10 @@ export class ReplicaComparison {
   }
 
   /**
-   * Compares one sample of a channel's Merkle tree with the other node's, and returns whether
-   * writes in flight can explain all differences. They can if each differing group (subtree) has
-   * changed locally since the first sample, and its difference keeps varying.
+   * Compares a channel's Merkle tree with the other node's tree, as one of several samples. Returns
+   * true if writes in flight can explain all differences. That requires each differing subtree
+   * (group) to have changed locally since the first sample, and to differ in a way that varies
+   * between samples.
    */
   #compareTree(
     channel: string,

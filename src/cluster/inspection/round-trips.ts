@@ -1,4 +1,7 @@
-/** Measures how long a change takes to reach each neighbour and be acknowledged. */
+/**
+ * Measures how long it takes for a change to reach each directly connected node, and for that node
+ * to acknowledge it.
+ */
 import type { Member } from '../membership/member.ts'
 import { hasCaughtUp } from '../replication/sync/client.ts'
 import type { RoundTripReport } from '../views.ts'

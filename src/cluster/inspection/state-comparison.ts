@@ -20,20 +20,21 @@ const maxReportedKeys = 5
 
 export class StateComparison {
   /**
-   * For each channel, the keys that have changed locally during the comparison. They are not
-   * reported, because the change may still be in flight.
+   * For each channel, the keys that have changed locally during the comparison. Differences in
+   * these keys are not reported, because the change may still be on its way to the other node.
    */
   readonly #changedKeys: ReadonlyMap<string, ReadonlySet<string>>
   /**
-   * For each channel, the slots (hash buckets of keys) whose checksums differ between the two
-   * nodes.
+   * For each channel, the slots (hash buckets of keys) whose checksums have differed between the
+   * two nodes in every sample.
    */
   readonly #slotDifferences = new Map<string, ChecksumDifferences>()
   /** The findings of the previous sample, serialised as JSON for comparison with the next one. */
   #lastFindings: ReadonlySet<string> = new Set()
 
   /**
-   * Starts recording which keys change locally. Abort `signal` after the comparison to stop that.
+   * Starts recording which keys change locally. Abort `signal` after the comparison to stop the
+   * recording.
    */
   constructor(
     private readonly states: ReadonlyMap<string, ClusterState>,
@@ -54,16 +55,17 @@ export class StateComparison {
   }
 
   /**
-   * Whether the last sample found a difference in a key that has not changed during the comparison.
+   * Whether the last sample found a key on which the two nodes disagree, although the key has not
+   * changed locally during the comparison.
    */
   get hasSuspectKeys(): boolean {
     return this.#lastFindings.size > 0
   }
 
   /**
-   * Creates the query that asks the other node for its state checksums. `withValues` also requests
-   * the values in the slots (hash buckets) that have differed so far. That is expensive, because
-   * both nodes must scan all their keys.
+   * Creates the query that asks the other node for checksums of its state, one per slot (hash
+   * bucket of keys). With `withValues`, the query also requests the values in the slots that have
+   * differed so far. Listing values is expensive, because both nodes must scan all their keys.
    */
   createQuery({ withValues }: { readonly withValues: boolean }): StateQuery {
     return [...this.states.keys()].map((channel) => {
@@ -95,8 +97,9 @@ export class StateComparison {
   }
 
   /**
-   * Finds keys whose values may differ although they look equal, because a query truncates long
-   * values. A truncated value is suspect if the checksum of its slot (hash bucket) keeps differing.
+   * Finds long values that may differ between the two nodes although they look equal, because the
+   * state query truncates them. A truncated value is reported if the checksum of its slot (hash
+   * bucket of keys) keeps differing in the same way.
    */
   #differingLongValues({ channel, values }: StateQueryResult[number]): Finding[] {
     const isSuspect = (key: string): boolean =>

@@ -1,4 +1,7 @@
-/** Creates and connects the components of one incarnation of a node, in dependency order. */
+/**
+ * Creates a node's components in dependency order, and wires them together. Each start of the node
+ * gets a new set.
+ */
 import { ClusterState } from '../../model/cluster-state.ts'
 import type { EventSink } from '../event-queue.ts'
 import { OwnFeed } from '../feed/own-feed.ts'

@@ -1,8 +1,8 @@
 /**
- * The engine runs a node from one start to the next stop (one incarnation), and coordinates its
- * components. It passes each input from the application or the network to the components concerned,
- * and handles the events that they queue. A component never calls into a higher layer. It emits an
- * event instead.
+ * The engine runs a node from one start to the next stop (one incarnation), and coordinates the
+ * node's components. It passes each input from the application or the network to the components
+ * concerned. A component never calls into a higher layer, but queues an event for the engine to
+ * handle.
  */
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
@@ -36,16 +36,16 @@ import { throwIfAborted, withCombinedSignal } from '../waiting.ts'
 export interface LeaveOptions {
   readonly returnMs: number
   /**
-   * How long to wait for the neighbours to fetch all lasting values (which outlive their author)
-   * that this node holds. If undefined, the node hands off only what it has written since it
-   * started.
+   * How long a stopping node waits for its neighbours to fetch all the lasting values (values that
+   * outlive their author) that it holds. If undefined, the node waits only for the values that it
+   * has written itself since it started.
    */
   readonly handOverMs: number | undefined
 }
 
 /**
- * How long a stop waits for other nodes to acknowledge this node's writes. Docker kills a container
- * 10 seconds after asking it to stop.
+ * How long, by default, a stopping node waits for other nodes to acknowledge its writes. This is
+ * well below the 10 seconds after which Docker kills a stopping container.
  */
 const defaultHandoffTimeoutMs = 5000
 
@@ -60,7 +60,10 @@ export class Engine {
   readonly #reporter: Reporter
   readonly #leavingController = new AbortController()
   #identity: IncarnationIdentity
-  /** The configured peer addresses: the `peers` option, or its replacement from `usePeers`. */
+  /**
+   * The configured peer addresses. They come from the `peers` option, until `usePeers` replaces
+   * them.
+   */
   #peers: readonly string[]
   #cancelTick: Cancel = () => {}
 
@@ -97,12 +100,15 @@ export class Engine {
     return this.#leavingController.signal
   }
 
-  /** Whether the event queue has no pending events and no paused work. */
+  /**
+   * Whether the event queue is empty, with no pending events and no long-running work waiting to
+   * resume.
+   */
   get isIdle(): boolean {
     return this.#events.isEmpty
   }
 
-  // Start and stop
+  // The methods below start and stop the node.
 
   /**
    * Restores the state from the data directory. Everything takes effect before the first `await`,
@@ -121,8 +127,8 @@ export class Engine {
 
   async join(): Promise<void> {
     const { network, memberlist, detector, dialler, gossip, readiness } = this.components
-    // Publish the description again, because the application may have changed its metadata in the
-    // `prepare` callback of `start`.
+    // Publish this node's description again, because the application may have changed the metadata
+    // in it from the `prepare` callback of `start`.
     this.publishDescription()
     await gossip.prepare()
     await network.start(memberlist.self.feed.identity, this.#createNetworkHandlers())
@@ -137,8 +143,8 @@ export class Engine {
   }
 
   /**
-   * Hands off unacknowledged writes, sends a goodbye to the other nodes, and closes the network.
-   * The store stays open.
+   * Leaves the cluster: waits for other nodes to acknowledge this node's writes if necessary,
+   * announces the stop, and closes the network. The store stays open.
    */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
     const { network, detector, dialler, lasting, receiver, store } = this.components
@@ -200,9 +206,9 @@ export class Engine {
   }
 
   /**
-   * Deletes the lasting values that the application set with an `AbortSignal`, because they must
-   * end when this node stops. Before a planned restart they are left for the next process to
-   * delete, so that the application can set them again without a gap.
+   * Deletes the values that the application set with an `AbortSignal`, which must end when this
+   * node stops and would otherwise stay in the cluster. Before a planned restart, the deletion is
+   * left to the next process, so that the application can set the values again without a gap.
    */
   #deleteBoundValues(returnMs: number): void {
     const { memberlist, localWriter } = this.components
@@ -210,7 +216,7 @@ export class Engine {
     if (!willRestart) localWriter.deleteBoundValues()
   }
 
-  // Inputs from the application
+  // The methods below handle calls from the application.
 
   /**
    * Sets this node's entry for a key. Throws `limit-reached` if a new key would exceed the entry
@@ -265,7 +271,10 @@ export class Engine {
     return report
   }
 
-  /** Publishes the description of this node, if it has changed. */
+  /**
+   * Publishes this node's description (its name, addresses, channels and metadata), if it has
+   * changed.
+   */
   publishDescription(): void {
     this.#runAndFlush(() => this.#selfDescription.publish(this.#identity))
   }
@@ -282,9 +291,9 @@ export class Engine {
   }
 
   /**
-   * Removes a stopped server from the cluster, and deletes the values that it left behind in
-   * channels that ask for this, such as its mailbox counts. Resolves with whether the server or any
-   * such value was known.
+   * Removes a stopped server from the cluster. In channels marked `isForgottenWithServer`, such as
+   * mailbox counts, also deletes the values that the server left behind. Resolves with true if the
+   * server was known or a value was deleted.
    */
   async forget(server: string): Promise<boolean> {
     const { settings, departures, knownServers, replica } = this.components
@@ -294,8 +303,8 @@ export class Engine {
       this.#runAndFlush(() => this.#sweepMembers())
     }
 
-    // This node may never have met the server, and still hold values that it wrote. Values record
-    // only their author's entity ID, so in that case treat the argument as an entity ID.
+    // This node can hold values written by a server that it has never met. Values record only their
+    // author's entity ID, so if the server is unknown, treat the `server` argument as an entity ID.
     const authors = entities ?? [server.toLowerCase()]
     const withdrawals = [...replica.states.values()].flatMap((state) => {
       const { channel } = state
@@ -310,7 +319,7 @@ export class Engine {
     return (await Promise.all(withdrawals)).includes(true) || entities !== undefined
   }
 
-  // Inputs from the network
+  // The methods below handle messages and connection events from the network.
 
   #createNetworkHandlers(): NetworkHandlers {
     const { memberlist, detector, dialler, diagnosis } = this.components
@@ -362,7 +371,8 @@ export class Engine {
   }
 
   /**
-   * Logs and counts an error from handling a peer's message, which libp2p would silently discard.
+   * Logs and counts an error that occurred while handling a peer's message. libp2p would otherwise
+   * discard the error silently.
    */
   #reportFailedInput(peer: string, error: unknown): void {
     const { memberlist, telemetry } = this.components
@@ -411,7 +421,7 @@ export class Engine {
     return [...this.#peers, ...knownServers.addresses, ...memberAddresses]
   }
 
-  // Events
+  // The methods below handle the events that the components queue.
 
   /** Runs an action, and then handles all events that it has caused. */
   #runAndFlush<Result>(action: () => Result): Result {
@@ -460,10 +470,10 @@ export class Engine {
         return this.#reporter.reportMember(event.member)
 
       case 'deactivated':
-        // A member is gone (it died, left or was replaced), and its last writes may have reached
-        // only some nodes. Some values must outlive their author, so fetch any missing ones from a
-        // neighbour. Wait a moment first, because releases 0.3 and 0.4 send those values only once
-        // they have noticed the departure too.
+        // A member has died, left or been replaced, and its last writes may have reached only some
+        // nodes. Some of those values must outlive the member, so schedule a sync to fetch any that
+        // this node has missed. The sync is slightly delayed, because neighbours on releases 0.3
+        // and 0.4 send such values only after noticing the departure themselves.
         if (gossip.isPublishing) scheduler.requestSoon('member gone')
         return
 
@@ -484,7 +494,7 @@ export class Engine {
     }
   }
 
-  // Maintenance
+  // The methods below perform the node's periodic maintenance.
 
   /**
    * Runs the periodic maintenance, once per heartbeat interval. It cannot share the heartbeat
@@ -537,8 +547,9 @@ const goodbyeOf = (returnMs: number): Goodbye =>
   returnMs > 0 ? { kind: 'restarts', withinMs: returnMs } : { kind: 'leaves' }
 
 /**
- * Derives an entity ID for a node that has none configured or stored. With a data directory, the ID
- * depends on that path and the machine's network interfaces. Without one, it changes at each start.
+ * Derives an entity ID (the server's permanent ID) for a node that has none configured or stored.
+ * With a data directory, the ID depends on the directory's path and the machine's network
+ * interfaces. Without a data directory, the ID changes at each start.
  */
 function deriveInitialEntityId({ dataDirectory }: Settings, peer: string): EntityId {
   if (dataDirectory === undefined) return deriveEntityId(peer)

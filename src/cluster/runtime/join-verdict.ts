@@ -2,24 +2,26 @@
  * Decides whether a starting node has joined the cluster, as a pure function of what the node
  * knows. The rules are listed under "Readiness" in `src/README.md`.
  *
- * A completed sync proves that a node has the cluster's values only if the neighbour has itself
- * joined. For example:
+ * Completing a sync with a neighbour is not enough, because that neighbour may not have the
+ * cluster's values yet either. For example:
  *
  * 1. B and C are new, and start together in a branch office. B has the head office as its seed (a
  *    configured peer address).
- * 2. They discover each other within milliseconds, and their sync transfers nothing.
- * 3. B's dial and its sync across the WAN link take many seconds.
+ * 2. B and C discover each other within milliseconds, and their sync transfers nothing.
+ * 3. B needs many seconds to connect to the head office and sync across the WAN link.
  *
- * B therefore waits for its seed, and reports the stage `fetching` to C. C keeps syncing with B
- * until that stage ends.
+ * B therefore waits for its seed, and tells C that it is still `fetching`. C keeps syncing with B
+ * until B has finished.
  */
 import type { JoinStage } from '../feed/messages.ts'
 
 /** Another node from which a joining node may receive states. */
 export interface JoinSource {
   /**
-   * How this node reaches the source. `opening` means that it is alive and being dialled. `found`
-   * means that it is known from discovery or a sync, but no heartbeat has arrived yet.
+   * How the joining node reaches this other node. `opening` means that the other node is alive and
+   * has a known address, but is not connected yet. `relayed` means that its messages arrive only
+   * through third nodes. `found` means that it is known from discovery or a sync, but no heartbeat
+   * has arrived yet.
    */
   readonly link: 'connected' | 'opening' | 'relayed' | 'found'
   /** How far this other node had got with joining the cluster, as of the last completed sync. */
@@ -40,20 +42,21 @@ export interface JoinInputs<TSource extends JoinSource = JoinSource> {
    */
   readonly syncedWith: 'joined' | 'starting' | 'none'
   /**
-   * Progress in connecting to the seed addresses. `retrying` lasts until each address has had
-   * enough time for the slowest supported link. It ends sooner on a node that has restored its
-   * values from disk.
+   * Progress in connecting to the seeds (configured peer addresses). `dialling` covers the first
+   * attempts. `retrying` lasts until each address has had enough time for the slowest supported
+   * link, but ends sooner if this node has restored its values from disk.
    */
   readonly seeds: 'dialling' | 'retrying' | 'tried'
   /**
-   * Whether this node is still expecting a server at another site (across a WAN link) that it knew
-   * before its restart. It stops expecting that server after a timeout.
+   * Whether this node is still waiting for a server at another site (across a WAN link) to
+   * reappear. Such servers are remembered from before this node's restart, and each is awaited only
+   * until a timeout.
    */
   readonly isFarServerMissing: boolean
   readonly isSyncing: boolean
   /**
-   * Whether keys are still being recomputed because a member's entries have started or stopped
-   * counting towards the cluster state.
+   * Whether this node is still recomputing the cluster state after adding or removing a member's
+   * entries.
    */
   readonly isApplying: boolean
   /**
@@ -70,8 +73,8 @@ export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
 }
 
 /**
- * Returns what keeps the node from having joined, or undefined if it has joined. The first
- * condition that applies is reported.
+ * Returns what a starting node is still waiting for, or undefined if it has joined the cluster. If
+ * there are several reasons to wait, the first one is returned.
  */
 export function findJoinBlocker<TSource extends JoinSource>(
   inputs: JoinInputs<TSource>,
@@ -100,9 +103,9 @@ export function findJoinBlocker<TSource extends JoinSource>(
 }
 
 /**
- * Returns the progress that a joining node reports to a neighbour: `fetching` if it still expects
- * data from some server, and otherwise `searching`. The inputs must exclude that neighbour, or the
- * two nodes could wait for each other.
+ * Returns the progress that a joining node reports to a neighbour: `fetching` if the joining node
+ * still expects data from some server, and otherwise `searching`. The inputs must exclude that
+ * neighbour, or the two nodes could wait for each other.
  */
 export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
   const isSending = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
@@ -114,9 +117,9 @@ const mayBringValues = ({ link, stage }: JoinSource): boolean =>
   link === 'connected' && stage !== 'searching'
 
 /**
- * Whether to keep waiting for a seed (a known peer address) that has not responded. A node that has
- * not synced with anyone also waits for the retries. One that has synced only with other starting
- * nodes waits just for the first connection attempt.
+ * Whether a joining node should keep waiting for a seed (a configured peer address) that has not
+ * responded. If the node has not synced with anyone, it waits for the connection retries too. If it
+ * has synced only with other starting nodes, it waits just for the first attempt.
  */
 function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
   if (syncedWith === 'none') return seeds !== 'tried'

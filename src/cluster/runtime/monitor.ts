@@ -19,22 +19,22 @@ import type { AlarmEvent } from '../views.ts'
 import type { NodeListeners } from './reporter.ts'
 
 /**
- * How long after startup a `pending` problem, such as a missing server, becomes an alarm. This
- * leaves time for other services to boot: FreePBX needs a minute.
+ * How long after startup a `pending` problem, such as a missing server, is escalated to an alarm.
+ * The delay leaves time for other services to boot: FreePBX needs a minute.
  */
 const bootGraceMs = 90_000
 
 /**
- * Alarms are persisted across a restart. One that has not been detected again this long after the
- * node has joined is reported as resolved.
+ * How long this node waits, after joining the cluster, for an alarm from before its restart to
+ * recur. An alarm that has not recurred by then is reported as resolved.
  */
 const recurrenceWindowMs = 10_000
 
 export type AlarmPhase = AlarmEvent['phase']
 
 /**
- * Extra rules and observers that the daemon and its Asterisk bridge register. They stay registered
- * when the node is restarted.
+ * Extra alarm rules, and observers of alarms, that the daemon and its Asterisk bridge register.
+ * They stay registered when the node is restarted.
  */
 export interface MonitorPlugins {
   readonly rules: Set<() => Iterable<Symptom>>
@@ -48,11 +48,14 @@ type MonitorDependencies = InspectedNode & {
 export class Monitor {
   readonly #startedAt: number
   #joinedAt: number | undefined
-  /** The currently active conditions by ID, each with the message that it had when it began. */
+  /**
+   * The currently active conditions (alarms, pending problems and notes) by ID. Each keeps the
+   * message that it had when it began.
+   */
   #activeConditions = new Map<string, Condition>()
   /**
-   * The alarms persisted by the previous incarnation that have neither recurred nor been reported
-   * as resolved.
+   * The alarms that were active before this node restarted, and have not yet recurred or been
+   * reported as resolved.
    */
   readonly #restoredAlarms: Map<string, Condition>
   #cancelUpdate: Cancel = () => {}
@@ -62,8 +65,8 @@ export class Monitor {
     private readonly plugins: MonitorPlugins,
     private readonly listeners: NodeListeners,
     /**
-     * Aborted when the node is stopping. Reporting ends then, because the shutdown itself would
-     * cause false alarms.
+     * Aborted when the node is stopping. The monitor then stops reporting, because the shutdown
+     * itself would cause false alarms.
      */
     private readonly leaving: AbortSignal,
   ) {
@@ -97,15 +100,18 @@ export class Monitor {
     return symptoms.map((symptom) => this.#toCondition(symptom))
   }
 
-  /** Schedules an update, so that all changes in one turn of the event loop share it. */
+  /**
+   * Schedules a re-evaluation of the alarms. Several calls in one turn of the event loop cause only
+   * one evaluation.
+   */
   updateSoon(): void {
     this.#cancelUpdate()
     this.#cancelUpdate = this.deps.settings.clock.after(0, () => this.update())
   }
 
   /**
-   * Evaluates all rules, and reports the conditions that have begun or ended. Call it once per
-   * heartbeat.
+   * Evaluates all alarm rules, and reports the problems that have begun or ended since the last
+   * call. Call it once per heartbeat interval.
    */
   update(): void {
     if (this.leaving.aborted) return
@@ -151,8 +157,9 @@ export class Monitor {
   }
 
   /**
-   * Whether to report a condition now. `pending` ones, such as a missing server, are suppressed for
-   * the first two heartbeats, because a node that has just started has not heard from anyone yet.
+   * Whether to report a condition now. Conditions with the severity `pending`, such as a missing
+   * server, are suppressed for the first two heartbeat intervals, because a node that has just
+   * started has not heard from anyone yet.
    */
   #isWorthReporting({ severity }: Condition): boolean {
     const { clock, heartbeatMs } = this.deps.settings
@@ -179,8 +186,9 @@ export class Monitor {
   }
 
   /**
-   * Logs the start or end of a condition, and notifies the observers if it is a warning. The
-   * "Resolved" line repeats the original message, so that a reader can match the two lines.
+   * Logs the start or end of a condition, such as an alarm. If the condition is logged as a
+   * warning, the observers are notified too. The "Resolved" line repeats the original message, so
+   * that a reader can match the two lines.
    */
   #logAndNotify(condition: Condition, phase: AlarmPhase): void {
     const { log } = this.deps.settings
@@ -197,8 +205,8 @@ export class Monitor {
 }
 
 /**
- * Returns the identity of a condition. It includes the severity, so a pending condition that
- * becomes an alarm is reported again.
+ * Returns the ID by which a condition (an alarm, pending problem or note) is tracked. The ID
+ * includes the severity, so a pending problem is reported again when it becomes an alarm.
  */
 const conditionIdOf = ({
   kind,

@@ -1,6 +1,7 @@
 /**
- * Tracks whether a starting node has joined the cluster. It polls the inputs for `join-verdict.ts`,
- * and syncs again with the neighbours that the node is waiting for.
+ * Tracks whether a starting node has joined the cluster. This file periodically gathers the facts
+ * from which `join-verdict.ts` decides that, and repeats the syncs with any neighbours that the
+ * node is still waiting for.
  */
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { JoinStage } from '../feed/messages.ts'
@@ -34,7 +35,10 @@ const pollIntervalMs = 25
  */
 const resyncIntervalMs = 200
 
-/** The description of each join blocker, worded to follow "this node is waiting for". */
+/**
+ * A phrase for each reason why a node has not joined the cluster yet, worded to follow "this node
+ * is waiting for".
+ */
 const blockerPhrases: Readonly<Record<JoinBlocker['reason'], (servers: string) => string>> = {
   values: (servers) => `the shared values of ${servers}`,
   feeds: (servers) => `the states of ${servers}`,
@@ -67,7 +71,10 @@ export interface ReadinessDependencies {
 export class Readiness {
   /** When this node's network came up, on the monotonic clock. Infinite until then. */
   #startedAt = Number.POSITIVE_INFINITY
-  /** When this node last repeated its syncs with the neighbours that it is waiting for. */
+  /**
+   * When this node, while joining the cluster, last repeated its syncs with the neighbours that it
+   * is waiting for.
+   */
   #lastResyncAt = Number.NEGATIVE_INFINITY
   /** What this node is still waiting for, or undefined once it has joined. */
   #blocker: JoinBlocker<MemberSource> | undefined = { reason: 'search', sources: [] }
@@ -75,14 +82,17 @@ export class Readiness {
 
   constructor(private readonly deps: ReadinessDependencies) {}
 
-  /** Whether this node has joined the cluster. Once true, it stays true for this incarnation. */
+  /**
+   * Whether this node has joined the cluster. Once true, this stays true until the node is
+   * restarted.
+   */
   get hasJoined(): boolean {
     return this.#blocker === undefined
   }
 
   /**
-   * Describes what this node is waiting for, worded to follow "is waiting for". Undefined once
-   * it has joined.
+   * Describes what this node still needs in order to join the cluster, worded to follow "is waiting
+   * for". Undefined once the node has joined.
    */
   get waitingFor(): string | undefined {
     if (this.#blocker === undefined) return undefined
@@ -94,9 +104,10 @@ export class Readiness {
   }
 
   /**
-   * Whether reads can be served, because this node has the newest values that it can currently get.
-   * That can be before it has joined. If it is only waiting for a server at another site, the
-   * values restored from disk are good enough once that server has had time to connect.
+   * Whether this node can serve reads, because it has the newest values that it can currently get.
+   * Normally the node must have joined the cluster first. The exception is a node that is only
+   * waiting for a server at another site: once that server has had time to connect, the values
+   * restored from disk are good enough.
    */
   get isReadable(): boolean {
     const { store, clock } = this.deps
@@ -107,9 +118,9 @@ export class Readiness {
   }
 
   /**
-   * Returns how far this node has got with joining, for a sync response to `requester`. Data that
-   * it expects from the requester itself does not count, or the two nodes could wait for each
-   * other.
+   * Returns how far this node has got with joining the cluster, as reported in a sync response to
+   * `requester`. Data that this node expects from the requester is left out of account, or the two
+   * nodes could wait for each other.
    */
   stageFor(requester: string): JoinStage {
     return this.hasJoined ? 'joined' : joinStageOf(this.#collectJoinInputs(requester))
@@ -127,8 +138,8 @@ export class Readiness {
 
   /**
    * Persists two facts for the next start: that the store has a complete copy of the cluster's
-   * values, and which members are at other sites. A node behind NAT must wait for those members to
-   * connect to it, and has no other way of knowing that they will.
+   * values, and which members are at other sites. A node behind NAT cannot dial those members.
+   * Without this record, it would not know that it should wait for them to connect.
    */
   persist(): void {
     const { memberlist, detector, syncClient, store } = this.deps
@@ -166,10 +177,11 @@ export class Readiness {
     const { scheduler, clock } = this.deps
     if (reason === 'feeds' || clock.now() < this.#lastResyncAt + resyncIntervalMs) return
 
-    // Syncs normally take turns, so that nothing is downloaded twice. If this node is only waiting
-    // for its neighbours to finish joining, it already has their updates, so it can ask WAN
-    // neighbours in parallel. It does not if it also waits for a LAN neighbour, which may need the
-    // WAN link for its own download.
+    // Decide whether to sync with the awaited neighbours in parallel. Syncs normally run one at a
+    // time, so that nothing is downloaded twice. That risk does not exist if this node already has
+    // the neighbours' updates, and is only waiting for them to finish joining. Even then, all of
+    // them must be across a WAN link, because a LAN neighbour may need that link for its own
+    // download.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
     const areFar = members.every(({ health }) => health.link?.isNear === false)
     const isParallel = reason === 'neighbours' && areFar
@@ -206,9 +218,9 @@ export class Readiness {
   }
 
   /**
-   * Returns when this node stops searching for other servers. A restarted node that knows of other
-   * servers searches for longer, because its network may come up late, and it would otherwise
-   * present stale values from disk as current.
+   * Returns when this node stops searching for other servers. A restarted node that remembers other
+   * servers, and has not synced with any yet, searches for longer. Its network may come up late,
+   * and giving up early would present stale values from disk as current.
    */
   #searchDeadline(): number {
     const { memberlist, seeds, syncClient, store } = this.deps
@@ -229,29 +241,31 @@ export class Readiness {
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
     if (seeds.shouldDelayStartup([...connected, ...ignoredPeers])) return 'dialling'
 
-    // A node that has restored its values from disk need not wait for all connection retries. It
-    // still waits briefly, because the network may come up seconds after the node.
+    // A node that has restored its values from disk need not wait for all retries of its configured
+    // peers. It still waits briefly, because the network may come up seconds after the node starts.
     const canRelyOnRestoredValues =
       store.hasCompleteState && clock.now() >= this.#startedAt + handshakeTimeoutMs
     return seeds.isConnecting && !canRelyOnRestoredValues ? 'retrying' : 'tried'
   }
 
   /**
-   * Returns the members that a joining node should wait for. It leaves out those whose states will
-   * not arrive: members that are dead or have left, whose connection is stalled, or that exceed the
+   * Returns the members that a joining node should wait for. Members whose states will not arrive
+   * are left out, for example if they are dead, have left, have a stalled connection, or exceed the
    * entry limit and are not connected.
    */
   #reachableMembers(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
     const stalled = diagnosis.stalledMembers()
-    // A member that is down for a planned restart cannot send its own data. Either the first sync
-    // with another node delivers that data, or it will not arrive at all.
+    // Do not wait for a member that is down for a planned restart, once this node has synced with
+    // someone. The member cannot send its own data, so if that sync did not deliver the data,
+    // nothing will.
     const isRestartingWithoutFeed = (member: Member): boolean =>
       member.health.restartDeadline !== undefined &&
       !isDescribed(member) &&
       syncClient.syncedWith !== 'none'
-    // This node ignores the updates of a member that exceeds the entry limit. If that member is
-    // connected, a sync still fetches the values that it stores for the cluster.
+    // A member that exceeds the entry limit has its own updates ignored by this node. Such a member
+    // is worth waiting for only if it is connected, because a sync can then still fetch the values
+    // that it stores on behalf of the cluster.
     const canSend = ({ feed, isConnected }: Member): boolean => isConnected || !feed.isIgnored
 
     return memberlist
@@ -271,9 +285,9 @@ function sourceOf(member: Member, completeEntities: ReadonlySet<string>): Member
     member,
     link: linkOf(member),
     stage: sync.stage,
-    // If a sync was interrupted before it had fetched all of the member's values, keep waiting
-    // while the member is connected or suspect. Give up once it is dead, or reachable only through
-    // a relay.
+    // An interrupted sync may have fetched only some of the member's values. Keep waiting for the
+    // rest while the member is connected, or merely suspected of having failed. Give up once the
+    // member is dead, or reachable only through other nodes.
     isAhead: sync.isAhead && (isConnected || status === 'suspect'),
     isFeedMissing:
       !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),

@@ -6,7 +6,7 @@ import { channelsOf, statusReasonOf, activeIncarnationOf, statusOf } from '../in
 import { isDescribed, labelOf, serverIdOf, type Member } from '../membership/member.ts'
 import type { MemberEvent, MemberStatus, NodeEvents } from '../views.ts'
 
-/** The application's event listeners, as the engine sees them. */
+/** The interface through which the node emits events to the application's listeners. */
 export interface NodeListeners {
   emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void
   has(name: keyof NodeEvents): boolean
@@ -53,9 +53,9 @@ export class Reporter {
   }
 
   /**
-   * Reports a change in the status of a member's server. After a restart, the old and the new
-   * process are both members for a while. Only the current one counts, so the death of the replaced
-   * process is not reported.
+   * Reports a change in the status of the server that a member belongs to. After a server restarts,
+   * its old and new processes are both members for a while. Only the current process determines the
+   * status, so the death of the old process is not reported.
    */
   reportMember(member: Member): void {
     const { memberlist } = this.deps
@@ -77,8 +77,8 @@ export class Reporter {
   }
 
   /**
-   * Reports the removal (by `forget`) of a server that this node knew only from its persisted list
-   * of servers, and not as a current member.
+   * Reports that a server was removed with `forget`. This covers servers that are not current
+   * members, and that this node knew only from the list of servers on its disk.
    */
   reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
     const from = this.#reportedStatuses.get(`${entity} ${name}`) ?? 'dead'
@@ -87,7 +87,7 @@ export class Reporter {
 
   /**
    * Warns if the data directory holds values from a cluster with a different name, because this
-   * node will spread them to its new cluster.
+   * node will spread those values to the cluster that it is joining now.
    */
   reportClusterChange(previousCluster: string | undefined): void {
     const { cluster, dataDirectory, log } = this.deps.settings

@@ -21,8 +21,8 @@ import type { Gossip } from '../replication/gossip.ts'
 import type { Replica } from '../replication/replica.ts'
 
 /**
- * The standby flag and metadata callback that the application has set. They stay in effect when the
- * node is restarted.
+ * What the application has declared about this node: whether it is a standby, and a callback for
+ * its metadata. Both stay in effect when the node is restarted.
  */
 export interface ApplicationRole {
   isStandby: boolean
@@ -30,7 +30,8 @@ export interface ApplicationRole {
 }
 
 /**
- * Identifies the running node: its entity ID, and an incarnation number that grows at each start.
+ * Identifies the running node by its server's permanent ID (`entity`), and by a number that grows
+ * at each start (`incarnation`).
  */
 export interface IncarnationIdentity {
   readonly entity: EntityId
@@ -70,8 +71,8 @@ export class SelfDescription {
   }
 
   /**
-   * Calls the application's metadata callback, and keeps the previous metadata if it throws. This
-   * runs from a timer, where an uncaught error would crash the process.
+   * Calls the application's metadata callback, and keeps the previous metadata if the callback
+   * throws. This runs from a timer, where an uncaught error would crash the process.
    */
   #refreshMetadata(): void {
     const { role, settings } = this.deps

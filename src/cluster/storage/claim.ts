@@ -2,11 +2,12 @@
  * Prevents two nodes in the same process from opening the same store.
  *
  * LevelDB excludes other processes with an fcntl lock. However, a process loses that lock when it
- * closes any descriptor of the locked file, and LevelDB does exactly that when it refuses a second
- * user in the same process. A second node must therefore be stopped before it reaches LevelDB.
+ * closes any descriptor of the locked file. LevelDB closes such a descriptor when it rejects a
+ * second open in the same process. A second node must therefore be rejected before it reaches
+ * LevelDB.
  *
  * A node claims its store by holding the file CLAIM open. This works across threads and across
- * copies of this library, because they share the process's descriptors, and a crash leaves no stale
+ * copies of this library, because they all share the process's descriptors. A crash leaves no stale
  * claim.
  */
 import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
@@ -52,8 +53,8 @@ function isOpenTwice(ownDescriptor: number): boolean {
 
 /**
  * Returns this process's open file descriptors, to find out whether another node in the process has
- * the store open. Returns an empty list on Windows or in a sandbox that hides them, and then only
- * LevelDB's own lock stops a second node.
+ * the store open. Returns an empty list on Windows, or in a sandbox that hides the descriptors. In
+ * that case, only LevelDB's own lock stops a second node.
  */
 function listOpenDescriptors(): number[] {
   try {
@@ -70,9 +71,9 @@ function fileIdOf(descriptor: number): string | undefined {
     const { dev, ino } = fstatSync(descriptor, { bigint: true })
     return `${dev}:${ino}`
   } catch (error) {
-    // `fstat` fails if the descriptor was closed after `/dev/fd` was listed, as the listing's own
-    // descriptor always is, or if it belongs to another, failing file system. In neither case is it
-    // the CLAIM file that we are looking for.
+    // Ignore a descriptor on which `fstat` fails, because it cannot be the open CLAIM file that we
+    // are looking for. Either it belongs to another, failing file system, or it was closed after
+    // `/dev/fd` was listed. The descriptor used for that listing is always closed by now.
     if ((error as NodeJS.ErrnoException).syscall === 'fstat') return undefined
     throw error
   }

@@ -42,8 +42,9 @@ export async function openMigratedRelease01Store(directory: string, log: Log): P
 }
 
 /**
- * Copies the values from the 0.1 store on first use, and again if the server has been downgraded to
- * release 0.1 and written to it since.
+ * Copies the values from a release 0.1 store into the current store. This happens on the first
+ * start after the upgrade, and again if the server was downgraded and release 0.1 has written to
+ * its old store since.
  */
 async function copyValues(directory: string, storage: Storage): Promise<void> {
   const saved = await storage.read()

@@ -27,7 +27,7 @@ import { checkTables } from './tables.ts'
 
 /**
  * Version of the on-disk format. A change that earlier releases would misread needs a new number
- * and a separate directory, so that their store is still intact after a downgrade.
+ * and a separate directory, so that the old store is still intact after a downgrade.
  */
 export const storeFormat = 2
 
@@ -37,7 +37,7 @@ export const storeFormat = 2
  */
 const formatFile = 'FORMAT'
 
-/** Maximum number of damaged records that the alarm lists by name. */
+/** Maximum number of record names that the alarm about a damaged store lists. */
 const maxReportedNames = 3
 
 type Level = ClassicLevel
@@ -87,13 +87,17 @@ class LevelStorage implements Storage {
   /** Values waiting to be written in the next batch. */
   #pendingValues = new Map<string, unknown>()
   /**
-   * The repair that the next write must make after `read`: delete the damaged records, and store
-   * the correct checksum over all records. Undefined once that write has succeeded.
+   * Repairs to include in the next write, as determined when the store was read: the damaged
+   * records to delete, and the correct checksum over all records. Undefined once that write has
+   * succeeded.
    */
   #pendingRepair: Pick<StoreContent, 'total' | 'damaged'> | undefined
   /** The most recently scheduled batch, which settles after all earlier ones. */
   #lastBatch: Promise<void> = Promise.resolve()
-  /** The scheduled batch that will write `#pendingValues`. Undefined once it has started. */
+  /**
+   * The scheduled batch that will write `#pendingValues`. Reset to undefined when that batch
+   * starts.
+   */
   #nextBatch: Promise<void> | undefined
 
   constructor(
@@ -225,13 +229,13 @@ class LevelStorage implements Storage {
 }
 
 /**
- * Throws if this release cannot open the store. Returns the version of the release that wrote it,
- * if known.
+ * Throws if this release cannot open the store. Returns the version of the release that wrote the
+ * store, if known.
  */
 async function checkStoreFiles(directory: string): Promise<string | undefined> {
   const files = await readdir(directory)
-  // LevelDB treats a directory without a CURRENT file as empty, and deletes the data in it, so
-  // refuse to open such a store. MANIFEST-000001 does not count as data: LevelDB writes it before
+  // Refuse to open a store that has data but no CURRENT file, because LevelDB would treat it as
+  // empty and delete the data. MANIFEST-000001 does not count as data: LevelDB writes it before
   // CURRENT, so a crash while creating the store can leave it behind.
   const hasData = files.some((file) => /^MANIFEST-(?!000001$)|\.(ldb|log)$/.test(file))
   if (hasData && !files.includes('CURRENT')) {
@@ -252,7 +256,7 @@ async function checkStoreFiles(directory: string): Promise<string | undefined> {
 }
 
 async function writeFormatFile(file: string): Promise<void> {
-  // The Node.js permission model forbids fsync.
+  // Flush the file to disk, except under the Node.js permission model, which forbids fsync.
   const flush = !('permission' in process)
   await writeFile(`${file}.new`, `${JSON.stringify({ format: storeFormat, version })}\n`, { flush })
   await rename(`${file}.new`, file)
@@ -292,8 +296,8 @@ async function readFromTemporaryCopy(directory: string): Promise<StoreContent | 
 }
 
 /**
- * Returns how many bytes of its write-ahead log LevelDB skipped as damaged when it opened the
- * store. LevelDB reports this only in its LOG file.
+ * Returns how many damaged bytes LevelDB skipped in the write-ahead log when it opened the store.
+ * LevelDB reports this only in its diagnostic text file, LOG.
  */
 async function countSkippedLogBytes(directory: string): Promise<number> {
   const logText = await readFile(join(directory, 'LOG'), 'utf8').catch(fallbackIfMissing(''))

@@ -95,9 +95,9 @@ export function decodeStoreContent(
     else if (name !== totalChecksumKey) total ^= record.checksum
   }
 
-  // Compare the XOR of all checksums with the stored total, to detect lost records. A record
-  // without a checksum means that an earlier release has written to the store without updating the
-  // total, so the comparison is skipped then.
+  // Compare the XOR of all checksums with the stored total, to detect lost records. Skip the
+  // comparison if any record lacks a checksum, because an earlier release has then written to the
+  // store without updating the total.
   const isIncomplete = unchecked.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
   values.delete(totalChecksumKey)
   return { values, total, unchecked, damaged, isIncomplete }

@@ -5,8 +5,8 @@
  */
 import { execFile, type ExecFileException } from 'node:child_process'
 import { cp, readdir, readFile, rm } from 'node:fs/promises'
-// Use the default import, because bundles often start with their own import of `createRequire`,
-// which would collide with a named one.
+// Use the default import of `node:module`. Bundlers often prepend their own import of
+// `createRequire`, which would collide with a named import here.
 import nodeModule from 'node:module'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -54,7 +54,7 @@ type ReadTestResult =
  */
 export async function checkTables(directory: string, log: Log): Promise<void> {
   const copyDirectory = `${directory}-trial`
-  // A damaged store is tested on a temporary copy. Remove any copy that a crash has left behind.
+  // Remove any temporary copy of the store that an earlier check left behind when it crashed.
   await rm(copyDirectory, { recursive: true, force: true })
 
   const table = await findDamagedTable(directory)
@@ -75,8 +75,8 @@ export async function checkTables(directory: string, log: Log): Promise<void> {
 async function findDamagedTable(directory: string): Promise<string | undefined> {
   const tables = (await readdir(directory)).filter((file) => file.endsWith('.ldb'))
   for (const table of tables) {
-    // The file may have disappeared since the directory was listed, if another node is using the
-    // store and has just removed this table.
+    // Treat a missing table file as empty. If another node is using the store, it may have removed
+    // the file since the directory was listed.
     const bytes = await readFile(join(directory, table)).catch(fallbackIfMissing(Buffer.alloc(0)))
     if (hasFooter(bytes) && !hasValidBlocks(bytes)) return table
   }
@@ -84,9 +84,9 @@ async function findDamagedTable(directory: string): Promise<string | undefined> 
 }
 
 /**
- * Returns whether a table file ends with a footer. A file without one is harmless, because LevelDB
- * reads none of its blocks: it deletes an unfinished table, and reports a truncated one as an
- * error.
+ * Returns whether a LevelDB table file ends with a footer. A file without a footer cannot crash
+ * LevelDB, which reads none of its blocks. LevelDB deletes such a file if it was never finished,
+ * and reports an error if it was truncated.
  */
 const hasFooter = (table: Buffer): boolean =>
   table.subarray(-footerMagic.length).equals(footerMagic)
@@ -103,8 +103,8 @@ function hasValidBlocks(table: Buffer): boolean {
     crc = (crc >>> 8) ^ crcTable[(crc ^ table[offset]!) & 0xff]!
     offset += 1
 
-    // Check whether a block ends here. Its last byte is a compression flag (0 or 1), and the next
-    // four bytes are its CRC.
+    // Check whether a block ends here. A block's last byte is a compression flag (0 or 1), and the
+    // four bytes after the block are its CRC.
     if (table[offset - 1]! > 1 || table.readInt32LE(offset) !== maskCrc(~crc)) continue
     offset += checksumBytes
     blockStart = offset
