@@ -16,8 +16,9 @@ import { loopbackPattern, type AccessLevel, type Tokens } from './token.ts'
 export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel | Problem {
   const { headers, method, url = '' } = request
 
-  // Guard against DNS rebinding. A malicious site can make its own domain resolve to this machine,
-  // but the browser still sends that domain in the `Host` header.
+  // Without a token, accept only loopback host names, to guard against DNS rebinding. A malicious
+  // site can make its own domain resolve to this machine, but the browser still sends that domain
+  // in the `Host` header.
   const hostName = (headers.host ?? '').replace(/:\d+$/, '')
   if (tokens.size === 0 && !loopbackPattern.test(hostName)) {
     return createProblem(
@@ -54,9 +55,8 @@ export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel
  * Returns whether a browser sent the request on behalf of another site (CSRF protection).
  *
  * `X-Requested-With` and `X-Forwarded-Host` can be trusted here: a foreign site needs a CORS
- * preflight to set either header, and we reject that preflight. The web UI sends
- * `X-Requested-With`, so it also works behind a proxy that strips the port from `Host`, as Debian's
- * nginx does.
+ * preflight to set either header, and we reject that preflight. The web UI sends `X-Requested-With`
+ * so that its requests pass even if a proxy strips the port from `Host`, as Debian's nginx does.
  */
 function isCrossOrigin(headers: IncomingHttpHeaders): boolean {
   const { host = '', origin, 'x-forwarded-host': forwardedHost } = headers

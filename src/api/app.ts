@@ -28,8 +28,9 @@ import { addWhereRoutes } from './routes/where.ts'
 import type { Problem } from './schemas.ts'
 
 /**
- * Size limit for the headers and for the body of a request, except for bulk imports. It is ample,
- * because a key has at most 512 bytes, or three times as many when fully percent-encoded.
+ * Size limit for the headers and for the body of a request, except for bulk imports. The limit is
+ * ample, because a key such as a device name has at most 512 bytes, or three times as many when
+ * fully percent-encoded.
  */
 export const maxRequestBytes = 16 * 1024
 const maxEncodedNameLength = 3 * 512
@@ -56,9 +57,10 @@ const contentSecurityPolicy =
 export const problemContentType = 'application/problem+json'
 
 /**
- * Returns whether a request expects a plain-text reply for an Asterisk dialplan: it is for `/where`
- * or `/db`, and does not ask for JSON. Errors on such requests get an empty body, because the
- * dialplan function CURL ignores the status and would use the error message as the value.
+ * Returns whether a request comes from an Asterisk dialplan (call routing script), judging by its
+ * path (`/where` or `/db`) and by not asking for JSON. Errors on such requests get an empty body,
+ * because Asterisk's `CURL()` function ignores the HTTP status and would use the error message as
+ * the result.
  */
 export const isDialplanRequest = ({
   url = '',
@@ -98,9 +100,9 @@ export function createProblem(
 }
 
 /**
- * Creates the Fastify application with all routes, and with the body parsing, response headers,
- * error handling and OpenAPI description that they share. The application opens no port:
- * `ApiServer` passes requests to it.
+ * Creates the Fastify application with all routes, plus body parsing, response headers, error
+ * handling and the OpenAPI description. The application opens no port itself: `ApiServer` passes
+ * requests to it.
  */
 export async function createApp(deps: RouteDependencies, log: Log): Promise<App> {
   const { version } = deps.daemon
@@ -121,8 +123,8 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
       openapi: '3.1.0',
       info: { title: 'Lampfield', version, description },
       components: { securitySchemes: { token: { type: 'http', scheme: 'bearer' } } },
-      // In OpenAPI, an empty `{}` among the security options means that authentication is optional.
-      // It is, because a daemon that listens on loopback can run without a token.
+      // Declare the token as optional, because a daemon that listens on loopback can run without
+      // one. In OpenAPI, an empty `{}` among the security options means "no authentication".
       security: [{}, { token: [] }],
     },
     transform: ({ schema, url, route }) => ({

@@ -50,9 +50,10 @@ export class HttpListener {
     this.#server.maxConnections = maxConnections
     this.#server.timeout = idleTimeoutMs
     this.#server.on('request', (request, response) => {
-      // Track the response until it closes, but only once it has a socket. With HTTP pipelining, a
-      // response gets the socket after the earlier ones finish, or never if the connection closes
-      // first.
+      // Track each response from the moment it has a socket until it closes. With HTTP pipelining,
+      // a response only gets the socket after the earlier responses have finished. If the
+      // connection closes before that, the response never emits `close`, and would be tracked
+      // forever.
       if (response.socket === null) {
         response.once('socket', () => this.#pendingResponses.add(response))
       } else this.#pendingResponses.add(response)
@@ -87,8 +88,8 @@ export class HttpListener {
   }
 
   /**
-   * Waits for the requests in progress that `matches` selects, until they finish or `deadline` is
-   * aborted. Requests that arrive meanwhile are served, but are not waited for.
+   * Waits until the requests in progress that satisfy `matches` have finished, or until `deadline`
+   * is aborted. Requests that arrive meanwhile are served, but are not waited for.
    */
   async waitForRequests(matches: RequestFilter, deadline: AbortSignal): Promise<void> {
     const closeEvents = this.#matchingResponses(matches).map((response) => once(response, 'close'))

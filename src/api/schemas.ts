@@ -110,8 +110,8 @@ export const Mailbox = titledObject('Mailbox', {
 export type Mailbox = Static<typeof Mailbox>
 
 /**
- * A value that is shared across the cluster for use in dialplans. As in Asterisk's database, the
- * key starts with a family: `desk/100`.
+ * A value in the cluster's shared key-value database, which Asterisk dialplans can use. As in
+ * Asterisk's own database, the key starts with a prefix called the family: `desk/100`.
  */
 export const DatabaseValue = titledObject('DatabaseValue', { key: text, value: text, expiresAt })
 export type DatabaseValue = Static<typeof DatabaseValue>
@@ -333,8 +333,8 @@ export const ChangeEvent = titledObject('ChangeEvent', {
 export type ChangeEvent = Static<typeof ChangeEvent>
 
 /**
- * Sent when a single server's report for a key changes. `value` is null if the server withdrew the
- * report, or if it is now ignored, for example because the server died.
+ * Sent when the value that one server reports for a key changes. `value` is null if the server
+ * removed its value, or if that value no longer counts, for example because the server died.
  */
 export const EntryEvent = titledObject('EntryEvent', {
   type: Type.Literal('entry'),
@@ -397,9 +397,9 @@ export interface SnapshotEvent {
 }
 
 /**
- * Sent when the daemon no longer has the events that a client missed, because they were overwritten
- * or the daemon restarted. A snapshot follows, and the client must discard any key that is not in
- * it.
+ * Tells a client that it has missed events which the daemon can no longer replay, because its
+ * history was overwritten or the daemon restarted. A snapshot follows, and the client must discard
+ * any key that the snapshot lacks.
  */
 export interface ResetEvent {
   readonly type: 'reset'

@@ -34,8 +34,8 @@ interface TcpServer {
 }
 
 /**
- * Serves the HTTP API and the web UI for a running node, on the control socket in the data
- * directory and, if configured, over TCP.
+ * Serves the HTTP API and the web UI for a running node. It listens on a Unix socket in the data
+ * directory (the control socket) and, if configured, on a TCP port.
  */
 export class ApiServer {
   readonly #clock: Clock
@@ -72,9 +72,9 @@ export class ApiServer {
   }
 
   /**
-   * Starts serving. The control socket opens last, because scripts treat a response on it as the
-   * sign that startup is complete. On failure, rejects with a `LampfieldError` and leaves nothing
-   * listening.
+   * Starts serving. The local Unix socket (control socket) opens last, because scripts assume that
+   * startup is complete once that socket responds. On failure, rejects with a `LampfieldError` and
+   * leaves nothing listening.
    */
   async start(http?: HttpOptions): Promise<void> {
     const { dataDirectory, counts, log } = this.options
@@ -159,8 +159,8 @@ export class ApiServer {
     const listeners = [this.#socketListener, this.#tcpServer?.listener].filter(
       (candidate) => candidate !== undefined,
     )
-    // Let requests in progress, such as a long import, finish before closing the listeners. That
-    // way, Asterisk's dialplan lookups are still served in the meantime.
+    // Wait for requests in progress, such as a long import, while the listeners are still open.
+    // Asterisk can then continue to send its call routing lookups during the wait.
     for (const listener of listeners) {
       await listener.waitForRequests((request) => !isEventStream(request), deadline)
     }
@@ -204,9 +204,9 @@ export class ApiServer {
     }
 
     this.#refusedRequestCount += 1
-    // The request is not authorised. Read its body to the end before sending the error, or a client
-    // that is still uploading would see a broken connection instead. The timer limits how long such
-    // a client can hold the connection.
+    // The request is not authorised. Read its whole body before sending the error, because a client
+    // that is still uploading would otherwise see only a broken connection. The timer limits how
+    // long such a client can hold the connection.
     const respond = (): void => {
       clearTimeout(timer)
       if (!response.headersSent) sendRefusal(request, response, accessOrProblem)
@@ -217,9 +217,9 @@ export class ApiServer {
 }
 
 function sendRefusal(request: IncomingMessage, response: ServerResponse, problem: Problem): void {
-  // Send each authentication scheme in its own header line, because Chromium shows no login dialog
-  // if they share one. Background requests from the web UI are not offered Basic authentication, so
-  // that no dialog interrupts the user.
+  // Choose the authentication schemes to offer in a 401 response. Each scheme gets its own header
+  // line, because Chromium otherwise shows no login dialog. Background requests from the web UI are
+  // not offered Basic authentication, so that no dialog interrupts the user.
   const isBackground = request.headers['x-requested-with'] !== undefined
   const schemes = isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer']
   if (problem.status === 401) response.setHeader('www-authenticate', schemes)

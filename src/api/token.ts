@@ -3,8 +3,9 @@ import { invalidArgument, LampfieldError } from '../model/error.ts'
 import { readSecretFile, stripQuotes } from '../user-io/text-file.ts'
 
 /**
- * A valid token has 16 to 512 printable ASCII characters, without spaces. 16 base64 characters hold
- * 96 bits, which cannot be guessed, and 512 still fit into the request headers.
+ * A valid token has 16 to 512 printable ASCII characters, without spaces. At the minimum, a random
+ * base64 token has 96 bits, too many to guess. At the maximum, a token still fits into the request
+ * headers.
  */
 const tokenPattern = /^[\x21-\x7e]{16,512}$/
 
@@ -24,8 +25,8 @@ export interface HttpOptions {
 export type AccessLevel = 'read' | 'write'
 
 /**
- * The configured token for each access level. If there are none, every program on this machine has
- * write access.
+ * The configured token for each access level. If no token is configured, every program on this
+ * machine has write access over HTTP.
  */
 export type Tokens = ReadonlyMap<AccessLevel, string>
 
@@ -51,8 +52,8 @@ export function readTokens(options: HttpOptions): Tokens {
 }
 
 /**
- * Reads an HTTP token from a file, which must not be readable by other users. Throws `file-invalid`
- * if the file is unusable.
+ * Reads an HTTP token from a file. Throws `file-invalid` if the file holds no valid token, or if
+ * users other than its owner and group have access to it.
  */
 export function readTokenFile(file: string): string {
   const unusableFileError = (reason: string): LampfieldError =>

@@ -6,8 +6,8 @@ import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
 /**
- * Maximum number of queued alarm notices, beyond which new ones are dropped. It is enough for every
- * server of the largest cluster to die and come back.
+ * Maximum number of alarm notifications waiting for the `on_alarm` program. Further ones are
+ * dropped. The limit is high enough for every server of the largest cluster to die and come back.
  */
 const maxQueuedNotices = 1000
 
@@ -25,7 +25,8 @@ interface AlarmNotice {
  */
 export class AlarmHook {
   /**
-   * Notices in order of arrival. The first is the notice that the program is currently handling.
+   * Alarm notifications in order of arrival. The `on_alarm` program is currently handling the first
+   * one.
    */
   readonly #queue: AlarmNotice[] = []
   #settings: Settings['hooks'] | undefined

@@ -1,6 +1,6 @@
 /**
- * Implements the `on_change` hook: decides which changes of the cluster state run the user's
- * program, and in what order.
+ * Implements the `on_change` hook, a user's program that runs when a device state or a mailbox
+ * changes. This file decides which changes trigger the program, and in what order.
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
@@ -23,16 +23,23 @@ const maxPendingChanges = 10_000
  */
 const joinTimeoutMs = 30_000
 
-/** States formatted as hook arguments, by an ID of the form `CHANNEL KEY`. */
+/**
+ * Maps `CHANNEL KEY`, such as `device_state PJSIP/100`, to that key's state as it is passed to the
+ * hook program.
+ */
 type StatesById = Map<string, string>
 
 /**
- * The state last passed to the hook for each key. If the hook was interrupted, both its old and new
- * state are listed, because it is unknown which one took effect.
+ * The state last passed to the hook program for each key. If the program was interrupted while
+ * handling a change, the states before and after that change are both listed, because either may be
+ * in effect.
  */
 type ReportedStates = Map<string, readonly string[]>
 
-/** One entry of `ReportedStates` as saved on disk. Older releases read only the first state. */
+/**
+ * The form in which one key's last reported states are saved to disk across a restart. Older
+ * releases read only the first state.
+ */
 type ReportedStatesTuple = readonly [id: string, ...states: string[]]
 
 interface PendingChange {
@@ -48,18 +55,23 @@ type HookPhase =
    */
   | { readonly kind: 'starting' }
   /**
-   * The node is receiving the initial states after a planned restart. The hook does not run until
-   * they have all arrived and can be compared with the saved states.
+   * The node has just restarted and is receiving the cluster's existing states. The hook does not
+   * run yet. Once all states have arrived, they are compared with `saved`, the states from before
+   * the restart.
    */
   | { readonly kind: 'resuming'; readonly saved: ReportedStates | undefined }
   | { readonly kind: 'running' }
 
 export class ChangeHook {
   readonly #restartFile: RestartFile<readonly ReportedStatesTuple[]>
-  /** The next change to report for each key. Further changes to the key are merged into it. */
+  /**
+   * For each key, the change that is waiting to be passed to the hook program. If the key changes
+   * again meanwhile, the two changes are merged.
+   */
   readonly #pending = new Map<string, PendingChange>()
   /**
-   * The hook processes in progress. A key has at most one, so its changes are reported in order.
+   * The running hook processes, by key. A key has at most one process at a time, so that its
+   * changes are reported in order.
    */
   readonly #running = new Map<string, PendingChange & { readonly finished: Promise<void> }>()
   #phase: HookPhase = { kind: 'starting' }
@@ -99,11 +111,12 @@ export class ChangeHook {
   }
 
   /**
-   * Loads the states saved by `suspend` before a planned restart. Call before starting the node.
+   * After a planned restart, loads the states that the previous process saved in `suspend`, so that
+   * changes during the restart can be detected. Call this before starting the node.
    */
   async resume(): Promise<void> {
-    // The file of saved states is missing if the previous process had no hook configured, or was an
-    // older release.
+    // Load the states from before the restart. There are none if the previous process had no hook
+    // configured, or was an older release.
     const saved = await this.#restartFile.consume(
       (tuples): ReportedStates => new Map(tuples.map(([id, ...states]) => [id, states])),
     )
@@ -136,9 +149,9 @@ export class ChangeHook {
   }
 
   /**
-   * Prepares for a planned restart: stops starting hook processes, and saves the states that the
-   * hook has seen for `resume`. A process that is still running at the deadline may or may not have
-   * taken effect, so the hook runs again for its key after the restart.
+   * Prepares for a planned restart. Stops starting hook processes, and saves the states that the
+   * hook has been told about, so that `resume` can load them. If a hook process is still running at
+   * the deadline, its effect is unknown, so the hook runs again for that key after the restart.
    */
   async suspend(deadline: AbortSignal): Promise<void> {
     const reportedStates = this.#reportedStates()
@@ -166,8 +179,8 @@ export class ChangeHook {
   }
 
   /**
-   * Returns the current state of every device and mailbox. Those that do not match the `pattern`
-   * setting are included, because the setting may be different after a restart.
+   * Returns the current state of every device and mailbox. Keys that the hook's `pattern` filter
+   * excludes are returned too, because the filter may be different after a restart.
    */
   #currentStates(): StatesById {
     const states = new Map<string, string>()

@@ -21,8 +21,9 @@ export function suggestNextSteps(
 ): string[] {
   const messages: string[] = []
 
-  // Suggest starting a second node only if it would not clash with this node's port, entity ID or
-  // Asterisk. A node with a custom name is assumed to be the second node already.
+  // Suggest a command for starting a second node only if the two nodes would not clash over a port,
+  // a configured server ID or the connection to Asterisk. A node with a custom name is assumed to
+  // be the second node already.
   const isFirstNode =
     ['listen', 'entity_id', 'name'].every((name) => isDefault(settingViews, name)) &&
     asterisk.mode === 'off'
@@ -44,8 +45,9 @@ export function suggestNextSteps(
 }
 
 /**
- * If the start failed because this user cannot write to the system service's data directory,
- * returns the error with a command for running a personal node. Returns any other error unchanged.
+ * Extends the error from a failed start if this user cannot write to the system service's data
+ * directory. The new message suggests a command that runs a node in the user's own directory. Any
+ * other error is returned unchanged.
  */
 export function addUserNodeRemedy(
   error: unknown,

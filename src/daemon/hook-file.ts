@@ -1,6 +1,6 @@
 /**
- * Diagnoses why a hook program cannot be started. The operating system's error is misleading: if a
- * script's interpreter is missing, it reports that the script itself does not exist.
+ * Diagnoses why a hook program cannot be started. The operating system's error can be misleading:
+ * if a script's interpreter is missing, the error says that the script itself does not exist.
  */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
 import { isBug } from '../cluster/telemetry.ts'
@@ -16,7 +16,7 @@ export function hookErrorMessage(file: string): string | undefined {
     line = readFirstLine(file)
   } catch (error) {
     if (isBug(error)) throw error
-    // An unreadable file is not necessarily a problem, because it may still be executable.
+    // Report no problem if the hook program cannot be read, because it may still be executable.
     return undefined
   }
   if (/^(\xef\xbb\xbf|\xff\xfe)#/.test(line)) {
@@ -24,7 +24,8 @@ export function hookErrorMessage(file: string): string | undefined {
   }
   const [, interpreter] = /^#![ \t]*(\S+)/.exec(line) ?? []
   if (interpreter === undefined) return undefined
-  // A CRLF line ending breaks the `#!` line, except that Perl tolerates one after its options.
+  // A CRLF line ending breaks a script's `#!` line. The exception is a line such as
+  // `#!/usr/bin/perl -w`, because Perl tolerates a CR after its options.
   if (line.endsWith('\r') && !/perl\s+-/.test(line)) {
     return 'it has Windows line endings (CRLF): save it with LF, or run dos2unix on it'
   }

@@ -12,8 +12,9 @@ const inheritedEnvPattern = /^(PATH|HOME|USER|LANG|LC_.*|TZ)$/
 const maxStderrLength = 500
 
 /**
- * How long to wait for the rest of a failed hook's stderr. Output can arrive after the process
- * exits, but a background job that it started may hold the pipe open forever.
+ * How long to wait for the rest of a failed hook's stderr, which can arrive after the process
+ * exits. The wait is limited because a background job started by the hook may hold the pipe open
+ * forever.
  */
 const stderrTimeoutMs = 200
 
@@ -30,7 +31,10 @@ interface HookInvocation {
 export class HookRunner {
   /** Counters that are exported as metrics. */
   readonly counts = { hook_runs: 0, hook_failures: 0, hook_changes_dropped: 0 }
-  /** The hooks that are running. Maps the controller that kills each process to its completion. */
+  /**
+   * The running hook processes. Each key is a controller that kills the process when aborted, and
+   * each value is a promise that resolves when the hook has finished.
+   */
   readonly #running = new Map<AbortController, Promise<void>>()
 
   constructor(
@@ -82,8 +86,8 @@ export class HookRunner {
 
     this.counts.hook_runs += 1
     try {
-      // `detached` puts the hook in a new process group, so that it can be killed with its
-      // children.
+      // `detached` puts the hook in a new process group, so that the hook and its child processes
+      // can be killed together.
       const child = spawn(program, args, {
         env,
         detached: true,
@@ -99,8 +103,9 @@ export class HookRunner {
 }
 
 /**
- * Waits for a hook process to exit, and throws if it failed. The process group is killed only when
- * `killSignal` aborts, so the background jobs of a hook that exits by itself continue to run.
+ * Waits for a hook process to exit, and throws if it failed. If `killSignal` aborts first, the
+ * whole process group is killed. If the hook exits by itself, any background jobs that it started
+ * continue to run.
  */
 async function waitForExit(child: ChildProcess, killSignal: AbortSignal): Promise<void> {
   await once(child, 'spawn')

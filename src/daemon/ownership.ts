@@ -27,8 +27,8 @@ export function addOwnershipRemedy(error: unknown, directory: string): unknown {
 }
 
 /**
- * Returns the first path in `directory` that belongs to another user. Returns undefined if the
- * directory itself belongs to another user, because it may then be a different node's directory.
+ * Returns the first path in a data directory that is not owned by `uid`. Returns undefined if the
+ * directory itself has another owner, because it may then belong to a different node.
  */
 function findForeignFile(directory: string, uid: number): string | undefined {
   const isOwnedByUser = (path: string): boolean => lstatSync(path).uid === uid
@@ -47,7 +47,8 @@ function findForeignFile(directory: string, uid: number): string | undefined {
     return statSync(directory).uid === uid ? search(directory) : undefined
   } catch (error) {
     if (isBug(error)) throw error
-    // The search failed, so let the caller report the original startup error.
+    // The data directory could not be searched for another user's files. Report none, so that the
+    // caller shows the original startup error.
     return undefined
   }
 }

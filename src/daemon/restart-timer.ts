@@ -1,6 +1,7 @@
 /**
- * Estimates how long a planned restart of this node will take. The other servers retain the node's
- * states for that long, so that its BLF lamps do not go off in between.
+ * Estimates how long a planned restart of this node will take. The other servers retain this node's
+ * device states for that long, so that the busy lamps (BLF) on phones do not go off during the
+ * restart.
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
@@ -13,7 +14,10 @@ import type { Log } from '../cluster/environment.ts'
 const minRestartMs = 15_000
 /** Maximum time that the other servers are asked to wait for this node to restart. */
 const maxRestartMs = 60_000
-/** Multiplier for the last measured restart time, because the machine may be busier next time. */
+/**
+ * The next restart is assumed to take up to this many times as long as the last one, because the
+ * machine may be busier then.
+ */
 const safetyFactor = 2
 
 export class RestartTimer {
@@ -25,8 +29,8 @@ export class RestartTimer {
     this.#file = new RestartFile({
       path: join(dataDirectory, 'restart'),
       describeFailure: () => 'the duration of the restart cannot be measured',
-      // Log failures to access this file at debug level only, because the node already reports an
-      // unusable data directory when it starts.
+      // Log failures to access the restart time file at debug level only, because the node already
+      // reports an unusable data directory when it starts.
       log: { ...log, warn: log.debug },
     })
   }
@@ -41,16 +45,16 @@ export class RestartTimer {
   }
 
   /**
-   * Resolves to true if this process was started by a planned restart. Call it before
-   * `finishRestart`, which deletes the record of the restart.
+   * Resolves to true if this process was started by a planned restart. Call this before
+   * `finishRestart`, which deletes the file that records the restart.
    */
   async isPlanned(): Promise<boolean> {
     return (await this.#file.read(elapsedMsIfRecent)) !== undefined
   }
 
   /**
-   * Records how long the restart or start took. Call it once the node is running. Resolves to true
-   * if this was a planned restart, for which the other servers are waiting.
+   * Call this once the node is running, to record how long the start or restart took. Resolves to
+   * true after a planned restart, in which case the other servers are waiting for this node.
    */
   async finishRestart(): Promise<boolean> {
     const elapsedMs = await this.#file.consume(elapsedMsIfRecent)
@@ -60,7 +64,8 @@ export class RestartTimer {
 }
 
 /**
- * Returns the time since a restart began, or undefined if no server can still be waiting for it.
+ * Returns the time since a restart began. Returns undefined if `startedAt` is in the future, or so
+ * long ago that the other servers have stopped waiting for this node.
  */
 function elapsedMsIfRecent(startedAt: number): number | undefined {
   const elapsedMs = Date.now() - startedAt

@@ -1,7 +1,7 @@
 /**
- * The daemon's node together with its hooks, Asterisk bridge and HTTP server. These components
- * start in a fixed order. A stop first lets all of them finish their work concurrently, and then
- * closes them in reverse order.
+ * Runs the daemon's components: the hooks, the cluster node, the Asterisk bridge and the HTTP
+ * server. They start in that order. To stop, they first finish their work concurrently, and are
+ * then closed in reverse order.
  */
 import type { Logger } from 'pino'
 import type { Bridge } from '../asterisk/bridge.ts'
@@ -32,25 +32,29 @@ import { createBridge, createDaemonNode, externalWebUiUrl, describePorts } from 
 const reconnectTimeoutMs = 1000
 
 /**
- * How long a stop waits for running hooks and HTTP requests. The whole stop must fit into the 10 s
- * after which Docker kills a container.
+ * How long a shutdown waits for running hooks and HTTP requests. The whole shutdown must take less
+ * than 10 s, after which Docker kills a container.
  */
 const stopGracePeriodMs = 5000
 
 /**
- * How long a stop (but not a restart) may spend clearing the device states that the node sent to
- * Asterisk. This runs concurrently with the grace period for hooks.
+ * How long a shutdown may spend clearing the device states that this node has sent to Asterisk. A
+ * restart skips this step. The step runs concurrently with the wait for running hooks.
  */
 const withdrawTimeoutMs = 6000
 
 /**
- * How long a stop (but not a restart) waits for peers to confirm that they have this node's lasting
- * values. Those are values that must remain in the cluster after their writer has left.
+ * Some values, such as mailbox counts, must remain in the cluster after the node that wrote them
+ * has left. This is how long a shutdown waits for peers to acknowledge those values. A restart
+ * skips the wait.
  */
 const handoffTimeoutMs = 3000
 
 interface StopContext {
-  /** Whether this is a planned restart, which leaves BLF lamps unchanged on all servers. */
+  /**
+   * Whether the daemon is stopping for a planned restart. If so, its device states stay in effect
+   * on all servers, so the lamps on phones don't change.
+   */
   readonly isRestart: boolean
   readonly deadline: AbortSignal
 }
@@ -133,8 +137,9 @@ export class Service {
   async reload({ settings, settingViews, errors }: Configuration): Promise<void> {
     try {
       if (errors.length > 0) throw configurationError({ errors })
-      // Go in reverse order, so that the HTTP server is first. It is the only component that can
-      // reject its settings, and nothing else has changed by then.
+      // Reload the components in reverse order, so that the HTTP server comes first. Only the HTTP
+      // server can reject its new settings, and if it does, no other component has been changed
+      // yet.
       for (const component of this.#components.toReversed()) await component.reload?.(settings)
     } catch (error) {
       const message = `The configuration was not reloaded: ${messageOf(error).replaceAll('\n', '; ')}.`
@@ -175,8 +180,9 @@ export class Service {
         if (await this.#restartTimer.isPlanned()) await this.#changeHook.resume()
       },
       reload: async ({ hooks }) => configureHooks(hooks),
-      // Unless this is a restart, wait for running hooks only in `close`, after the node has left
-      // the cluster. Otherwise a slow hook would keep this server's BLF lamps on.
+      // Stop starting new hooks. For a restart, also wait for the running hooks here. For a
+      // shutdown, `close` waits for them after the node has left the cluster, because a slow hook
+      // would otherwise delay clearing this server's lamps on phones.
       finish: async ({ isRestart, deadline }) => {
         if (!isRestart) return configureHooks(undefined)
         alarmHook.configure(undefined)
@@ -191,8 +197,9 @@ export class Service {
     const node = this.#node
     return {
       start: async (signal) => {
-        // If a stop was requested during startup, abort only after `bridge.prepare` has finished.
-        // That call uses the node, so the node must not be stopped while it runs.
+        // Prepare the Asterisk bridge as part of the node's start. If a shutdown is requested
+        // meanwhile, abort only afterwards, because `bridge.prepare` uses the node and needs it to
+        // stay open.
         const prepare = async (): Promise<void> => {
           await this.#bridge?.prepare()
           signal.throwIfAborted()
@@ -217,7 +224,8 @@ export class Service {
       finish: async ({ isRestart }) => {
         if (!isRestart) await this.#bridge?.stop({ withdrawMs: withdrawTimeoutMs })
       },
-      // In a planned restart, stop the bridge late so that it replicates for as long as possible.
+      // For a planned restart, stop the Asterisk bridge here rather than in the earlier `finish`
+      // step, so that it continues to exchange states with Asterisk for as long as possible.
       close: async ({ isRestart }) => {
         if (isRestart) await this.#bridge?.stop({ returns: isRestart })
       },
@@ -227,8 +235,9 @@ export class Service {
   #createHttpComponent(): ServiceComponent {
     return {
       start: async () => {
-        // Loading the HTTP libraries occupies the CPU for a while. After a planned restart,
-        // reconnect first, so that the waiting peers get this node's states without delay.
+        // After a planned restart, wait for a peer to reconnect before starting the HTTP server.
+        // Loading the HTTP libraries occupies the CPU for a while, which would delay sending this
+        // node's states to the waiting peers.
         if (await this.#restartTimer.finishRestart()) await this.#waitUntilReconnected()
         this.#apiServer = await this.#createApiServer()
         await this.#apiServer.start(httpOptionsOf(this.#settings))
@@ -286,7 +295,10 @@ export class Service {
     }
   }
 
-  /** Returns the metadata that other servers display about this one, such as its version. */
+  /**
+   * Returns the metadata that this node publishes about itself to the other servers, such as its
+   * version and the URL of its web UI.
+   */
   #createMemberMetadata(): Readonly<Record<string, string>> {
     const page =
       this.#settings.general.pageUrl ??

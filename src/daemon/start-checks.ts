@@ -1,7 +1,7 @@
 /**
- * Finds settings that are well-formed, but that would make a start fail or disable a feature. The
- * checks reuse the validation functions of a real start, but never open the configured ports or the
- * store, because the node may be running.
+ * Finds settings that are well-formed, but that would make the daemon fail to start or would
+ * disable a feature. The checks reuse the daemon's own validation functions. They never open the
+ * configured ports or the node's on-disk store, because a running daemon may be using both.
  */
 import { once } from 'node:events'
 import { statSync } from 'node:fs'

@@ -28,8 +28,9 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
     addUserNodeRemedy(error, configuration, flags, terminal.env)
   if (configuration.errors.length > 0) throw withRemedy(configurationError(configuration))
 
-  // Look for a running daemon through its control socket. The store's lock is not enough, because a
-  // node on a full disk runs without its store.
+  // Refuse to start if another daemon is listening on the Unix socket in this data directory. The
+  // lock on the node's on-disk store is not enough to detect one, because a node on a full disk
+  // runs without opening its store.
   const { general } = configuration.settings
   if (await isDaemonRunning(general.dataDir)) {
     throw withRemedy(storeInUseError(join(general.dataDir, 'store')))
@@ -58,8 +59,9 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
 }
 
 /**
- * Resolves to true if a daemon accepts connections on the control socket. Checking that the socket
- * file exists is not enough, because a killed daemon leaves it behind.
+ * Resolves to true if a daemon accepts connections on the Unix socket in the data directory.
+ * Checking that the socket file exists is not enough, because a killed daemon leaves the file
+ * behind.
  */
 function isDaemonRunning(dataDirectory: string): Promise<boolean> {
   return new Promise((resolve) => {
@@ -83,7 +85,8 @@ function handleSignals(terminal: Terminal, reload: () => void): AbortSignal {
     stopController.abort(signal)
   }
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGUSR2', stop)
-  // SIGHUP normally requests a reload, but in a terminal it means that the window was closed.
+  // SIGHUP normally requests a reload. In a terminal, it means that the window was closed, so stop
+  // the daemon instead.
   process.on('SIGHUP', () => (terminal.stdin.isTTY === true ? stop('SIGHUP') : reload()))
   return stopController.signal
 }

@@ -23,8 +23,9 @@ const syslogPriorities: Readonly<Record<LogLevel, number>> = {
 }
 
 /**
- * Returns whether a file descriptor is connected to the systemd journal. Child processes inherit
- * `JOURNAL_STREAM`, so the device and inode in that variable must match the descriptor.
+ * Returns whether a file descriptor is connected to the systemd journal. The presence of
+ * `JOURNAL_STREAM` is not enough, because child processes inherit that variable even if their
+ * output is redirected. The device and inode in the variable must also match the descriptor.
  */
 export function isJournalStream(descriptor: number, env: NodeJS.ProcessEnv): boolean {
   if (env['JOURNAL_STREAM'] === undefined) return false
@@ -32,7 +33,10 @@ export function isJournalStream(descriptor: number, env: NodeJS.ProcessEnv): boo
   return env['JOURNAL_STREAM'] === `${dev}:${ino}`
 }
 
-/** Prefixes each line with a syslog priority such as `<4>`, which journald strips and applies. */
+/**
+ * Prefixes each line with a syslog priority such as `<4>`. journald removes the prefix and uses it
+ * as the line's log level.
+ */
 export const withJournalPriority = (level: LogLevel, lines: string): string =>
   lines.replaceAll(/[^\n]+/g, `<${syslogPriorities[level]}>$&`)
 
@@ -40,13 +44,13 @@ const restartDelayMs = 10_000
 
 /**
  * Under systemd, delays the exit after a failed start to avoid a tight restart loop. systemd
- * restarts the service immediately, which suits a crash, but a damaged store or a missing address
- * would only fail again.
+ * restarts the service immediately. That suits a crash, but a start that failed because of damaged
+ * data or a missing IP address would only fail again.
  */
 export async function delayRestart(): Promise<void> {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
-  // The node has already stopped, so remove its signal handlers. A stop or restart by systemd then
-  // ends the process at once, instead of after the delay.
+  // The node has already stopped, so remove the daemon's signal handlers. If systemd stops or
+  // restarts the service during the delay below, the process then exits at once.
   for (const signal of ['SIGTERM', 'SIGUSR2']) process.removeAllListeners(signal)
   await setTimeout(restartDelayMs)
 }
@@ -73,7 +77,8 @@ export function systemdLosesNotifications(): boolean {
 
 /** Returns a systemd unit file that runs this installation of the daemon. */
 export function formatSystemdUnit(user: string, config: string | undefined): string {
-  // Resolve the script's real path, because npx starts it through a symlink in its cache.
+  // Builds a quoted command line that runs this CLI from the unit file. The script's real path is
+  // used, because npx starts the script through a symlink in the npx cache.
   const formatCommand = (...words: readonly string[]): string =>
     [process.execPath, realpathSync(process.argv[1] ?? ''), ...words]
       .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)

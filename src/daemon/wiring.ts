@@ -1,6 +1,6 @@
 /**
- * Builds the node and its Asterisk bridge from the daemon's settings, and describes the ports and
- * the URL at which they can be reached.
+ * Builds the node and its Asterisk bridge from the daemon's settings. Also describes the ports that
+ * the daemon listens on, and the URL of its web UI.
  */
 import { join } from 'node:path'
 import { Bridge } from '../asterisk/bridge.ts'
@@ -29,9 +29,10 @@ export function createDaemonNode(
   return createNode({
     cluster: general.cluster,
     name: general.name,
-    // Unless an entity ID is configured, derive it from the MAC address, as Asterisk does. There
-    // are two exceptions. A node with a custom data directory may be one of several on this
-    // machine, so it generates an ID. A store from version 0.1 already contains an ID.
+    // Unless the server's unique ID (entity ID) is configured, derive it from the MAC address, as
+    // Asterisk does. There are two exceptions. A node with a custom data directory may be one of
+    // several on this machine, so it generates an ID. A data directory from version 0.1 already
+    // contains an ID.
     entityId:
       general.entityId ??
       (usesDefaultDirectory && !hasPersistedEntityId ? entityIdFromInterfaces() : undefined),
@@ -77,8 +78,9 @@ export function describePorts({ general, asterisk }: Settings, node: Node): stri
 }
 
 /**
- * Returns the built-in channels that the node publishes and subscribes to. The settings select
- * among the event channels (device states and MWI), and all other channels are always enabled.
+ * Returns the kinds of state (channels) that the node publishes and subscribes to. The settings can
+ * turn off device states and mailboxes, in each direction. The other built-in channel, the shared
+ * database, is always enabled.
  */
 function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): ChannelRole[] {
   const roles = builtInChannelNames.map((channel) => {

@@ -1,6 +1,6 @@
 /**
- * Thrown when a CLI command fails for a reason outside the node, such as a file that it must not
- * change or an Asterisk that does not respond. The message includes the remedy, and the process
- * exits with code 1.
+ * Thrown when a CLI command fails for a reason outside the node, for example because a file must
+ * not be overwritten or Asterisk does not respond. The message says how to fix the problem, and the
+ * process exits with code 1.
  */
 export class CommandError extends Error {}

@@ -16,8 +16,8 @@ export type Output = NodeJS.WritableStream & { readonly isTTY?: boolean }
 type Colour = 'red' | 'green' | 'yellow' | 'cyan' | 'gray'
 
 /**
- * The colour of each status word: device states, member statuses and results of comparing servers.
- * Colour only reinforces the word, so no information is lost without it.
+ * The colour of each status word in CLI output: device states, member statuses and the results of
+ * `lampfield check`. The word is always printed too, so no information is lost without colour.
  */
 const colourByState: Readonly<Record<string, Colour>> = {
   NOT_INUSE: 'green',
@@ -89,7 +89,8 @@ export function expiryColumn<Row extends { readonly expiresAt?: number }>(
 }
 
 /**
- * Formats a value for display, using its built-in channel's formatter, or JSON for other channels.
+ * Formats a value for display. Built-in kinds of state (channels), such as mailboxes, have their
+ * own format. Values of other channels are shown as JSON.
  */
 export function formatValue(channel: string, value: unknown): string {
   if (value === null || value === undefined) return 'nothing'
@@ -138,8 +139,8 @@ export async function withPrompt<Result>(
 ): Promise<Result> {
   const reader = createInterface({ input })
   const lines = reader[Symbol.asyncIterator]()
-  // If the input has already ended, close the reader. It would otherwise wait forever for an `end`
-  // event.
+  // If the input has already ended, close the reader, which would otherwise wait forever for an
+  // `end` event.
   if (!input.readable) reader.close()
 
   try {

@@ -20,8 +20,8 @@ export interface TextFile {
 }
 
 /**
- * Size limits that stop a mistyped path from exhausting memory. They are far above any real file:
- * 100,000 hints occupy about 5 MB.
+ * Size limits that stop a mistyped path from exhausting memory. The limits are far above any real
+ * file: a configuration with 100,000 extensions (`hint` lines) occupies about 5 MB.
  */
 const defaultLimits = { megabytes: 16, lines: 200_000 }
 
@@ -35,8 +35,8 @@ const reasonByErrorCode: Readonly<Record<string, string>> = {
 }
 
 /**
- * Reads a text file saved as UTF-8, UTF-16 or a legacy code page. `description` names the file in
- * the error that is thrown if it cannot be read.
+ * Reads a text file saved as UTF-8, UTF-16 or Windows-1252. If the file cannot be read, the error
+ * message refers to it by `description`, such as "the configuration file".
  */
 export function readTextFile(path: string, description: string): TextFile {
   try {
@@ -83,8 +83,9 @@ function unreadableFileError(description: string, cause: unknown): LampfieldErro
 }
 
 /**
- * Reads a file that contains a secret, and throws if it is accessible to all users. Group access is
- * allowed, because secrets that are mounted into containers rely on it.
+ * Reads a file that contains a secret, and throws if the file is accessible to all users. Access
+ * for the file's group is allowed, because secrets that are mounted into containers need group
+ * access.
  */
 export function readSecretFile(path: string, description: string): TextFile {
   const file = readTextFile(path, `${description} ${path}`)

@@ -12,8 +12,9 @@ import { isLiveMember, type LiveCluster } from './live-cluster.ts'
 import { formatTime, formatCount } from './format.ts'
 
 /**
- * Interval between automatic comparisons of all servers' states. It is long, because each one syncs
- * with every server. A change in membership or alarms triggers one immediately.
+ * Interval between automatic comparisons of all servers' states. The interval is long, because a
+ * comparison syncs with every server. A change in membership or alarms triggers a comparison
+ * immediately.
  */
 const checkIntervalMs = 30_000
 const checkTimeoutMs = 15_000
@@ -87,8 +88,8 @@ function summarizeCheck(
   const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees').length + 1
 
   if (agreed && agreeingCount === total) return { tone: 'good', text: `${total} servers agree` }
-  // The servers that were compared agree, but some were skipped. The check skips a server that this
-  // node can reach only through another server (a relay).
+  // The servers that were compared agree, but some were skipped. The check skips a server that has
+  // left, is restarting, or can be reached only through another server.
   if (agreed) return { tone: 'good', text: `No difference, ${total - agreeingCount} not compared` }
   if (members.some(({ verdict }) => verdict === 'differs')) {
     return { tone: 'bad', text: 'Servers differ' }

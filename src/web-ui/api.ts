@@ -36,8 +36,8 @@ export async function sendRequest(
 ): Promise<Response> {
   const response = await fetch(apiBaseUrl + path, {
     method,
-    // This header gets the request past the daemon's cross-origin check. It also prevents a 401
-    // from opening the browser's password dialog while the user is working.
+    // This header gets the request past the daemon's cross-origin check. The header also prevents a
+    // 401 response from opening the browser's password dialog while the user is working.
     headers: { 'x-requested-with': 'lampfield' },
     body: form === undefined ? null : new URLSearchParams(form),
     signal: AbortSignal.timeout(timeoutMs),

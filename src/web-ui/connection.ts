@@ -23,9 +23,9 @@ import type { LampStates, StateStore } from './state-store.ts'
 const pollIntervalMs = 2000
 const hintsPollIntervalMs = 30_000
 /**
- * The web UI polls for the expiry times of shared values, because extending one emits no event. The
- * daemon scans all values to respond, so the interval grows by this much per value: 100,000 values
- * give 30 s.
+ * The web UI polls for the expiry times of shared database values, because extending a value's
+ * lifetime emits no event. Each poll makes the daemon scan all values, so the interval grows by
+ * this much per value. With 100,000 values, the interval is 30 s.
  */
 const expiryPollIntervalMsPerValue = 0.3
 
@@ -87,14 +87,15 @@ export class NodeConnection {
    */
   start(onChange: () => void): () => void {
     this.#onChange = onChange
-    // Close the event stream while the tab is hidden, because a browser allows only a few
-    // connections per server across all tabs.
+    // Poll the daemon only while the tab is visible. While it is hidden, close the event stream
+    // too, because a browser allows only a few connections per server across all tabs.
     const pollIfVisible = (): void => (document.hidden ? this.#stream.close() : void this.#poll())
     const timer = setInterval(pollIfVisible, pollIntervalMs)
     document.addEventListener('visibilitychange', pollIfVisible)
 
-    // Open the event stream right away. Later reconnects wait for a poll to confirm that the token
-    // is valid, but here the user has just logged in to load the web UI.
+    // Open the event stream right away. Later reconnects first check with a poll that the access
+    // token is still valid. That is unnecessary here, because the user has just logged in to load
+    // the web UI.
     if (!document.hidden) this.#stream.open({ withPastEvents: true })
     void this.#poll()
     return () => {
@@ -167,9 +168,9 @@ export class NodeConnection {
   #applyEvent(event: StreamedEvent): void {
     if (event.type === 'change') return this.states.applyChange(event)
 
-    // Each lamp is listed under one server that reports it. If that server dies or leaves but
-    // another reports the same state, no change event arrives. Request a new snapshot to correct
-    // the server of such lamps.
+    // The web UI shows each device under one of the servers that report its state. If that server
+    // dies or leaves while another reports the same state, no change event arrives. Request a new
+    // snapshot, so that such devices move to the remaining server.
     if (isDeparture(event)) this.#stream.needsSnapshot = true
     void this.#poll()
   }

@@ -8,12 +8,13 @@ import { readLocalStorage, writeLocalStorage } from './browser.ts'
 
 /**
  * Time for which the daemon collects events before sending them, so that a burst causes at most ten
- * updates per second. Users could not follow more, and larger batches are cheaper for the daemon.
+ * screen updates per second. Users could not follow faster updates, and larger batches are cheaper
+ * for the daemon.
  */
 const gatherMs = 100
 /**
- * Number of past events requested to fill the live feed at startup. This is the maximum that the
- * API allows.
+ * Number of past events that the web UI requests at startup, to fill its list of recent events (the
+ * "Live feed" card). This is the maximum that the API allows.
  */
 const pastEventCount = 1000
 
@@ -21,8 +22,9 @@ export interface StreamHandlers {
   onStatus(status: 'live' | 'lost'): void
   onSnapshot(channel: string, values: SnapshotEvent['values']): void
   /**
-   * Called for each event. `isPast` is true for an old event that is replayed only to fill the live
-   * feed. It must not be applied, because the snapshot that follows already includes its effect.
+   * Called for each event. `isPast` is true for an old event that is replayed only to fill the list
+   * of recent events. A past event must not be applied to the state, because the snapshot that
+   * follows already includes its effect.
    */
   onEvent(event: StreamedEvent, timing: { readonly isPast: boolean }): void
 }
@@ -68,9 +70,10 @@ export class EventStream {
       hasOpened = true
       this.handlers.onStatus('live')
     })
-    // Close the `EventSource` on error, because the browser's automatic reconnect could open a
-    // password dialog. Report a lost connection only if the stream never opened, since the daemon
-    // also closes healthy streams to make room for other tabs. The next poll reconnects.
+    // On an error, close the `EventSource`, because the browser's automatic reconnect could open a
+    // password dialog. The next status poll reconnects instead. Report a lost connection only if
+    // the stream never opened, since the daemon also closes healthy streams to make room for other
+    // tabs.
     source.addEventListener('error', () => {
       this.close()
       if (!hasOpened) this.handlers.onStatus('lost')
@@ -78,8 +81,9 @@ export class EventStream {
   }
 
   #dispatchEvents(source: EventSource, { isPast }: { readonly isPast: boolean }): void {
-    // Collects the chunks of one channel's snapshot. The daemon sends them consecutively, with no
-    // other events in between.
+    // The daemon splits the snapshot of each channel (a kind of state, such as mailboxes) into
+    // chunks, which are collected here. The chunks arrive consecutively, with no other events in
+    // between.
     const snapshotParts: SnapshotEvent['values'][] = []
 
     const onMessage = ({ data, lastEventId }: MessageEvent<string>): void => {

@@ -3,8 +3,8 @@ import { findBuiltInChannel } from '../model/built-in-channels.ts'
 import type { DeviceState } from '../model/device-state.ts'
 
 /**
- * The display label of each device state. States that need attention come first, and the legend
- * uses this order.
+ * The display label of each device state. The legend above the lamp grid lists the states in this
+ * order, so those that need attention come first.
  */
 export const stateLabels: Readonly<Record<DeviceState, string>> = {
   RINGING: 'Ringing',

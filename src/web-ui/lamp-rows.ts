@@ -1,14 +1,15 @@
 /**
- * Lays out the lamps in groups and rows with known positions, so that only the visible rows need to
- * be rendered.
+ * Lays out the lamps (one tile per device) in groups and rows with known positions, so that only
+ * the visible rows need to be rendered.
  */
 import type { LiveCluster } from './live-cluster.ts'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
 
 /**
- * A pseudo-state for lamps that only a dead server reported, so that the legend can count and
- * filter them like a real device state.
+ * A pseudo-state for devices that have no current state, for example because their server died, and
+ * are shown with their last known one. It lets the legend count and filter these devices as it does
+ * for real states.
  */
 export const lastKnownState = 'last known'
 
@@ -19,8 +20,9 @@ export const rowHeights: Readonly<Record<ViewSettings['density'], number>> = {
 }
 const normalLampWidth = 176
 /**
- * Sizes for computing a lamp's width in the dense view: the pixel widths of the state icon and of
- * one character, and the number of characters at which a label is cut off.
+ * Sizes for computing the width of a device's tile in the dense (compact) view. `mark` is the pixel
+ * width of the state icon, and `character` is that of one character. Labels are cut off after
+ * `maxCharacters`.
  */
 const denseLampMetrics = { mark: 30, character: 8.5, maxCharacters: 12 }
 

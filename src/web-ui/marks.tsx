@@ -6,7 +6,9 @@ export const stateColourStyle = (state: unknown): CSSProperties => ({
   '--state': `var(--${String(state ?? 'INVALID')})`,
 })
 
-/** Renders the icon of a device state. Each state has its own shape and colour. */
+/**
+ * Renders the icon of a device state. Each state has its own shape, so colour is not the only cue.
+ */
 export const StateIcon = ({ state }: { readonly state: unknown }): JSX.Element => (
   <svg class="mark" style={stateColourStyle(state)} aria-hidden="true">
     <use href={`#${String(state ?? 'INVALID')}`} />
@@ -14,9 +16,9 @@ export const StateIcon = ({ state }: { readonly state: unknown }): JSX.Element =
 )
 
 /**
- * Renders untrusted text, such as a device, mailbox or server name, in bidirectional isolation.
- * Right-to-left characters then cannot reorder the surrounding text, and Unicode direction controls
- * are replaced so that they cannot disguise the name itself.
+ * Renders untrusted text, such as a device, mailbox or server name, inside `<bdi>`, so that
+ * right-to-left characters cannot reorder the surrounding text. Unicode direction controls are
+ * replaced, because they could make one name look like another.
  */
 export const IsolatedText = ({ children }: { readonly children: string }): JSX.Element => (
   <bdi dir="ltr">

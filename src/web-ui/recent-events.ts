@@ -1,18 +1,20 @@
 /**
- * Maintains the list of events in the live feed, newest first. When a server dies or leaves, the
- * resulting flood of state changes is collapsed into one line.
+ * Maintains the list of recent events that the "Live feed" card shows, newest first. When a server
+ * dies or leaves, the list shows one line for that, and omits the resulting flood of state changes.
  */
 import type { MemberEvent, StreamedEvent } from '../api/schemas.ts'
 
 /**
- * Number of events that the live feed retains. For more, users have `lampfield watch` and the log.
+ * Number of events that the "Live feed" card retains. Users who need more can use `lampfield watch`
+ * or the log.
  */
 const maxRecentEvents = 200
 
 /**
- * When a server dies or leaves, all its device states are discarded, which would flood the live
- * feed. The feed hides that server's changes within this window around the event. The window starts
- * early, because the node begins discarding just before it reports the new status.
+ * When a server dies or leaves, its device states are discarded, which would flood the list of
+ * recent events. That server's state changes are therefore hidden for this long before and after
+ * its departure. The time before is needed because the node begins discarding just before it
+ * reports the departure.
  */
 const departureWindowMs = { before: 250, after: 5000 }
 
@@ -36,9 +38,9 @@ export function withEvent(
 }
 
 /**
- * Removes the lines of the live feed that a server's death or departure makes redundant: the
- * earlier warning that the server was suspect, and the changes caused by discarding its device
- * states.
+ * When a server dies or leaves, removes the recent events that have become redundant. These are the
+ * earlier warning that the server was suspected of having failed, and the changes caused by
+ * discarding the server's device states.
  */
 function withoutSupersededEvents(
   recentEvents: readonly StreamedEvent[],

@@ -1,6 +1,6 @@
 /**
- * The web UI's in-memory copy of the cluster state, plus the last known lamps of dead servers.
- * `NodeConnection` fills it; the store itself sends no requests.
+ * The web UI's in-memory copy of the cluster state, plus the last known device states of dead
+ * servers. The store sends no requests itself: connection.ts fills it.
  */
 import type { BuiltInChannelName } from '../model/built-in-channels.ts'
 import type { BuiltInValues } from '../model/channel.ts'
@@ -15,8 +15,8 @@ export interface KeyState<Value = unknown> {
   readonly value: Value
   readonly by: string | null
   /**
-   * When the lamp's state was last known, in milliseconds since the epoch. Set only if no live
-   * server reports the device any more.
+   * When the device's state was last known, in milliseconds since the epoch. Set only if the device
+   * has no current state, so that `value` is its last known state.
    */
   readonly lastKnownAt?: number
 }
@@ -29,9 +29,9 @@ export class StateStore {
   readonly #statesByChannel = new Map<string, Map<string, KeyState>>()
   #lastKnownByPeer: ReadonlyMap<string, LampStates> = new Map()
   /**
-   * Lamps whose state was just removed. If their server died, they should turn grey rather than
-   * vanish, but the removals can arrive before the news of its death. They therefore stay visible
-   * until the next poll of the members.
+   * Devices whose state was just removed. If the cause is a server's death, their lamps should turn
+   * grey rather than vanish, but the removals can arrive before the news of the death. These
+   * devices therefore stay visible until the member list has been polled again.
    */
   readonly #withdrawn = new Map<string, KeyState>()
   /** Cache of each channel's sorted keys, invalidated when a key is added or removed. */
@@ -77,7 +77,7 @@ export class StateStore {
     return this.#getSortedKeys('device_state', [this.devices, ...this.#lastKnownLamps])
   }
 
-  /** The device states that each dead server reported before it died, keyed by its peer ID. */
+  /** For each dead server, by peer ID, the device states that it reported before it died. */
   get lastKnown(): ReadonlyMap<string, LampStates> {
     return this.#lastKnownByPeer
   }
@@ -87,9 +87,10 @@ export class StateStore {
   }
 
   /**
-   * Updates the grey "last known" lamps after the members have been polled. `lastKnown` has the
-   * lamps of each dead server. `withdrawn` has the lamps that lost their state before the poll.
-   * They now disappear, unless a dead server reported them.
+   * Updates the grey lamps, which show last known device states, after the member list has been
+   * polled. The first argument holds the device states of each dead server. The second holds the
+   * devices whose state was removed before the poll began. Those devices now disappear, unless a
+   * dead server reported them.
    */
   applyPoll(lastKnown: ReadonlyMap<string, LampStates>, withdrawn: LampStates): void {
     const hasSameDeadServers =

@@ -46,8 +46,8 @@ import type {
 } from '../schemas.ts'
 
 /**
- * Path prefix of the JSON API. Health checks, metrics, the web UI and the plain-text dialplan
- * routes are outside it.
+ * Path prefix of the JSON API. Health checks, metrics, the web UI and the plain-text routes for
+ * Asterisk's dialplan don't use this prefix.
  */
 export const apiRoot = '/api/v1'
 
@@ -65,9 +65,9 @@ const responseTimeoutMs = 5000
  */
 const clusterRequestTimeoutMs = 65_000
 /**
- * Time added to the timeout of `roundTrips` for each test change that it measures. For each one,
- * the daemon waits up to two seconds for a plain request to the other servers, and as long again
- * for the change to arrive.
+ * `roundTrips` measures latency by making a series of test changes. Its timeout grows by this much
+ * per change, because the daemon first times a sync with the other servers, and then waits up to
+ * two seconds for them to acknowledge the change.
  */
 const timeoutPerChangeMs = 5000
 /**
@@ -77,14 +77,14 @@ const timeoutPerChangeMs = 5000
 const bulkTimeoutMs = 600_000
 
 /**
- * Some requests are held until the node has joined its cluster. After this delay, the user is told
- * what the node is waiting for.
+ * The daemon delays some requests until its node has joined the cluster. If such a request takes
+ * longer than this, the CLI tells the user what the node is waiting for.
  */
 const waitNoticeDelayMs = 1500
 
 const lengthLimitsMessage = `a name has at most ${maxNameBytes} bytes, and a value at most ${maxDatabaseValueLength} characters`
 
-/** Delay between attempts to reconnect an event stream after the daemon has stopped. */
+/** Delay between attempts to reconnect an event stream after its connection was lost. */
 const reconnectDelayMs = 1000
 
 /**
@@ -94,8 +94,8 @@ const reconnectDelayMs = 1000
 const maxSocketPathBytes = 103
 
 /**
- * Returns the path of the control socket of the daemon that uses this data directory. Throws if the
- * path is too long for a Unix socket.
+ * Returns the path of the control socket: the Unix socket in the data directory on which the daemon
+ * serves its API. Throws if the path is too long for a Unix socket.
  */
 export function controlSocketPath(dataDirectory: string): string {
   const path = join(dataDirectory, 'control.sock')
@@ -121,8 +121,8 @@ export interface EventSubscription {
 }
 
 /**
- * Any event that an event stream can deliver. A `reset` means that the client has missed events,
- * and is followed by a fresh snapshot of the cluster state.
+ * Any event that an event stream can deliver. A `reset` event means that the client has missed
+ * events. A fresh snapshot of the cluster state follows each reset.
  */
 type ReceivedEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
 
@@ -178,14 +178,14 @@ export class ApiClient {
     this.#request(`/where/${encodeKeyForPath(device)}`)
 
   /**
-   * Returns the device states that a server reports, or its last known ones if it is dead. `server`
-   * is a name or an entity ID.
+   * Returns the device states that one server reports. For a dead server, returns the last known
+   * states. `server` is the server's name or its unique entity ID.
    */
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
     this.#request('/entries', { query: { server, pattern } })
   /**
-   * Removes a server that is dead or has left from the member lists of all nodes. Returns false if
-   * there is no such server.
+   * Makes all nodes remove a server from their member lists. The server must be dead or have left
+   * the cluster. Returns false if there is no such server.
    */
   forget = (server: string): Promise<boolean> =>
     this.#requestSlow(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
@@ -225,13 +225,20 @@ export class ApiClient {
       method: 'PUT',
       query: { deviceState, ttlMs },
     })
-  /** Withdraws this server's state for a device. Returns false if this server had not set one. */
+  /**
+   * Removes the state that this server reports for a device. A device in last-writer-wins mode (the
+   * `latest` setting) loses its state on all servers. Returns false if there was no state to
+   * remove.
+   */
   unsetDeviceState = (name: string): Promise<boolean> =>
     this.#deleteIfExists(`/deviceStates/${encodeKeyForPath(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> =>
     this.#requestSlow('/db', { query: { family } })
-  /** Returns the shared value of a key, or undefined if the key does not exist. */
+  /**
+   * Looks up a key in the cluster's shared key-value database. Returns undefined if the key does
+   * not exist.
+   */
   value = (key: string): Promise<DatabaseValue | undefined> =>
     this.#request<DatabaseValue>(`/db/${encodeKeyForPath(key)}`).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
@@ -240,8 +247,8 @@ export class ApiClient {
   deleteValue = (key: string): Promise<boolean> =>
     this.#deleteIfExists(`/db/${encodeKeyForPath(key)}`)
   /**
-   * Writes many shared values, and resolves with the final progress report. Nothing is written if
-   * the daemon rejects any of the values.
+   * Writes many values to the cluster's shared database, and resolves with the final progress
+   * report. Nothing is written if the daemon rejects any of the values.
    */
   importValues = (
     values: readonly DatabaseValue[],
@@ -274,11 +281,11 @@ export class ApiClient {
     this.#deleteIfExists(`/mailboxes/${encodeKeyForPath(name)}`)
 
   /**
-   * Subscribes to the daemon's events. Every event that occurs after the promise resolves is
-   * delivered.
+   * Subscribes to the daemon's events. Every matching event that occurs after the promise resolves
+   * is delivered.
    *
-   * The iteration finishes after the `end` event when the daemon stops, or immediately when the
-   * signal is aborted. It throws if the connection breaks.
+   * The iteration finishes after the `end` event, which the daemon sends when it stops, or as soon
+   * as the subscription's signal is aborted. The iteration throws if the connection breaks.
    */
   async events(subscription: EventSubscription = {}): Promise<AsyncIterable<ReceivedEvent>> {
     return this.#openEventStream(subscription)
@@ -381,9 +388,9 @@ export class ApiClient {
   }
 
   /**
-   * Sends a request that the daemon may hold until its node has joined the cluster, and calls
-   * `onWait` if that takes a while. A quick status request goes first, to learn what the node is
-   * waiting for, and to detect a hung daemon without waiting for the long timeout.
+   * Calls `send` for a request that the daemon may delay until its node has joined the cluster, and
+   * calls `onWait` if the delay is noticeable. A quick status request is sent first, to learn what
+   * the node is waiting for and to detect a hung daemon early.
    */
   async #notifyIfWaitingForJoin<Result>(send: () => Promise<Result>): Promise<Result> {
     const { waitingFor } = await this.node()
@@ -427,9 +434,10 @@ export class ApiClient {
       outgoing.on('response', (response) => {
         incoming = response
         const { statusCode, headers } = response
-        // Recognise the daemon's responses by their API version header. Its 403 responses (for a
-        // read-only token, for example) lack that header, because they are sent before routing.
-        // Accept those too, since their body explains the refusal.
+        // Check that the response comes from the daemon rather than from a proxy, by looking for
+        // the API version header. The daemon's 403 responses (for a read-only token, for example)
+        // are sent before that header is added. Recognise them by their content type, since their
+        // body explains why access was denied.
         const isFromNode =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&
@@ -503,8 +511,9 @@ function versionMismatchError(headers: IncomingHttpHeaders): LampfieldError {
 }
 
 /**
- * Converts an HTTP error response into a `LampfieldError` with the same code. The cast lets through
- * HTTP-only codes such as `not-found`, so that callers can match them and users can see them.
+ * Converts an HTTP error response into a `LampfieldError` with the same code. The cast is needed
+ * for codes that only the HTTP API uses, such as `not-found`, which callers need to be able to
+ * match.
  */
 const problemError = ({ code, detail }: Problem): LampfieldError =>
   new LampfieldError(code as ErrorCode, detail)

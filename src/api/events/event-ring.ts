@@ -35,11 +35,11 @@ export class EventRing {
   readonly #keys: string[] = []
   readonly #entities: string[] = []
   /**
-   * The new value of each recorded event that concerns a key (`change` or `entry`). For `member`
-   * and `alarm` events, the slot holds the event's whole `detail` object instead.
+   * The new value of each event that concerns a key (`change` and `entry` events). Membership and
+   * alarm events have no value, so their whole `detail` object is stored here instead.
    */
   readonly #values: unknown[] = []
-  /** The value before each `change` event. Unused for other event types. */
+  /** For each `change` event, the value that the key had before. Unused for other event types. */
   readonly #previousValues: unknown[] = []
   readonly #entryTimes: number[] = []
 

@@ -11,9 +11,9 @@ import { EventRing, type RecordedEvent } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
- * Capacity of the event history, which takes about 15 MB when full. Each device state change
- * produces two events (the server's report and the combined value). The history therefore covers an
- * hour at 28 changes per second.
+ * Capacity of the event history, which uses about 15 MB when full. A device state change produces
+ * two events: one for the server's own report, and one for the resulting cluster-wide value. At 28
+ * changes per second, the history therefore covers an hour.
  */
 const maxRecordedEvents = 200_000
 
@@ -115,7 +115,7 @@ export class EventHistory {
   }
 
   /**
-   * Returns what each server has reported for a key since `sinceMs`, and how the key's combined
+   * Returns what each server has reported for a key since `sinceMs`, and how the key's cluster-wide
    * value changed as a result.
    */
   historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {

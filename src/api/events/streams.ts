@@ -16,8 +16,8 @@ import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from '../schemas.
 const maxStreams = 64
 /**
  * Limit on event streams per browser. Browsers allow only 6 connections to a server across all
- * tabs, so streams must not use them all. Beyond the limit, a new stream replaces the oldest one,
- * whose tab reconnects a moment later.
+ * tabs, and some must remain free for ordinary requests. Beyond the limit, a new stream replaces
+ * the oldest stream, whose tab reconnects a moment later.
  */
 const maxStreamsPerBrowser = 4
 /**
@@ -63,15 +63,17 @@ interface OpenStream extends StreamRequest {
 }
 
 /**
- * Manages the open server-sent event streams. Each stream reads from the shared event history at
- * its client's pace. If a client is so slow, or was disconnected so long, that its next event has
- * been overwritten, it receives a `reset` event and a snapshot of the cluster state.
+ * Manages the open server-sent event streams. Each stream reads from a shared, bounded event
+ * history at its client's pace. A slow or disconnected client can fall so far behind that the
+ * events it needs have been overwritten. That client receives a `reset` event and a snapshot of the
+ * cluster state.
  */
 export class EventStreams {
   readonly #streams = new Set<OpenStream>()
   /**
-   * Prefix of every event ID. Sequence numbers start over when the daemon restarts, so the prefix
-   * is needed to recognise an ID from an earlier process.
+   * Identifies this daemon process, and is the prefix of every event ID. Event numbers start over
+   * after a restart, so the prefix reveals when a client resumes with an ID from an earlier
+   * process.
    */
   readonly #incarnationId: string
 
@@ -132,9 +134,9 @@ export class EventStreams {
         : this.#parseEventId(stream.lastEventId)
     let needsSnapshot = stream.snapshot && stream.lastEventId === undefined
     let lastSentAt = clock.now()
-    // Start the stream with the reconnect delay and the ID of the current event. Omit the ID if a
-    // snapshot has yet to be sent: a client that disconnected now would resume from that ID, and
-    // never get the snapshot.
+    // Start the stream with the reconnect delay and the ID of the event to resume after. Omit the
+    // ID if a snapshot has yet to be sent. Otherwise a client that disconnected now would resume
+    // from that ID, and never get the snapshot.
     yield `retry: 1000\n${position === undefined || needsSnapshot ? '' : this.#formatIdLine(position)}\n`
     const pastEvents = history.latestEvents(stream.past, (event) =>
       matchesSubscription(event, stream),

@@ -1,26 +1,26 @@
 /**
  * Works out which servers are directly connected, for the cluster map in the web UI. A node knows
- * only its own connections, so each daemon shares its list with the other servers as member
- * metadata.
+ * only its own connections, so each daemon publishes a list of its connections in its member
+ * metadata, which all other servers receive.
  */
 import type { MemberView } from '../../cluster/views.ts'
 
 /**
- * Largest cluster for which the web UI draws a map, since a bigger one would be unreadable. In
- * larger clusters daemons don't publish their connections, because every new connection would cause
- * a message to all members.
+ * Largest cluster for which the web UI draws a map of the connections between servers, since a
+ * bigger map would be unreadable. In larger clusters, daemons don't publish their connections
+ * either, because each new connection would cause a message to all members.
  */
 export const maxServersOnMap = 9
 
 /**
- * Returns the last 8 characters of a member's peer ID, which are enough to identify it in a small
- * cluster.
+ * Abbreviates a member's peer ID to the last 8 characters, which are enough to tell the members of
+ * a small cluster apart.
  */
 const shortPeerIdOf = ({ peer }: MemberView): string => peer.slice(-8)
 
 /**
- * Builds the member metadata that lists this node's direct connections. Returns an empty object if
- * the cluster is too large for the map.
+ * Builds the metadata in which this node tells the other servers whom it is directly connected to.
+ * Returns an empty object if the cluster is too large for the web UI to draw a map.
  */
 export function createConnectionsMetadata(members: readonly MemberView[]): {
   readonly connections?: string
@@ -35,9 +35,10 @@ export function createConnectionsMetadata(members: readonly MemberView[]): {
 }
 
 /**
- * Returns the peer IDs of the members that are directly connected to `member`. Each end publishes
- * its own list of connections, and a list may be missing or outdated. A connection is included if
- * one end lists it, unless the other end is gone or has a list without it.
+ * Returns the peer IDs of the members that are directly connected to `member`. Every member
+ * publishes a list of its connections, but a list may be missing or outdated. Two members count as
+ * connected if both are live, at least one lists the other, and neither has a list that omits the
+ * other.
  */
 export function connectedPeersOf(member: MemberView, members: readonly MemberView[]): string[] {
   const reportsConnection = (from: MemberView, to: MemberView): boolean | undefined => {

@@ -1,6 +1,6 @@
 /**
- * Detects phones that are reachable under the same name on several servers. If they are really
- * different phones, their states get mixed up.
+ * Detects phone names, such as `PJSIP/100`, that are reachable on several servers. If the name
+ * belongs to a different phone on each server, the states of those phones get mixed up.
  */
 import type { EntryView } from '../../cluster/views.ts'
 
@@ -16,8 +16,9 @@ export const isReachablePhone = ({ key, value, counted }: EntryView): boolean =>
   counted && phonePattern.test(key) && !isUnreachable(value)
 
 /**
- * Returns the name of the SIP trunk that leads to a server. Dialplans use it as a PJSIP endpoint
- * name and in comma-separated lists, so special characters are replaced with underscores.
+ * Returns the name of the SIP trunk that leads to a server. This is the server's name with special
+ * characters replaced by underscores, because Asterisk dialplans use the result as a PJSIP endpoint
+ * name and in comma-separated lists.
  */
 export const trunkEndpointOf = (server: string): string =>
   server.replaceAll(/[^\p{L}\p{N}._-]/gu, '_')
@@ -32,13 +33,14 @@ interface Server {
 
 /**
  * Returns a warning about phones that are reachable under the same name on several servers, or
- * undefined if there are none. `entries` may cover a single device or all devices.
+ * undefined if there are none. `entries` holds the states that the servers report, for one device
+ * or for all devices.
  */
 export function findDuplicatePhonesNote(
   entries: Iterable<EntryView>,
   members: readonly Server[] = [],
 ): string | undefined {
-  // Exclude SIP trunks between the servers. A trunk is named after the server that it leads to, so
+  // Exclude SIP trunks between the servers. A trunk is named after its destination server, so
   // `PJSIP/pbx1` exists on all other servers and would look like a duplicate phone.
   const trunks = new Set(members.map(({ name }) => trunkEndpointOf(name)))
   const serversByPhone = new Map<string, string[]>()
@@ -48,8 +50,8 @@ export function findDuplicatePhonesNote(
       serversByPhone.set(key, [...(serversByPhone.get(key) ?? []), name])
     }
   }
-  // The `follow` setting syncs a user's features, such as do-not-disturb, between servers. Servers
-  // that enable it have the same users on purpose, so duplicates among them are expected.
+  // Don't warn about a phone if all of its servers have the `follow` setting. That setting syncs
+  // user features such as do-not-disturb, so those servers have the same users on purpose.
   const serversWithFollow = new Set(
     members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name),
   )

@@ -1,6 +1,7 @@
 /**
- * Detects states that were left behind when an extension was deleted. Asterisk never withdraws the
- * BLF lamps or the mailbox of a deleted extension, so an administrator has to clear them.
+ * Detects states that were left behind when a phone extension was deleted. Asterisk never clears
+ * the busy lamp (BLF) states or the voicemail counts of a deleted extension, so an administrator
+ * has to do that.
  */
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
@@ -44,13 +45,14 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
     if (lamp === undefined || entry.value !== lamp.on) return []
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
-    // The `follow` setting deliberately lights a user's feature lamps, such as do-not-disturb, on
-    // all of that user's servers. Don't report such a lamp as left over from a deleted extension.
+    // Warn about a lit feature lamp, such as do-not-disturb, only if the user's phone is on another
+    // server. Even then the lamp is not stale if the `follow` setting has synced the feature,
+    // because that lights the lamp on all of the user's servers.
     if (remotePhone === undefined || isFeatureSharedByFollow(node, `${family}/${number}`)) return []
 
     // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)
-    // from Asterisk's database. That key controls call routing, so it would leave the next user of
-    // this number unreachable.
+    // from Asterisk's database. The key controls call routing, so a leftover key would make the
+    // next user of this number unreachable.
     const clearKey = ofPhone === undefined ? [`database del ${family} ${number}`] : []
     const clearLamp = `devstate change ${entry.key} ${lamp.off}`
     const commands = [...clearKey, clearLamp].map((command) => `asterisk -rx "${command}"`)
@@ -72,9 +74,10 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
       return []
     }
 
-    // Messages on a server other than the phone's may be left over from a deleted extension, but
-    // are normal with a central voicemail server. In that setup the phone's server has no such
-    // mailbox. So warn only if it does have one, or if the user asked about this key.
+    // One server reports voicemail for a phone that is on another server. The messages may be left
+    // over from a deleted extension, but this is also normal with a central voicemail server. To
+    // rule that out, warn only if the phone's server has the same mailbox too, or if the user asked
+    // about this mailbox.
     const isLikelyLeftover =
       onlyKey !== undefined || reportedMailboxes.has(`${remotePhone.entity} ${key}`)
     return isLikelyLeftover
@@ -92,7 +95,7 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
 
 /** An index of which phone numbers are configured and reachable on which servers. */
 class PhoneIndex {
-  /** The device state entries of reachable phones, by phone number. */
+  /** For each phone number, the states reported by the servers on which that phone is reachable. */
   readonly #reachablePhonesByNumber = new Map<string, EntryView[]>()
   /**
    * The phone numbers configured on each server, including those whose phone is not registered
@@ -127,9 +130,9 @@ class PhoneIndex {
   }
 
   /**
-   * Returns a reachable phone with this number, if it is on a different server from the one that
-   * reported the given state. Two servers that serve the same users (an active/active pair) count
-   * as one.
+   * Looks for a reachable phone with this number on a server other than `entity`. Returns undefined
+   * if the phone is also reachable on `entity` itself, or on a server that has the same users as
+   * `entity` (an active/active pair).
    */
   findPhoneElsewhere(number: string, { entity }: EntryView): EntryView | undefined {
     const phones = this.#reachablePhonesByNumber.get(number) ?? []
@@ -140,10 +143,11 @@ class PhoneIndex {
   }
 
   /**
-   * Guesses whether two servers serve the same users (an active/active pair), in which case either
-   * may report states for a phone that is registered on the other. The signs are that both sync
-   * user features with the `follow` setting, or that most other numbers of `phoneServer` also exist
-   * on `server`.
+   * Guesses whether two servers serve the same users (an active/active pair). In such a pair, it is
+   * normal for one server to report states for a phone that is registered on the other.
+   *
+   * Two servers count as a pair if both have the `follow` setting, which syncs user features. They
+   * also count if most phone numbers of `phoneServer`, apart from `number`, exist on `server` too.
    */
   #isActivePair(server: EntityId, phoneServer: EntityId, number: string): boolean {
     if (this.#serversWithFollow.has(server) && this.#serversWithFollow.has(phoneServer)) return true

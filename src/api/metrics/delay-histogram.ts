@@ -1,6 +1,6 @@
 /**
- * A Prometheus histogram of replication delay: how long each other server's changes take to reach
- * this node. It is written by hand, because the histogram of prom-client 15 validates and hashes
+ * A Prometheus histogram of replication delay: how long changes from each of the other servers take
+ * to reach this node. The histogram is hand-written, because prom-client 15 validates and hashes
  * the labels on every observation.
  */
 import type { Node } from '../../cluster/node.ts'
@@ -26,8 +26,9 @@ const bucketBoundsMs = [
   Number.POSITIVE_INFINITY,
 ]
 /**
- * Longest replication delay that the histogram records. A server would be declared dead before its
- * change took this long, so anything older is an old value being synced rather than a new change.
+ * Longest replication delay that the histogram records. A server would normally be declared dead
+ * before a change took this long. A value that is older on arrival is therefore assumed to come
+ * from a catch-up sync rather than from a new change.
  */
 const maxDelayMs = 60_000
 
@@ -50,8 +51,8 @@ export class DelayHistogram {
     const { clock, closing: signal } = history
     const startedAt = clock.wallMs()
     /**
-     * When each server joined or came back. Values that it wrote before then arrive through the
-     * catch-up sync, so their age must not be recorded as replication delay.
+     * When each server joined the cluster or came back. Values that a server wrote before then
+     * arrive through a catch-up sync, so their age must not be recorded as replication delay.
      */
     const aliveSinceByEntity = new Map<string, number>()
 

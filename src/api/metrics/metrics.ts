@@ -5,8 +5,8 @@ import { DelayHistogram } from './delay-histogram.ts'
 import type { App, RouteDependencies } from '../routes/route.ts'
 
 /**
- * Sampling interval for event loop lag, in milliseconds. A shorter one would wake an idle process
- * more often.
+ * Sampling interval for event loop lag, in milliseconds. A shorter interval would wake an idle
+ * process more often.
  */
 const eventLoopMonitoringPrecision = 500
 const memberStatuses: readonly MemberView['status'][] = ['self', 'alive', 'suspect', 'dead', 'left']
@@ -55,9 +55,9 @@ const gaugeHelp: Readonly<Record<string, string>> = {
 type Sample = readonly [labels: Readonly<Record<string, string>>, value: number]
 
 /**
- * Adds the `/metrics` route for Prometheus. It exports each value of `/api/v1/stats` as
- * `lampfield_NAME`, this node's view of the members, replication delays and process metrics.
- * `grafana-dashboard.json` displays them.
+ * Adds the `/metrics` route for Prometheus. The route exports each value of `/api/v1/stats` as
+ * `lampfield_NAME`. It also exports the status of the cluster's members, replication delays and
+ * process metrics. `grafana-dashboard.json` is a dashboard for these metrics.
  */
 export function addMetricsRoute(
   app: App,

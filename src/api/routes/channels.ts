@@ -20,8 +20,8 @@ import {
 
 /**
  * Returns whether a channel (a kind of state) should appear in API responses. Every node has the
- * `shared_db` channel for shared values, but it is hidden while it has no keys. That way, scripts
- * see no unexpected channel on clusters that don't use it.
+ * `shared_db` channel, a key-value database, but that channel is hidden while it is empty. Scripts
+ * then see no unexpected channel on clusters that don't use the database.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
   const isAlwaysOpen = findBuiltInChannel(channel)?.isEvent === false
@@ -35,8 +35,9 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
   app.get(
     '/channels',
     describeRoute('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
-    // List a channel even if all its keys have been deleted. `lampfield join` needs to see those
-    // deletions (tombstones), to warn that they would spread to the cluster being joined.
+    // Also list a hidden, empty channel if it still holds records of deleted keys (tombstones).
+    // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
+    // being joined.
     () =>
       node
         .channels()

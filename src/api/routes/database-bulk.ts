@@ -1,6 +1,6 @@
 /**
- * Bulk changes to shared values: import, replace and delete. Each operation validates all of its
- * input first, and then writes in batches.
+ * Bulk changes to the cluster's shared key-value database: import, replace and delete. Each
+ * operation validates all of its input first, and then writes in batches.
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
@@ -15,9 +15,9 @@ import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
 /**
- * Size limits for an import of shared values. `values` equals the default limit on entries in a
- * cluster. `lines` and `requestBytes` are large enough for JSON, where each value takes up to five
- * lines, and about 50 bytes more than in CSV.
+ * Size limits for an import into the shared database. `values` equals the default of the
+ * `entries_max` setting, and `megabytes` limits the input file. `lines` and `requestBytes` allow
+ * for JSON, in which a value needs up to five lines, and about 50 bytes more than in CSV.
  */
 export const importLimits = {
   values: 250_000,
@@ -41,9 +41,9 @@ const expiryToleranceMs = 1000
 export type ProgressReporter = (progress: Progress) => void
 
 /**
- * Returns whether a key belongs to a family such as `desk` or `AMPUSER/100`. A family contains the
- * keys below that prefix, and the key that equals its name. Every key matches if `family` is
- * undefined.
+ * Returns whether a key belongs to a family, which is Asterisk's term for a key prefix. For
+ * example, the family `desk` contains `desk/100` and `desk` itself, but not `desktop/1`. Every key
+ * matches if `family` is undefined.
  */
 export const isInFamily = (key: string, family: string | undefined): boolean =>
   family === undefined || `${key}/`.startsWith(`${family.replaceAll(/^\/|\/$/g, '')}/`)
@@ -66,9 +66,9 @@ export function importErrorMessage({
 }
 
 /**
- * Runs bulk imports and deletions one at a time, so that each is validated against the result of
- * the previous one. An operation changes nothing before its first progress report, and does not
- * start if its client has disconnected.
+ * Runs bulk imports and deletions one at a time, so that each operation is validated against the
+ * result of the previous one. An operation is skipped if its client disconnects while it is queued.
+ * Each operation sends a progress report before it changes anything.
  */
 export class BulkWriter {
   #lastOperation: Promise<unknown> = Promise.resolve()
@@ -79,8 +79,9 @@ export class BulkWriter {
   ) {}
 
   /**
-   * Writes the given values, even those that are unchanged. Skips expired values, and call
-   * forwarding targets, which must not be set over HTTP.
+   * Writes the given values to the shared database, even if they are unchanged. Two kinds of value
+   * are skipped: those that have expired, and call forwarding numbers, which must not be set over
+   * HTTP.
    */
   importValues(
     values: readonly DatabaseValue[],
@@ -187,8 +188,9 @@ export class BulkWriter {
 
   #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node } = this
-    // Check that the import stays within the cluster's limit on entries. Each server that sets a
-    // key has its own entry for it, so every key that this server has not set yet adds one.
+    // Check that the import stays within the cluster's limit on entries. An entry is one server's
+    // value for one key, so the import adds an entry for every key that this server has not set
+    // yet.
     const liveMembers = node
       .members()
       .filter(({ status }) => status !== 'dead' && status !== 'left')
@@ -197,8 +199,9 @@ export class BulkWriter {
       values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
     )
 
-    // Also check the total number of keys against the limit. Shared values outlive the server that
-    // wrote them, so adding up the entries of live servers misses some.
+    // Also check the cluster's total number of keys against the entry limit. Shared values remain
+    // after the server that wrote them has gone, and the first check misses such values because it
+    // counts only live servers.
     this.#assertBelowEntryLimit(
       node.channels().reduce((sum, { keys }) => sum + keys, 0),
       values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,
@@ -217,8 +220,8 @@ export class BulkWriter {
 }
 
 /**
- * Returns the values to write, and how many were skipped as expired or as call forwarding targets.
- * Throws if any value is invalid.
+ * Returns the imported values that can be written, and counts those that are skipped because they
+ * have expired or are call forwarding numbers. Throws if any value is invalid.
  */
 function selectWritableValues(values: readonly DatabaseValue[]) {
   for (const [index, value] of values.entries()) {
@@ -243,9 +246,9 @@ function isUnchanged(desired: DatabaseValue, existing: DatabaseValue | undefined
 }
 
 /**
- * Applies changes in batches, and reports progress after each batch. A failure to persist, such as
- * a full disk, does not stop the operation, because the node holds the values in memory and
- * persists them later. That error is thrown after the last batch.
+ * Applies changes in batches, and reports progress after each batch. A failed disk write (a full
+ * disk, for example) does not stop the operation, because the node holds the values in memory and
+ * saves them later. The disk error is thrown after the last batch.
  */
 async function applyChangesInBatches(
   node: Node,

@@ -1,6 +1,7 @@
 /**
- * Routes for shared values, which are addressed by family and key as in Asterisk's database. There
- * is a JSON API, and a plain-text variant for the dialplan function CURL.
+ * Routes for shared values: a cluster-wide key-value database whose keys have the form
+ * `family/key`, as in Asterisk's own database. There is a JSON API, and a plain-text variant for
+ * Asterisk's dialplan function `CURL()`.
  */
 import { PassThrough, type Readable } from 'node:stream'
 import { Type } from 'typebox'
@@ -34,9 +35,9 @@ const putValueRequest = {
 }
 
 /**
- * Sets a shared value, unless its key holds a user's call forwarding number. Those keys are refused
- * because HTTP on loopback needs no token, so any local program could redirect calls to an
- * arbitrary number.
+ * Sets a value in the shared database, but throws if the key is for a user's call forwarding number
+ * (`CF/...`). HTTP on loopback needs no token, so any local program could otherwise redirect calls
+ * to an arbitrary number.
  */
 async function putValue(
   node: Node,
@@ -245,9 +246,9 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
 }
 
 /**
- * Rejects an import if one of its values is null or an inexact number, before the schema validator
- * can coerce it to a wrong string. A body without a `values` array is returned unchanged, for the
- * validator to reject.
+ * Checks the body of an import request before schema validation. Throws if a value is null or a
+ * number too large to be exact, because the validator would coerce it to the wrong string. A body
+ * without a `values` array is returned unchanged, for the validator to reject.
  */
 function parseImportBody(body: unknown): unknown {
   const { values } = (body ?? {}) as RequestFields
@@ -261,9 +262,9 @@ function parseImportBody(body: unknown): unknown {
 }
 
 /**
- * Runs an operation and returns its progress reports as a stream of JSON lines. Rejects if the
- * operation fails before its first report; a later failure becomes the last line. The operation
- * continues if the client disconnects.
+ * Runs a bulk operation and returns its progress reports as a stream of JSON lines. Rejects if the
+ * operation fails before the first report. A later failure is sent as the last line instead. Once
+ * it has begun to write, the operation continues even if the client disconnects.
  */
 function streamProgress(
   operation: (reportProgress: ProgressReporter) => Promise<void>,

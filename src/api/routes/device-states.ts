@@ -1,6 +1,6 @@
 /**
- * The `/deviceStates` routes, modelled on Asterisk's REST interface. Reads return the cluster-wide
- * state of a device, and writes change what this server reports for it.
+ * The `/deviceStates` routes, modelled on Asterisk's REST interface. A GET returns the cluster-wide
+ * state of a device. A PUT or DELETE changes the state that this server reports for the device.
  */
 import { Type } from 'typebox'
 import { normalizeDeviceName } from '../../model/device-name.ts'
@@ -56,7 +56,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
     }),
     ({ params }) => {
       const name = resolveKey(node, 'device_state', params['*'])
-      // As in Asterisk, a device that no live server reports is INVALID.
+      // As in Asterisk, a device that has no state is reported as INVALID.
       return { name, state: node.get('device_state', name) ?? 'INVALID' }
     },
   )
@@ -73,8 +73,8 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
       await node.set('device_state', name, parseDeviceState(query.deviceState), {
         ttlMs: query.ttlMs,
       })
-      // Earlier releases did not normalise device names, so remove any entry that is still stored
-      // under the name as it was typed.
+      // Earlier releases stored a device under the name as it was typed, without normalising it.
+      // Remove any state that is still stored under that spelling.
       if (name !== params['*']) await node.cleanUp('device_state', params['*'])
       return reply.code(204).send(null)
     },

@@ -1,6 +1,6 @@
 /**
- * The `/hints` route. A hint maps an extension to the devices whose combined state its BLF lamp
- * shows.
+ * The `/hints` route. In Asterisk, a hint maps a phone extension to one or more devices. The
+ * extension's busy lamp (BLF) shows the combined state of those devices.
  */
 import { extensionStateOf } from '../../model/hint.ts'
 import * as schemas from '../schemas.ts'

@@ -69,8 +69,8 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
       { params },
     ),
     async ({ params }, reply) => {
-      // Remove the mailbox under its full name (`100@default`) and under the name as typed (`100`),
-      // because earlier releases stored it without adding the default context.
+      // Remove the mailbox under its full name (`100@default`) and also under the name as typed
+      // (`100`), because earlier releases stored mailboxes without adding `@default`.
       const removalResults = [
         await node.unset('mwi', parseMailbox(params['*'])),
         await node.cleanUp('mwi', params['*']),

@@ -21,8 +21,8 @@ import {
 import { createClientSignal, untilJoined } from './waits.ts'
 
 /**
- * How long `/check` waits for the other servers to respond. If a server across a WAN link has a
- * longer failure detection timeout, the check uses that instead.
+ * How long `/check` waits for the other servers to respond. The wait is extended to the failure
+ * detection timeout of a server across a WAN link, if that timeout is longer.
  */
 const checkTimeoutMs = 10_000
 
@@ -97,8 +97,8 @@ async function runCheck(node: Node): Promise<schemas.Check> {
   const notes = [note, ...findLeftoverNotes(node)].filter((candidate) => candidate !== undefined)
 
   // Add the problems that only the daemon detects, such as trouble with Asterisk, to the result of
-  // the check. Dead servers and the library's own alarms are left out, because `node.check` has
-  // already reported them.
+  // the check. Leave out dead servers and the alarms that the replication library raises, because
+  // `node.check` has already reported both.
   const daemonConditions = node.monitor
     .conditions()
     .filter(({ kind }) => kind !== 'server-dead' && !isLibraryConditionKind(kind))

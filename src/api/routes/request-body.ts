@@ -58,17 +58,17 @@ export function addBodyParsers(app: App): void {
 }
 
 /**
- * Drops null fields. Many clients send null for an omitted parameter, and the schema validator
- * would coerce it to 0 or ''.
+ * Drops null fields from a request. Many clients send null for an omitted parameter, and the schema
+ * validator would coerce null to 0 or ''.
  */
 const withoutNulls = (fields: RequestFields): RequestFields =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))
 
 /**
- * Validates the request fields for writing a shared value, and drops optional fields that are null.
- * Throws if `value` is null or a number too large to be exact, which the schema validator would
- * silently turn into the wrong string. The same goes for `[null]`, because the validator unwraps
- * arrays.
+ * Validates the fields of a request that writes to the shared database, and drops optional fields
+ * that are null. Throws if `value` is null or a number too large to be exact, because the schema
+ * validator would silently turn either into the wrong string. `[null]` is rejected too, because the
+ * validator unwraps arrays.
  */
 export function parseValueFields(
   fields: RequestFields,
@@ -110,9 +110,9 @@ function decodeBody(bytes: Buffer, charset: string): string {
 }
 
 function detectEncoding(bytes: Buffer, charset: string): string {
-  // Some clients declare Latin-1 or ASCII but send UTF-8. `TextDecoder` calls both of those
-  // charsets Windows-1252. If the bytes are valid UTF-8, decode them as such, because real
-  // Windows-1252 text with accents almost never is.
+  // Some clients declare Latin-1 or ASCII (both of which `TextDecoder` calls Windows-1252) but send
+  // UTF-8. Decode such a body as UTF-8 if it is valid UTF-8, because real Windows-1252 text with
+  // accents almost never passes that test.
   if (charset === 'windows-1252' && isUtf8(bytes)) return 'utf-8'
 
   // `TextDecoder` treats the label "utf-16" as little-endian, so check for a big-endian byte order

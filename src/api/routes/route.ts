@@ -1,6 +1,6 @@
 /**
- * Types and helpers shared by all routes: their dependencies, and the builders for their OpenAPI
- * schemas.
+ * Types and helpers shared by all routes: the dependencies of a route, and functions that build a
+ * route's OpenAPI schema.
  */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
@@ -25,14 +25,15 @@ export type App = FastifyInstance<
 /** Information that the routes need from the daemon, because the node does not have it. */
 export interface DaemonContext {
   /**
-   * The directory in which the control socket is created. The node locks this directory, so no two
-   * API servers compete for the socket.
+   * The daemon's data directory, in which the API server creates its Unix socket (the control
+   * socket). Only one daemon may use a data directory at a time.
    */
   readonly dataDirectory: string
   readonly version: string
   /**
-   * The limit on the total number of states that all servers report (the node's `entriesMax`
-   * option).
+   * The node's limit on entries (values stored for keys) in the whole cluster. It covers device
+   * states, mailboxes and shared database values, including values whose author has left the
+   * cluster.
    */
   readonly entriesMax: number
   /**
@@ -41,8 +42,8 @@ export interface DaemonContext {
    */
   readonly settings: () => readonly schemas.Setting[]
   /**
-   * Returns the configured hints by extension (such as `1234@default`). A hint lists the devices
-   * whose state the extension's BLF lamp shows.
+   * Returns the configured Asterisk hints by extension (such as `1234@default`). A hint lists the
+   * devices whose combined state is shown on the extension's busy lamp (BLF).
    */
   readonly hints: () => ReadonlyMap<string, Hint>
   /**
@@ -50,8 +51,8 @@ export interface DaemonContext {
    */
   readonly logLevel: { level: LogLevel }
   /**
-   * Returns the daemon's own counters, such as those for hooks and the Asterisk bridge, which are
-   * reported along with the node's.
+   * Returns the daemon's own counters, such as those for hooks and the Asterisk bridge. The API
+   * reports them together with the node's statistics.
    */
   readonly counts?: () => Readonly<Record<string, number>>
   /**
@@ -121,8 +122,8 @@ export const notFoundError = (message: string): Error =>
   Object.assign(new Error(message), { statusCode: 404 })
 
 /**
- * Returns the schema for a key at the end of a path. Routes use a wildcard there, because keys
- * contain slashes and not every client encodes them.
+ * Returns the schema for a key, such as `PJSIP/100`, at the end of a URL path. Routes use a
+ * wildcard there, because keys contain slashes and not every client encodes slashes.
  */
 export const wildcardParams = (description: string) =>
   Type.Object({
@@ -130,7 +131,7 @@ export const wildcardParams = (description: string) =>
   })
 
 /**
- * Resolves a key as a user typed it to the key that the channel stores. For example, the mailbox
+ * Converts a key that a user typed to the form in which it is stored. For example, the mailbox
  * `100` becomes `100@default`, as in Asterisk.
  */
 export function resolveKey(node: Node, channel: string, input: string): string {

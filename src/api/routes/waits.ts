@@ -7,8 +7,8 @@ import type { Node } from '../../cluster/node.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 /**
- * How long a request waits for the node to join its cluster. It must be under a minute, because our
- * HTTP server and most proxies then close an idle connection.
+ * How long a request waits for the node to join its cluster. The wait must be under a minute,
+ * because our HTTP server and most proxies close a connection that is idle for that long.
  */
 const joinTimeoutMs = 50_000
 

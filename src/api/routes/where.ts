@@ -1,5 +1,6 @@
 /**
- * The `/where` routes, with which a dialplan looks up the servers on which a phone is reachable.
+ * The `/where` routes. Asterisk's dialplan (call routing script) uses them to find the servers on
+ * which a phone is reachable.
  */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
@@ -28,8 +29,9 @@ const reachableStates: readonly DeviceState[] = [
 const ringingStates: readonly DeviceState[] = ['RINGING', 'RINGINUSE']
 
 /**
- * Returns the servers on which a device is currently reachable, best first. They are ranked by
- * device state (idle first), then by preferring this server, and then by the most recent report.
+ * Returns the servers on which a device is currently reachable, best first. The servers are ranked
+ * by the device's state there (idle first). Ties go to the local server, and then to the most
+ * recent report.
  */
 function locateDevice(node: Node, device: string, mustRing = false): DeviceLocation[] {
   const rankOf = ({ state }: DeviceLocation): number => reachableStates.indexOf(state)

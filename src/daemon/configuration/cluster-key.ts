@@ -1,9 +1,15 @@
-/** Generates and reads the cluster key file. */
+/**
+ * Generates and reads the file with the cluster key, the shared secret that servers need to join
+ * the cluster.
+ */
 import { randomBytes } from 'node:crypto'
 import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
 import { invalidArgument } from '../../model/error.ts'
 
-/** Header of libp2p's key file format for private networks, which other programs also read. */
+/**
+ * First lines of a cluster key file. This is libp2p's format for private network keys, so other
+ * programs can read the file too.
+ */
 const keyFileHeader = '/key/swarm/psk/1.0.0/\n/base16/\n'
 const maxKeys = 8
 

@@ -33,8 +33,8 @@ const commentPattern = /;--(?!-)[^]*?(?:--;|$)|\\;|;.*/g
 const directivePattern = /^#\s*(include|tryinclude|exec)\b/
 
 /**
- * Parses text in Asterisk's configuration format, and appends a problem to `errors` for each line
- * that it cannot parse. Unlike Asterisk, it strips quotation marks and treats `#` as a comment,
+ * Parses text in Asterisk's configuration format, and appends a problem to `errors` for each
+ * invalid line. Unlike Asterisk, this parser strips quotation marks and treats `#` as a comment,
  * because that is what people expect.
  *
  * The parser is hand-written because no maintained package both reads this format (`=>`, repeated
@@ -70,8 +70,9 @@ export function parseConf(file: string, text: string, errors: ConfigProblem[]): 
 }
 
 /**
- * Strips quotation marks and a trailing `#` comment from a value. A `#` at the very start is not a
- * comment if text follows it directly, because an extension such as `#72` can begin a value.
+ * Strips quotation marks and a trailing `#` comment from a value. A value such as `#72` is kept,
+ * because phone extensions can begin with `#`. A leading `#` only starts a comment if it stands
+ * alone.
  */
 function parseValue(rawValue: string): string {
   const [, quoted] = /^(("|')[^"']*\2)\s*(?:#.*)?$/.exec(rawValue) ?? []

@@ -14,7 +14,10 @@ import {
   type Settings,
 } from './settings.ts'
 
-/** The default configuration file. It is optional, and is read only if no other file is given. */
+/**
+ * Path of the configuration file that is used unless the user names another one. This file does not
+ * have to exist.
+ */
 export const systemConfFile = '/etc/lampfield/lampfield.conf'
 
 /** A setting's value and origin, formatted for display. */
@@ -125,8 +128,9 @@ export function settingsAfterReload(current: Settings, next: Settings): Settings
 }
 
 /**
- * Returns the settings that differ between two configurations. Parsed values are compared, because
- * a setting's displayed text does not reveal a new password or new contents of a key file.
+ * Returns the settings that differ between two configurations. This compares the parsed values
+ * rather than their displayed text, which would not reveal a changed password or a key file with
+ * new contents.
  */
 export function findChangedSettings(before: Settings, after: Settings): NamedSetting[] {
   return allSettings.filter(
@@ -265,7 +269,7 @@ function readEntries(
     entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
   }
   // A file copied from Asterisk's `res_corosync.conf` may list the `ping` and `cluster_discovery`
-  // events. Lampfield has no use for them, so drop those lines.
+  // events. Lampfield has no use for these events, so drop their lines.
   return entries.filter(
     ({ key, value }) => !(isEventKey(key) && /^(ping|cluster_discovery)$/i.test(value)),
   )
@@ -278,8 +282,9 @@ const isListOfPeerIds = (value: string): boolean =>
   value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(stripQuotes(word)))
 
 /**
- * Converts a line copied from a dialplan, such as `exten => 1234,hint,PJSIP/alice`, into a `hint`
- * entry. Adds an error instead if the line is not a plain hint for a single extension.
+ * Converts a hint line copied from an Asterisk dialplan, such as `exten => 1234,hint,PJSIP/alice`,
+ * into Lampfield's `hint` setting, which maps an extension to its devices. Adds an error instead if
+ * the line is not a hint, or uses an extension pattern or a variable.
  */
 function addDialplanHint(entry: ConfEntry, entries: ConfEntry[], errors: ConfigProblem[]): void {
   const [, extension = '', devices = ''] = /^([^,]+),\s*hint\s*,(.+)$/i.exec(entry.value) ?? []
@@ -370,8 +375,9 @@ function validateCombinations(
 /** Returns a sample configuration file, with a comment that explains each setting. */
 export function formatSampleConf(): string {
   const wrapAsComment = (text: string): string => text.replaceAll(/(.{1,98})(?: |$)/g, '; $1\n')
-  // The sample sets `admit = known`, so that new servers are closed to outsiders. The built-in
-  // default stays `everyone` for configurations written before this setting existed.
+  // The sample file sets `admit = known`, so that a new installation rejects connections from
+  // unknown public hosts. The built-in default stays `everyone`, for configurations written before
+  // this setting existed.
   const formatSettingLine = (key: string, defaultText: string): string =>
     key === 'admit' ? 'admit = known' : `;${key} = ${defaultText}`
   const header =

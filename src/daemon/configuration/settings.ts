@@ -351,8 +351,9 @@ type SettingDefinitions = typeof settingDefinitions
 type SettingValueOf<TSetting> = TSetting extends Setting<infer Value> ? Value : never
 
 /**
- * Returns the settings for the Asterisk bridge. The mode `off` is returned as `bridge`, so that the
- * settings are usable even while the bridge is disabled.
+ * Returns the settings for the Asterisk bridge. The bridge has no `off` mode, so `off` is replaced
+ * with the normal mode, `bridge`. Callers can then use the other settings even while the bridge is
+ * disabled.
  */
 export function bridgeSettingsOf({
   asterisk: { mode, username, password, passwordFile, ...others },
@@ -434,8 +435,9 @@ function parseEach<Item>(
   return rawValues.flatMap(({ text, source }) => {
     try {
       if (text === '') throw invalidArgument('the value is missing')
-      // Resolve relative paths against the configuration file's directory. For a flag or an
-      // environment variable, `dirname` yields the current directory.
+      // Pass the directory against which relative paths are resolved. `source` is `FILE:LINE` for a
+      // value from the configuration file, so `dirname` yields that file's directory. For a flag or
+      // an environment variable, it yields the current directory.
       return [parse(text, dirname(source))]
     } catch (error) {
       if (!(error instanceof LampfieldError)) throw error
@@ -503,7 +505,10 @@ export function resolvePath(text: string, directory: string): string {
   return text.startsWith('~/') ? join(homedir(), text.slice(2)) : resolve(directory, text)
 }
 
-/** Parses `EXTENSION[@CONTEXT], DEVICES`. As in the dialplan, the default context is `default`. */
+/**
+ * Parses a `hint` setting, which maps a phone extension to its devices: `EXTENSION[@CONTEXT],
+ * DEVICES`. As in Asterisk's dialplan, an omitted context means `default`.
+ */
 function parseHintSetting(text: string): readonly [extension: string, hint: Hint] {
   const withoutQuotes = text.replaceAll(/["“”]/g, '')
   const [, extension, context = '@default', devices = ''] =
@@ -545,9 +550,9 @@ function parseProgramPath(text: string, directory: string): string {
  * user is root, and a per-user directory otherwise. systemd passes the service's directory in
  * `STATE_DIRECTORY`.
  *
- * Ordinary users prefer the service's directory so that their commands reach the service's node. It
- * also stops them from starting a second node by accident, which would have the same entity ID and
- * would replace the service's states.
+ * The service's directory is the default even for ordinary users, so that their CLI commands reach
+ * the running service. This also prevents starting a second node by accident. That node would have
+ * the same identity (entity ID) as the service, and would replace the service's states.
  */
 function defaultDataDirectory(): string {
   const serviceDirectory = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'

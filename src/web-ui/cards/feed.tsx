@@ -40,8 +40,8 @@ export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
 }
 
 /**
- * A stable Preact key for each event, so that a new event adds one list item instead of updating
- * all of them.
+ * A stable Preact key for each event, so that a new event inserts one list item instead of updating
+ * every item.
  */
 const renderKeys = new WeakMap<StreamedEvent, number>()
 let lastRenderKey = 0

@@ -1,6 +1,6 @@
 /**
- * The "Hints" card, which lists extensions with their devices and the state that their BLF lamps
- * show.
+ * The "Hints" card. An Asterisk hint maps a phone extension to one or more devices. The card lists
+ * each extension with its devices and their combined state.
  */
 import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../model/device-state.ts'

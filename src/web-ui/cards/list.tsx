@@ -1,4 +1,7 @@
-/** The paged list and helpers shared by all cards that the search field filters. */
+/**
+ * A paged list component and other helpers for the sidebar cards whose items can be filtered with
+ * the search field.
+ */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { LiveCluster } from '../live-cluster.ts'
@@ -53,7 +56,7 @@ export const formatMatchCount = (matching: readonly unknown[], all: readonly unk
 
 /**
  * Returns the CSS classes of a card in the sidebar. A card with matching items gets the class
- * `hits`, which moves it to the top during a search.
+ * `hits`, which moves the card to the top during a search.
  */
 export const cardClassOf = (matching: readonly unknown[]): string =>
   matching.length > 0 ? 'card hits' : 'card'

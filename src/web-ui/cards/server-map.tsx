@@ -12,8 +12,8 @@ interface MapPoint {
   readonly x: number
   readonly y: number
   /**
-   * Whether the server's name is drawn above its dot rather than below. Names go on the outside of
-   * the ellipse, where no connection line crosses them.
+   * Whether the server's name is drawn above its dot rather than below. The dots lie on an ellipse,
+   * and the names go outside it, so that no connection line crosses a name.
    */
   readonly isNameAbove: boolean
 }

@@ -1,4 +1,7 @@
-/** The "Set a state" card, a form that sets or withdraws the state of any `Custom:` device. */
+/**
+ * The "Set a state" card, a form that sets or removes the state of any `Custom:` device (a virtual
+ * device in Asterisk).
+ */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -13,8 +16,8 @@ export function SetStateCard({
 }): JSX.Element {
   const [name, setName] = useState('')
   const [state, setState] = useState<DeviceState>('INUSE')
-  // The form already shows the `Custom:` prefix, but accept a name that was typed or pasted with
-  // it.
+  // The form already shows `Custom:` in front of the input field. Strip that prefix if the user
+  // typed or pasted it too.
   const device = `Custom:${name.trim().replace(/^custom:/i, '')}`
   const path = `/deviceStates/${encodeKeyForPath(device)}`
 

@@ -1,4 +1,7 @@
-/** The "Values" card, which lists and edits the shared values that `lampfield db` manages. */
+/**
+ * The "Values" card, which lists and edits the cluster's shared key-value database, like `lampfield
+ * db`.
+ */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DatabaseValue } from '../../api/schemas.ts'

@@ -13,8 +13,8 @@ export function Dialog({ id, title, onClose, children }: DialogProps): JSX.Eleme
   const dialogRef = useRef<HTMLDialogElement>(null)
   useEffect(() => dialogRef.current!.showModal(), [])
   return (
-    // Close on a click on the backdrop. Only those clicks have the <dialog> element itself as their
-    // target, because the inner <div> covers the rest.
+    // Close the dialog when the user clicks the backdrop. Only backdrop clicks have the <dialog>
+    // element itself as their target, because the inner <div> covers the dialog's whole area.
     <dialog
       id={id}
       ref={dialogRef}

@@ -28,9 +28,9 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   const lastKnownAt = live.states.lampStateOf(device)?.lastKnownAt
   const path = encodeKeyForPath(device)
 
-  // Fetch the explanation again when the lamp's state changes, and after every poll (which replaces
-  // `live.node`). The latter catches changes in one server's report that leave the combined state
-  // the same.
+  // Fetch the explanation of the device's state again when that state changes, and after every
+  // status poll (each poll replaces `live.node`). Polling is needed because one server's report can
+  // change without affecting the cluster-wide state.
   const { data, error } = useQuery<Explanation>(`/explain/${path}`, {
     refreshOn: [state, live.node],
   })

@@ -1,4 +1,7 @@
-/** The buttons in a lamp's dialog that set or withdraw the state of a `Custom:` device. */
+/**
+ * The buttons that set or remove the state of a `Custom:` (virtual) device. They appear in the
+ * dialog that opens when the user clicks the device's lamp.
+ */
 import type { JSX } from 'preact'
 import type { DeviceState } from '../../model/device-state.ts'
 import { encodeKeyForPath } from '../../api/client/path.ts'
