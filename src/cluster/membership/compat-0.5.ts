@@ -5,9 +5,9 @@
 import { toMemberMetadata } from './description.ts'
 
 /**
- * Converts the application metadata (`facts`) in the description that another node has published
- * about itself to strings. Old releases can send other types. One such value would fail validation,
- * and the whole node would be ignored.
+ * Takes the description that another node has published about itself, and converts its application
+ * metadata (`facts`) to strings. Old releases can send other types there. A single such value would
+ * fail validation, and the whole node would be ignored.
  */
 export function withStringMetadata(description: unknown): unknown {
   if (typeof description !== 'object' || description === null) return description

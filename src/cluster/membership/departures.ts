@@ -11,15 +11,15 @@ import { isDescribed, type DescribedMember, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 
 /**
- * How long a member that is no longer live stays listed. A stopped server stays for a day, so that
- * an administrator can see what is missing. The shorter time applies to a node without saved state,
- * which cannot return, and to a peer that never sent a heartbeat.
+ * How long a member stays in the memberlist after it has stopped. A normal server stays for a day,
+ * so that an administrator can see what is missing. The shorter time applies to a temporary node,
+ * which has no saved identity and cannot return, and to a peer that never sent a heartbeat.
  */
 const retentionMs = { stopped: 86_400_000, transient: 60_000 }
 
 /**
- * Maximum number of peer IDs that this node publishes to make the other nodes drop servers that an
- * administrator removed with `forget`.
+ * When an administrator removes servers with `forget`, this node publishes their peer IDs so that
+ * the other nodes remove them too. This is the maximum number of IDs that it publishes.
  */
 const maxForgottenPeers = 100
 
@@ -61,8 +61,8 @@ export class Departures {
 
   /**
    * Marks the stopped servers that have this name or entity ID for removal from the cluster.
-   * Returns those of their entity IDs that no live node uses, or undefined if no server matches.
-   * Throws if every matching server is still running.
+   * Returns their entity IDs, except any ID that a live node still uses. Returns undefined if no
+   * server matches, and throws if every matching server is still running.
    */
   forget(server: string, knownServers: readonly IncarnationRef[]): EntityId[] | undefined {
     const described = this.memberlist.all().filter(isDescribed)

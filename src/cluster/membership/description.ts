@@ -1,6 +1,6 @@
 /**
- * The description that each node publishes about itself (name, addresses, channels and so on), and
- * its validation. It is replicated like the node's other entries.
+ * Defines and validates the description that each node publishes about itself (name, addresses,
+ * channels and so on). A description is replicated like any other data that the node publishes.
  */
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -23,13 +23,14 @@ export interface Description {
   readonly channels: readonly DescribedChannel[]
   readonly addresses: readonly string[]
   /**
-   * True if the node has no storage and no configured entity ID. After a restart, it will look like
-   * a different server.
+   * True if the node has no storage and no configured entity ID (server ID). After a restart, such
+   * a node looks like a different server.
    */
   readonly isTemporary?: boolean
   /**
-   * True if the node is the standby server of a failover pair. Its entries are used only while its
-   * partner, which has the same entity ID, is down or is also a standby.
+   * True if the node is the standby server of a failover pair, in which two servers share one
+   * entity ID. The cluster uses the standby's data only while the other server is down or is also a
+   * standby.
    */
   readonly isStandby?: boolean
   readonly partner?: Partner
@@ -51,11 +52,17 @@ export interface Description {
 }
 
 export interface DescribedChannel extends ChannelRole {
-  /** Identifies the channel's aggregation rule, which must be the same on all nodes. */
+  /**
+   * Identifies the rule by which the channel combines the values from different servers. All nodes
+   * must use the same rule.
+   */
   readonly rule: string
 }
 
-/** The other server of a failover pair: an active server and a standby that share one entity ID. */
+/**
+ * Identifies the other server of a node's failover pair. A pair is an active server and a standby
+ * that share one entity ID.
+ */
 export interface Partner {
   readonly name: string
   /** The partner's last known peer ID. A peer ID changes with every restart. */

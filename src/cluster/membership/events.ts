@@ -4,8 +4,9 @@ import type { Member } from './member.ts'
 export type MembershipEvent =
   | { readonly type: 'status-changed'; readonly member: Member }
   /**
-   * This node's own connection to a member has gone silent or closed, so it suspects that the
-   * member is dead. The suspicion must be published, so that a member that is alive can refute it.
+   * This node suspects that a member is dead, because the direct connection to the member has gone
+   * silent or closed. The suspicion must be published, so that the member can refute it if it is
+   * alive.
    */
   | { readonly type: 'accused'; readonly member: Member }
   /**
@@ -23,7 +24,7 @@ export type MembershipEvent =
   | { readonly type: 'port-refused'; readonly peer: string }
   /**
    * The heartbeat of a member that is not directly connected is overdue. The engine should sync
-   * with the connected node `peer`, which may have a newer one. If `peer` is undefined, it picks
-   * the next connected node in round-robin order.
+   * with the connected node `peer`, which may have a newer heartbeat. If `peer` is undefined, the
+   * engine picks a connected node in round-robin order.
    */
   | { readonly type: 'evidence-wanted'; readonly peer: string | undefined }

@@ -1,7 +1,8 @@
 /**
- * The persisted list of servers that this node has known, with their addresses, and this node's
- * standby partner. Unlike the memberlist, this list never expires, so that a partition of any
- * length can heal and `forget` can find a server after a restart.
+ * Persists the list of servers that this node has known, with their addresses, and the other server
+ * of this node's failover pair. Unlike members, these records do not expire. A partition of any
+ * length can therefore heal, and the `forget` command can still find a stopped server after this
+ * node restarts.
  */
 import type { KnownServer, NodeStore } from '../storage/node-store.ts'
 import type { Description, Partner } from './description.ts'
@@ -11,8 +12,8 @@ import { isDescribed, serverIdOf, type DescribedMember, type Member } from './me
 import type { Memberlist } from './memberlist.ts'
 
 /**
- * Maximum length of the list. Servers that have left are dropped first, then the ones that have
- * been absent the longest.
+ * Maximum length of the saved list of servers. Servers that shut down cleanly are dropped first,
+ * then the servers that have been absent the longest.
  */
 const maxKnownServers = 256
 
@@ -103,8 +104,8 @@ export class KnownServers {
   }
 
   /**
-   * Returns the servers that both joined and died since the last update, and so were never recorded
-   * as live.
+   * Returns the dead servers that are missing from the saved list. This happens when a server both
+   * joins and dies between two updates of the list.
    */
   #findUnrecordedServers(): KnownServer[] {
     const isRecorded = ({ description }: DescribedMember): boolean =>
@@ -151,8 +152,8 @@ export class KnownServers {
 
   /**
    * Returns whether the server saved as this node's failover partner now runs under a different
-   * entity ID, which means that it is not a partner after all. This happens with a cloned server
-   * whose Asterisk starts late: it looks like a standby until it gets its own entity ID.
+   * entity ID, and so is not a partner after all. This happens with a cloned machine whose Asterisk
+   * starts late: the clone looks like a standby until it gets its own entity ID.
    */
   #hasDistinctEntityId({ name, peer }: Partner): boolean {
     const { entity } = this.memberlist.self.feed

@@ -85,7 +85,7 @@ export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/
 
 /**
  * Strips the peer IDs from a node's addresses, and drops loopback addresses unless there are no
- * others. Dialling another host's loopback address would only reach the dialling host itself.
+ * others. A remote host that dialled a loopback address would only reach itself.
  */
 export function reachableAddresses(addresses: readonly { toString(): string }[]): string[] {
   const withoutPeerIds = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
@@ -94,8 +94,9 @@ export function reachableAddresses(addresses: readonly { toString(): string }[])
 }
 
 /**
- * Sorts another node's addresses so that any that also belong to this host come last. Every host
- * has a loopback address, and many have the same Docker bridge address.
+ * Sorts another node's addresses, moving to the end any address that the local machine also has.
+ * For example, every host has a loopback address, and many hosts have the same Docker bridge
+ * address.
  */
 export function sortRemoteFirst(
   addresses: readonly string[],
@@ -141,8 +142,9 @@ export function listenCandidates({
     wildcardAddresses(directoryPort),
     wildcardAddresses(0),
   ]
-  // Optionally listen on the port derived from the data directory as well as on the default port.
-  // Release 0.2 used only the derived port, so existing firewall rules may allow no other.
+  // Optionally listen on a second port besides the default one. The second port is derived from the
+  // data directory's path. Release 0.2 used only that port, so existing firewall rules may allow no
+  // other.
   return hasSecondPort === true
     ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
     : candidates

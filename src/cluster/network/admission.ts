@@ -8,8 +8,9 @@ import { hostOf } from './address.ts'
 import { resolveName } from './resolver.ts'
 
 /**
- * How long DNS results are cached, so that connection attempts from refused hosts cannot flood the
- * name server.
+ * To decide whether a host may connect, the host names of known peers are resolved. The results are
+ * cached for this long, so that an unauthorized host cannot flood the name server by connecting
+ * repeatedly.
  */
 const lookupCacheMs = 5000
 /**

@@ -83,12 +83,12 @@ export class Connections {
   }
 
   /**
-   * Handles a connection on which a request has timed out. If the peer has other connections too,
-   * closes all of them, so that the peer is redialled.
+   * Handles a connection on which a request has timed out. If the peer has more than one
+   * connection, closes all of them, so that the peer is redialled.
    *
    * Workaround: simultaneous dials create two connections to one peer. The failure detector
-   * normally closes a stalled connection, but heartbeats on the second connection would hide the
-   * stall from it.
+   * normally closes a stalled connection, but cannot notice the stall while heartbeats arrive on
+   * the second connection.
    */
   closeStalled(stalled: Connection): void {
     const connections = this.node.getConnections(stalled.remotePeer)
@@ -101,9 +101,9 @@ export class Connections {
   }
 
   /**
-   * Waits until each peer has read everything sent so far, by sending a ping and waiting for its
-   * ack. Closing earlier could lose data, because a peer that writes to a closed socket gets a
-   * reset and loses whatever it has not yet read.
+   * Waits until each peer has read everything sent so far, by sending a ping and waiting for the
+   * ack, up to a timeout. Closing earlier could lose data: a peer that writes to a closed socket
+   * gets a TCP reset, which discards the data that the peer has not read yet.
    */
   async flush(returnMs: number): Promise<void> {
     const acks = this.node.getConnections().map(async (connection) => {
@@ -116,13 +116,13 @@ export class Connections {
   }
 
   /**
-   * When a peer's first connection closes, closes its other connections too, so that it is
-   * redialled.
+   * When the oldest connection to a peer closes, closes the other connections to that peer too, so
+   * that the peer is redialled.
    *
-   * Workaround: gossipsub opens one stream per peer, on the first connection, and does not move it
-   * when that connection closes. The others are spared if they do carry the gossip streams. That
-   * happens when two handshakes finish out of order: the first connection is then unused, and times
-   * out after two minutes.
+   * Workaround: gossipsub opens its stream on a peer's first connection, and does not move the
+   * stream when that connection closes. The other connections stay open only if they already carry
+   * the gossip streams. That happens when two handshakes finish out of order: the oldest connection
+   * is then unused, and times out after two minutes.
    */
   #closeUnusableSiblings(closed: Connection): void {
     const siblings = this.node

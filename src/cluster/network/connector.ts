@@ -21,7 +21,9 @@ export interface ConnectorOptions {
   readonly topic: GossipTopic
   readonly handlers: Pick<NetworkHandlers, 'onObstacle' | 'onUnused'>
   readonly telemetry: Telemetry
-  /** Cancels port probes on shutdown. They use plain sockets, which libp2p does not close. */
+  /**
+   * Cancels port probes on shutdown. The probes use plain TCP sockets, which libp2p does not close.
+   */
   readonly signal: AbortSignal
 }
 
@@ -51,7 +53,7 @@ export class Connector {
         return connection.remotePeer.toString()
       } catch (error) {
         // A node can end up dialling itself, because all servers may share one list of peers.
-        // libp2p rejects that with this error.
+        // libp2p rejects such a dial with `InvalidPeerIdError`.
         const isSelf = (error as Error).name === 'InvalidPeerIdError'
         if (isSelf) return this.options.node.peerId.toString()
         this.options.telemetry.onFailure(`the dial of ${address}`, error)
@@ -68,8 +70,8 @@ export class Connector {
   ): Promise<Connection> {
     const { node, connections } = this.options
 
-    // Workaround: when dialling without a peer ID, libp2p performs a full handshake before it
-    // notices that the connection already exists.
+    // Workaround: reuse an existing connection to this address. When dialling without a peer ID,
+    // libp2p would perform a full handshake before noticing that the connection exists.
     const existing = peer === undefined ? connections.findByAddress(address) : undefined
     if (existing !== undefined) return existing
 
@@ -108,8 +110,8 @@ export class Connector {
   }
 
   /**
-   * Closes a connection that has gone quiet before its peer subscribed to the cluster's gossip
-   * topic. Either the connection is dead, or gossipsub is not using it.
+   * Closes a connection if it has gone quiet and the peer has still not subscribed to the cluster's
+   * gossip topic. Either the connection is dead, or gossipsub is not using it.
    */
   #closeIfUnused(connection: Connection): void {
     const { connections, pendingConnections, topic, handlers } = this.options
@@ -122,10 +124,10 @@ export class Connector {
   }
 
   /**
-   * Finds out why the remote side closed a connection during the handshake, by connecting again and
-   * sending nothing. A Lampfield node waits for the first bytes, so if this connection stays open,
-   * the cause was a different cluster key. If it is closed too, no Lampfield node is behind the
-   * port.
+   * Finds out why the remote side closed a connection during the handshake, by opening a test
+   * connection and sending nothing. A Lampfield node waits for the first bytes, so if the test
+   * connection stays open, the cause was a different cluster key. If the test connection is closed
+   * too, no Lampfield node is behind the port.
    */
   async #diagnoseHandshakeClose(
     address: string,

@@ -18,8 +18,8 @@ export class GossipTopic {
   /** Each neighbour's remote address (a multiaddress without the port), by peer ID. */
   readonly #hostsByNeighbour = new Map<string, string>()
   /**
-   * Artificially high gossipsub scores, by peer ID. `graft` sets them to make gossipsub add a peer
-   * to its mesh, the set of peers to which it forwards messages.
+   * Artificially high gossipsub scores, by peer ID. The `graft` method sets a score to make
+   * gossipsub add that peer to its mesh, the set of peers to which gossipsub forwards messages.
    */
   readonly #graftScores = new Map<string, number>()
 
@@ -37,7 +37,8 @@ export class GossipTopic {
       msgIdToStrFn: (id) => Buffer.from(id).toString('latin1'),
       seenTTL: 30_000,
 
-      // Send this node's own messages to all neighbours, not just to those in the mesh.
+      // Send this node's own messages to all connected peers, not just to the subset that gossipsub
+      // forwards to (its mesh).
       floodPublish: true,
       batchPublish: true,
       allowPublishToZeroTopicPeers: true,
@@ -45,15 +46,16 @@ export class GossipTopic {
       // Accept subscriptions only to the cluster's topic. By default, gossipsub stores up to 1,000
       // arbitrary topic names for each peer.
       allowedTopics: [this.name],
-      // Workaround: the send buffer is unbounded by default.
+      // Workaround: limit gossipsub's send buffer for each peer, which is unbounded by default.
       maxOutboundBufferSize: 4 * maxPublishBytes,
       maxInboundDataLength: 2 * maxPublishBytes,
 
-      // Run gossipsub's periodic mesh maintenance often, because a peer that `graft` adds to the
-      // mesh only joins it on the next run.
+      // Run gossipsub's periodic maintenance often. The `graft` method asks gossipsub to start
+      // forwarding messages to a peer, and that takes effect only on the next run.
       heartbeatInterval: 250,
-      // The number of peers to which gossipsub forwards each message (the mesh degree). A few are
-      // enough, and `graft` adds any further peer that turns out to be needed.
+      // The target number of peers to which gossipsub forwards each message (the mesh degree). A
+      // few are enough, because the `graft` method adds any further peer that turns out to be
+      // needed.
       D: 6,
       Dlo: 6,
       Dhi: 1000,
@@ -64,7 +66,8 @@ export class GossipTopic {
       // peer store, and Lampfield never reads the tags.
       tagMeshPeers: false,
 
-      // Disable IHAVE gossip, because anti-entropy syncs already recover lost messages.
+      // Disable gossipsub's IHAVE announcements, which let peers request messages that they missed.
+      // Lampfield's own periodic syncs already recover lost messages.
       Dlazy: 0,
       gossipFactor: 0,
       // Disable IDONTWANT, which would send an extra control message to each neighbour for each
@@ -72,8 +75,8 @@ export class GossipTopic {
       idontwantMinDataSize: 1e9,
 
       scoreParams: {
-        // Workaround: by default, 12 nodes that share an IP address lower each other's scores until
-        // gossipsub stops sending to them.
+        // Workaround: turn off gossipsub's penalty for peers that share an IP address. By default,
+        // 12 such nodes get scores so low that gossipsub stops sending to them.
         IPColocationFactorWeight: 0,
         behaviourPenaltyWeight: 0,
         // Decay gossipsub's peer scores less often than the default of once a second, which would
@@ -81,10 +84,10 @@ export class GossipTopic {
         decayInterval: 5000,
         appSpecificScore: (peer) => this.#graftScores.get(peer) ?? 0,
       },
-      // Workaround: `graft` must add a specific peer to the mesh, but gossipsub's `directPeers`
-      // option cannot be changed after startup. So `graft` raises the peer's score instead. With
-      // these settings, every gossipsub heartbeat adds the peers that score above the mesh's
-      // median.
+      // Workaround: the `graft` method must add a specific peer to the mesh (the peers that
+      // gossipsub forwards to), but the `directPeers` option cannot be changed after startup. So
+      // `graft` raises the peer's score instead. These settings make every gossipsub heartbeat add
+      // the peers that score above the mesh's median.
       opportunisticGraftTicks: 1,
       scoreThresholds: { opportunisticGraftThreshold: Number.MAX_VALUE },
     })
@@ -108,9 +111,9 @@ export class GossipTopic {
     pubsub.addEventListener('subscription-change', ({ detail }) => {
       const peer = detail.peerId.toString()
       const [connection] = node.getConnections(detail.peerId)
-      // Workaround: the subscription event also fires for a node of another cluster, with an empty
-      // list of topics. Do not treat that node as connected, or this node would wait forever for
-      // its state.
+      // Workaround: the subscription event also fires for a peer from another cluster, with an
+      // empty list of topics. Do not treat that peer as connected, or this node would wait forever
+      // to receive the peer's state.
       const isSameCluster = detail.subscriptions.length > 0
       if (connection === undefined || this.#hostsByNeighbour.has(peer) || !isSameCluster) return
 
@@ -145,8 +148,8 @@ export class GossipTopic {
   }
 
   publish(node: Libp2pNode, data: Uint8Array): void {
-    // Workaround: a message above the receiver's size limit would close the gossipsub stream
-    // permanently.
+    // Workaround: reject an oversized message here, because a message above the receiver's size
+    // limit would close the gossipsub stream permanently.
     if (data.length > maxPublishBytes) {
       throw new RangeError(`a message of ${data.length} bytes is too large`)
     }
@@ -160,8 +163,8 @@ export class GossipTopic {
   }
 
   /**
-   * Adds a neighbour to the gossipsub mesh on the next heartbeat, by giving it the highest score so
-   * far.
+   * Makes gossipsub forward messages to this neighbour, by giving the neighbour the highest score
+   * so far. Gossipsub then adds the neighbour to its mesh on its next heartbeat.
    */
   graft(peer: string): void {
     if (!this.#hostsByNeighbour.has(peer)) return

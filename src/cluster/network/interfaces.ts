@@ -16,15 +16,15 @@ export interface NetworkInterface {
 let cachedTable: InterfaceTable = {}
 
 /**
- * Returns the interfaces that are up and have an address. Listing them needs a file descriptor, so
- * the previous result is returned while none is available.
+ * Returns the network interfaces that are up and have an address. Listing them needs a file
+ * descriptor, so if the process has run out of descriptors, the previous result is returned.
  */
 export function readInterfaceTable(): InterfaceTable {
   try {
     cachedTable = networkInterfaces()
   } catch (error) {
-    // The cached table is good enough, because interfaces rarely change. `OwnAddresses` logs the
-    // same failure.
+    // If the interfaces cannot be listed, fall back to the cached list, because they rarely change.
+    // Do not log the failure, since `OwnAddresses` already does.
     if (isBug(error)) throw error
   }
   return cachedTable

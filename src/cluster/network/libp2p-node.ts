@@ -61,9 +61,9 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto },
   )
 
-  // Without keep-alive, yamux has no round-trip estimate and never grows a stream's window. A
-  // stream then has at most 256 KiB in flight, which limits how long a sync can delay other
-  // messages.
+  // Disable yamux's keep-alive. Without it, yamux has no round-trip estimate and never grows a
+  // stream's flow-control window. Each stream then has at most 256 KiB in flight, which limits how
+  // long a large sync can delay other messages.
   const muxer = yamux({ enableKeepAlive: false })
 
   return createLibp2p({
@@ -87,25 +87,26 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
       return createProtector(privateNetwork)
     },
     connectionManager: {
-      // Workaround: by default, libp2p resets the sixth connection per second from one address.
+      // Workaround: raise the rate limit for inbound connections. By default, libp2p resets the
+      // sixth connection per second from one address.
       inboundConnectionThreshold: 1000,
-      // Workaround: libp2p resets connections above these limits, which the peer would misdiagnose
-      // as a wrong cluster key or a missing node. The limits must be high, because all peers dial
-      // at once after a restart.
+      // Workaround: set high connection limits, because all peers dial at once after a restart.
+      // libp2p resets connections above the limits, and a peer would misdiagnose that as a wrong
+      // cluster key, or as a port with no node behind it.
       maxConnections,
       maxIncomingPendingConnections: maxConnections,
-      // Workaround: this timeout covers the whole handshake, and applies even to a dial that has
-      // its own abort signal.
+      // Workaround: raise libp2p's dial timeout for slow links. The timeout covers the whole
+      // handshake, and applies even to a dial that has its own abort signal.
       addressDialTimeout: limits.stepTimeoutMs,
       inboundUpgradeTimeout: limits.stepTimeoutMs,
       inboundStreamProtocolNegotiationTimeout: limits.exchangeTimeoutMs,
     },
-    // Workaround: after this process stalls, the connection monitor would conclude that all peers
-    // are dead.
+    // Workaround: disable libp2p's connection monitor. After this process has stalled, the monitor
+    // would conclude that all peers are dead.
     connectionMonitor: { enabled: false },
     services: {
-      // Workaround: allow a long timeout, because gossipsub never uses a connection on which
-      // identify has failed.
+      // Workaround: give libp2p's identify protocol a long timeout, because gossipsub never uses a
+      // connection on which identify has failed.
       identify: identify({ timeout: limits.stepTimeoutMs }),
       pubsub,
       ...(mdns && { mdns: () => mdns }),
@@ -156,7 +157,8 @@ class OwnAddresses {
       const interfacesJson = JSON.stringify(networkInterfaces())
       if (interfacesJson === this.#interfacesJson) return [...this.#cachedAddresses]
 
-      // Workaround: `getMultiaddrs` omits public addresses until another peer has confirmed them.
+      // Workaround: read the unfiltered address list, because libp2p's `getMultiaddrs` omits public
+      // addresses until another peer has confirmed them.
       const allAddresses = this.manager.getAddressesWithMetadata()
       const listening = allAddresses.filter(({ type }) => type === 'transport')
       this.#cachedAddresses = reachableAddresses(listening.map(({ multiaddr }) => multiaddr))

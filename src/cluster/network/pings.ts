@@ -10,7 +10,10 @@ import { limits } from './limits.ts'
 export class Pinger {
   /** Round-trip time of the last acknowledged ping. */
   roundTripMs: number | undefined
-  /** The stream is reused for all pings, because opening one costs as much as twenty pings. */
+  /**
+   * The stream that carries the pings. It is reused, because opening a stream costs as much as
+   * twenty pings.
+   */
   #stream: Promise<Stream | undefined> | undefined
   /** Unacknowledged pings, oldest first. */
   readonly #unackedPings: { readonly sentAt: number; readonly resolve: () => void }[] = []
@@ -59,8 +62,8 @@ export class Pinger {
       })
       return stream
     } catch (error) {
-      // Release 0.2 does not support the ping protocol. Its refusal still proves that the peer is
-      // alive, so count it as an ack.
+      // A peer on release 0.2 rejects the ping protocol as unsupported. The rejection still proves
+      // that the peer is alive, so count it as an ack.
       if ((error as Error).name === 'UnsupportedProtocolError') this.#recordAck(openedAt)
       else this.#reportFailure(error)
       return undefined

@@ -12,8 +12,8 @@ import { withJoinedWrites } from './workarounds/fewer-writes.ts'
 import { limits } from './limits.ts'
 
 /**
- * A dialling node first sends an ID that says which cluster key it uses. This is the ID's length.
- * The ID is a hash, so it reveals nothing about the key.
+ * Length of the key ID, which a dialling node sends first to say which cluster key it uses. The ID
+ * is a hash, so it does not disclose the key.
  */
 const keyIdBytes = 16
 /**

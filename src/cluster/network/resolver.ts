@@ -46,8 +46,8 @@ export async function resolveName(name: string, signal: AbortSignal): Promise<st
 }
 
 /**
- * Resolves a DNS multiaddress to IP multiaddresses. Returns the addresses of the IP family that it
- * specifies, or those of the other family if there are none.
+ * Resolves a DNS multiaddress to IP multiaddresses. Prefers IPv6 for `/dns6` and IPv4 otherwise,
+ * and falls back to the other IP family if the name has no address in the preferred one.
  */
 export async function resolveDnsAddress(address: string, signal: AbortSignal): Promise<string[]> {
   const [, kind, name = '', ...rest] = address.split('/')

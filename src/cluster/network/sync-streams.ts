@@ -14,8 +14,8 @@ import { maxPartBytes } from './network.ts'
 export const maxSyncStreams = 256
 
 /**
- * A response up to this size is sent or read without a pause. For a longer response, the code
- * yields to the event loop between parts, so that other events are not held up.
+ * Once a sync response exceeds this size, sending or reading it yields to the event loop after each
+ * chunk, so that other events are not held up.
  */
 const shortResponseBytes = 16 * 1024
 
@@ -107,9 +107,9 @@ const decodeFrames = (stream: Stream): AsyncIterable<Part> =>
   lp.decode(stream, { maxDataLength: maxPartBytes })
 
 /**
- * Returns a sink that writes parts to a stream and then closes its write side. It applies
- * back-pressure: it takes the next part only when at most 256 KiB (the stream's flow-control
- * window) has yet to reach the peer.
+ * Returns a sink that writes the chunks of a message to a stream, and then closes the stream's
+ * write side. For back-pressure, the sink reads the next chunk only when at most 256 KiB (the
+ * stream's flow-control window) has yet to reach the peer.
  */
 function createStreamSink(stream: Stream) {
   return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
@@ -117,8 +117,8 @@ function createStreamSink(stream: Stream) {
     let turnEndsAt = performance.now() + maxTurnMs
     for await (const part of source) {
       stream.send(part)
-      // Workaround: `onDrain` resolves on every window update, even one that is too small for the
-      // buffered bytes, so wait in a loop.
+      // Workaround: wait in a loop until the write buffer has drained. `onDrain` resolves whenever
+      // the peer enlarges the flow-control window, even if the buffered bytes still do not fit.
       while (stream.writableNeedsDrain) await stream.onDrain()
 
       bytes += part.length

@@ -19,16 +19,16 @@ export interface DiscoveryPeriod {
 
 export class Contact {
   /**
-   * Addresses at which discovery or a dial found the member, newest first. Addresses that this host
-   * has too, such as Docker's bridge address, come last.
+   * Addresses at which discovery or a dial found the member, newest first. An address that the
+   * local machine also has, such as Docker's bridge address, comes last.
    */
   addresses: readonly string[] = []
-  /** When discovery or a dial last found the member. */
+  /** When the member was last found, by mDNS discovery or by dialling a bootstrap address. */
   lastFoundAt = 0
   discoveryPeriod: DiscoveryPeriod | undefined
   /**
-   * When the member's last connection closed. Initially, the time at which it was added to the
-   * memberlist.
+   * When the last connection to the member closed. Until then, the time at which the member was
+   * added to the memberlist.
    */
   disconnectedAt: number
   /** Remote address of the connection that closed last, as a multiaddress without the port. */
@@ -39,7 +39,7 @@ export class Contact {
    */
   connectionsWithoutSync = 0
   /**
-   * Retry state for dialling the member. It starts afresh when a connection closes, or when
+   * Retry state for dialling the member. The state is reset when a connection closes, or when
    * discovery finds the member again after a gap.
    */
   attempts: DialAttempts = { nextAt: undefined, failures: 0 }

@@ -16,8 +16,8 @@ import type { Dialler } from './dialler.ts'
 const isolationDelayMs = 6000
 
 /**
- * A connect failure is no longer reported if it has not recurred for this long. Dials are retried
- * more often than this, so a persistent failure keeps being reported.
+ * A failure to connect to a host is no longer reported if it has not recurred for this long. Dials
+ * are retried more often than this, so a persistent failure keeps being reported.
  */
 const failureExpiryMs = 60_000
 
@@ -53,9 +53,8 @@ export interface ConnectivityDiagnosisOptions {
   /** Whether this node searches for other nodes on the local network. */
   readonly isMdnsEnabled: boolean
   /**
-   * Extra time after startup before this node reports that it is isolated. It applies if the node
-   * had peers across a WAN link before it restarted, because a saturated link can drop the first
-   * dials to them.
+   * Extra time after startup before this node may report that it is isolated. Used if the node had
+   * peers across a WAN link before it restarted, because a saturated link can drop the first dials.
    */
   readonly farTimeoutMs: number
 }
@@ -69,8 +68,8 @@ export class ConnectivityDiagnosis {
   /** Recent connect failures, keyed by kind and host. */
   readonly #recordedFailures = new Map<string, RecordedFailure>()
   /**
-   * When this node last had a live peer. The initial value lies `farTimeoutMs` in the future, so
-   * that peers across a slow link can connect before this node reports that it is isolated.
+   * When this node last had a live peer. The initial value can lie in the future, to give peers
+   * across a slow link time to connect before this node reports that it is isolated.
    */
   #lastPeerLiveAt: number
 
@@ -130,8 +129,9 @@ export class ConnectivityDiagnosis {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
     }
 
-    // This node is alone and has found no cause. Do not report that if it has known other members,
-    // which may simply have stopped, or if it is still connecting to a configured peer.
+    // This node has no live peers, and no cause was found. That is not worth reporting if the node
+    // knows other members, which may simply have stopped, or if it is still connecting to a
+    // configured peer.
     const isExplained = memberlist.others().length > 0 || dialler.seeds.isConnecting
     return isMdnsEnabled && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
@@ -147,8 +147,8 @@ export class ConnectivityDiagnosis {
       .filter((addresses) => !addresses.some(isExplained))
       .flatMap((addresses) => firewallCauseOf(addresses, ownAddresses))
 
-    // Configured peer addresses that do not respond are normally reported. Skip them if a member
-    // has shut down cleanly, because its address is then expected to be silent.
+    // Configured peer addresses that do not respond are normally reported. Report none of them if a
+    // member has shut down cleanly, because that member's address is expected to be silent.
     const hasGoodbye = memberlist.others().some(({ status }) => status === 'left')
     const unanswered = (hasGoodbye ? [] : dialler.seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
@@ -160,9 +160,9 @@ export class ConnectivityDiagnosis {
   /**
    * Returns the recent connect failures that could explain why this node is alone.
    *
-   * If this node already knows some members, only failures with their hosts count: such a server
-   * may have been reinstalled with a different key. A failure with an unrelated host does not
-   * explain why the members are gone.
+   * If this node already knows some members, failures with unrelated hosts are left out, because
+   * they do not explain why the members are gone. A failure with a member's host does: for example,
+   * the server may have been reinstalled with a different key.
    */
   #relevantFailures(now: number): ConnectFailure[] {
     const others = this.options.memberlist.others()
@@ -185,9 +185,9 @@ export class ConnectivityDiagnosis {
 }
 
 /**
- * Builds the diagnosis that a firewall blocks a server, and picks one of the server's addresses to
- * show in it. Discovery lists the addresses in varying order, so they are sorted to pick the same
- * one every time.
+ * Returns the diagnosis that a firewall blocks a server, naming one of the server's addresses.
+ * Discovery lists the addresses in varying order, so they are sorted first to keep the diagnosis
+ * stable.
  */
 function firewallCauseOf(
   addresses: readonly string[],

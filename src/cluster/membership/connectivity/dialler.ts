@@ -1,6 +1,7 @@
 /**
- * Maintains this node's connections. Dials every member that has no connection, and every seed
- * (bootstrap address) that has no live member. Retries with backoff, and never gives up.
+ * Maintains this node's connections. Dials the members that are not connected, unless they have
+ * left the cluster, and the seeds (bootstrap addresses) at which no member is connected. Retries
+ * with backoff, and never gives up.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
@@ -15,8 +16,8 @@ import { PendingDials, retryDelayMs, responseTimeoutMsOf, type Dial } from './pe
 import { Seeds, type Seed } from './seeds.ts'
 
 /**
- * Delay between an event and the dials that it triggers. It gives the other node a chance to
- * connect first, and lets more addresses arrive.
+ * Delay before dialling after an event such as a discovery or a disconnect. The delay gives the
+ * other node a chance to connect first, and lets more of its addresses arrive.
  */
 const dialDelayMs = 100
 
@@ -41,8 +42,8 @@ const unreachableAfterMs = 3000
 const maxAddressesPerMember = 8
 
 /**
- * Up to the largest supported cluster size, all nodes form a full mesh, because forwarding messages
- * would cost each node more than the connections do. In a larger cluster, each node has about 20
+ * In a cluster of up to 200 nodes, the largest supported size, every node connects to every other,
+ * because that is cheaper than forwarding messages. In a larger cluster, each node has about 20
  * connections.
  */
 const meshLimits = { maxFullMeshNodes: 200, partialMeshConnections: 20 }
@@ -76,8 +77,8 @@ export class Dialler {
   }
 
   /**
-   * Returns the members that keep announcing themselves by mDNS, but to which every dial fails.
-   * That usually points to a firewall.
+   * Returns the members that keep announcing themselves by mDNS, but that this node cannot connect
+   * to. That usually points to a firewall.
    */
   unreachableMembers(): Member[] {
     const now = this.clock.now()
@@ -89,8 +90,6 @@ export class Dialler {
       return isSilent && hasFailed && isRecentlyDiscovered(member, now)
     })
   }
-
-  // Notifications from the engine
 
   /**
    * Schedules a pass that starts all dials that are due. Call this whenever a member may have new
@@ -162,8 +161,6 @@ export class Dialler {
     contact.lastFoundAt = this.clock.now()
   }
 
-  // Dialling
-
   #tick(): void {
     const now = this.clock.now()
     const unconnected = this.memberlist.others().filter(({ isConnected }) => !isConnected)
@@ -183,8 +180,9 @@ export class Dialler {
       if (this.#dials.hasRoomFor(seed.kind)) void this.#dialSeed(seed, now)
     }
 
-    // Set the timer for the next dial that lies in the future. Overdue dials need no timer: they
-    // are waiting for a running dial, which triggers another pass when it finishes.
+    // Set the timer for the next dial or DNS lookup that is due in the future. An overdue dial
+    // needs no timer: it is waiting for a running dial, and this method runs again when that dial
+    // finishes.
     const attemptTimes = [
       ...unconnected.map((member) => this.#nextAttemptAt(member)),
       ...this.seeds.all.map(({ nextAt }) => nextAt),
@@ -231,17 +229,18 @@ export class Dialler {
   }
 
   #addressesOf(member: Member, now: number): string[] {
-    // Try the addresses where the member was actually found before the ones that it advertises,
-    // because another network can use the same private addresses.
+    // Try the addresses at which the member was actually found before the addresses that it
+    // advertises. An advertised private address may belong to a different machine on this node's
+    // network.
     const uniqueAddresses = new Set([
       ...member.contact.addresses,
       ...(member.description?.addresses ?? []),
     ])
     if (isRecentlyDiscovered(member, now)) return [...uniqueAddresses]
 
-    // Skip the member's addresses that are listed in the `peers` option, because `#dialSeed` dials
-    // those and accepts any peer ID. If the server has restarted with a new ID, only that dial can
-    // succeed, and a dial for the old ID would hold it up.
+    // Leave out any address from the `peers` option at which this member has responded, because
+    // `#dialSeed` dials that address and accepts any peer ID. If the server has restarted with a
+    // new ID, a dial for the old ID would fail and would delay the dial that can succeed.
     for (const { kind, peer, address } of this.seeds.all) {
       if (kind === 'configured' && peer === member.peer) uniqueAddresses.delete(address)
     }
@@ -260,9 +259,9 @@ export class Dialler {
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
     if (this.#dials.isInProgress(dial)) return
 
-    // An address saved from earlier connections may belong to a current member, which `#dialMember`
-    // already dials by its peer ID. Dial the bare address too, but rarely, in case the server has
-    // restarted with a new peer ID.
+    // An address saved from earlier connections may belong to a listed member, which `#dialMember`
+    // already dials by peer ID. If that member is not live, also dial the address without a peer
+    // ID, but rarely, in case the server has restarted with a new ID.
     const belongsToMember = kind === 'remembered' && membersAtAddress.length > 0
     const backoffMs = belongsToMember ? retryDelayMs.max : retryDelayMs.min * 1.2 ** seed.failures
     seed.nextAt = now + Math.min(retryDelayMs.max, backoffMs)
@@ -291,9 +290,9 @@ export class Dialler {
   }
 
   #recordSeedResponse(seed: Seed, peer: string, dialledAt: number): void {
-    // A new peer has responded at this bootstrap address. Estimate when its state will have
-    // arrived, so that startup can wait until then. Connecting and fetching the state takes about
-    // three times as long as the dial alone.
+    // If the peer is new at this bootstrap address, estimate when this node will have received the
+    // peer's state, so that startup can wait until then. Connecting and fetching the state takes
+    // about three times as long as the dial alone.
     if (peer !== seed.peer) seed.connectingUntil = dialledAt + 3 * (this.clock.now() - dialledAt)
     seed.peer = peer
     seed.failures = 0
@@ -315,7 +314,8 @@ export class Dialler {
 }
 
 /**
- * Returns whether mDNS discovery has found the member recently, and since its last status change.
+ * Returns whether mDNS discovery has found the member recently. A discovery from before the
+ * member's last status change, such as being declared dead, does not count.
  */
 function isRecentlyDiscovered(
   { contact: { discoveryPeriod }, health }: Member,

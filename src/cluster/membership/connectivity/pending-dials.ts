@@ -10,14 +10,15 @@ import type { DialAttempts } from './contact.ts'
 export const retryDelayMs = { min: 1000, max: 30_000 } as const
 
 /**
- * Most dial attempts time out quickly, but every Nth one waits long enough for the slowest
- * supported link. These are the values of N for a target at an unknown distance, across a WAN
- * (far), and on the LAN (near).
+ * Most dial attempts have a short timeout, but every Nth attempt waits long enough for the slowest
+ * supported link. N depends on where the target is: unknown, across a WAN (far), or on the LAN
+ * (near).
  */
 export const longTimeoutEveryNthAttempt = { unknown: 2, far: 4, near: 8 } as const
 
 /**
- * Limit on concurrent dials of each kind. More handshakes at once would only slow each other down.
+ * Maximum number of concurrent dials for each source of addresses (`Dial.kind`). More handshakes at
+ * once would only slow each other down.
  */
 const maxConcurrentDials = 4
 
@@ -30,8 +31,8 @@ const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 export interface Dial {
   /**
    * Where the addresses came from: a current member, the `peers` option, or the saved list of
-   * servers. Each kind has its own limit on concurrent dials, so that dead addresses cannot crowd
-   * out the configured ones, which may be the only ones that work behind NAT.
+   * servers. Each kind has its own limit on concurrent dials. Dead addresses of the other kinds
+   * therefore cannot delay the configured addresses, which may be the only way through a NAT.
    */
   readonly kind: 'member' | 'configured' | 'remembered'
   readonly addresses: readonly string[]
@@ -83,9 +84,9 @@ export class PendingDials {
   }
 
   /**
-   * Returns whether a dial to this bootstrap address has got as far as the handshake. A dial to a
-   * silent address is aborted after its response timeout, so one that is still running well after
-   * that must have had a response.
+   * Returns whether a dial to this bootstrap address has reached the handshake. A dial is aborted
+   * if the address does not respond within a timeout. So if a dial is still running well after that
+   * timeout, the address must have responded.
    */
   isInHandshake(seedAddress: string): boolean {
     return this.#dialsOfSeed(seedAddress).some(

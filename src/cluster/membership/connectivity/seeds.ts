@@ -11,8 +11,9 @@ import type { DialAttempts } from './contact.ts'
 import { longTimeoutEveryNthAttempt, type PendingDials } from './pending-dials.ts'
 
 /**
- * Interval between DNS lookups of a configured name. The fast interval applies while this node is
- * alone or one of the name's addresses fails, because servers may have been added or moved.
+ * Interval between DNS lookups of a host name from the `peers` option. The fast interval applies
+ * while this node has no connections, or while dials to one of the name's addresses fail, because
+ * servers may have been added or moved.
  */
 const lookupIntervalMs = { fast: 3000, normal: 30_000 }
 
@@ -40,8 +41,8 @@ export interface Seed extends DialAttempts {
   /** ID of the peer that last responded at this address. */
   peer: string | undefined
   /**
-   * After a peer has responded at this address, its state still has to arrive. Until this time,
-   * this node treats the peer as still connecting.
+   * Estimated time by which the peer that responded at this address will have sent its state. Until
+   * then, this node treats the peer as still connecting.
    */
   connectingUntil: number
 }
@@ -100,11 +101,11 @@ export class Seeds {
   }
 
   /**
-   * Returns whether startup should keep waiting for a server from the `peers` option. It waits
+   * Returns whether startup should keep waiting for a server from the `peers` option. Startup waits
    * while the first dial is in progress, and then until the server appears in `neighbours`, the
    * list of connected peers.
    *
-   * Unlike `isConnecting`, this soon becomes false for a dead address, a frozen node or an
+   * Unlike `isConnecting`, the result soon becomes false for a dead address, a frozen node or an
    * unresponsive name server.
    */
   shouldDelayStartup(neighbours: readonly string[]): boolean {
@@ -120,9 +121,9 @@ export class Seeds {
       }
       if (failures > 0) return this.dials.expectsHandshake(address, handshakeTimeoutMs)
 
-      // Startup waits a limited time for the first dial to each address. Count that time from when
-      // the address was added, not from when its dial began. Dials are queued, so a frozen server
-      // at the end of a long list would otherwise delay startup even longer.
+      // Startup waits a limited time for the first dial to each address. Measure that time from
+      // when the address was added, because the dial itself may wait in a queue. Otherwise, a
+      // frozen server at the end of a long list would delay startup by the queueing time too.
       return (
         this.clock.now() < addedAt + handshakeTimeoutMs || this.dials.expectsHandshake(address, 0)
       )
@@ -232,9 +233,9 @@ export class Seeds {
   }
 
   /**
-   * Returns whether a bootstrap address can be reported as not responding. A slow link must be
-   * ruled out first: enough dials must have failed to include one with the long timeout, and no
-   * handshake may be in progress.
+   * Returns whether a bootstrap address can be reported as not responding. To rule out a link that
+   * is merely slow, a dial with the long timeout must have failed, and no handshake may be in
+   * progress.
    */
   #isUnanswered({ address, failures }: Seed): boolean {
     return failures >= longTimeoutEveryNthAttempt.unknown && !this.dials.isInHandshake(address)

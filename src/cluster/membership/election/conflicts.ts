@@ -8,15 +8,16 @@ import { isStandby, type Member } from '../member.ts'
 import { outranks } from './election.ts'
 
 /**
- * Two processes with the same entity ID count as running concurrently if the older one still shows
- * signs of life this long after the newer one appeared. A shorter overlap can be an ordinary
- * restart.
+ * Two processes with the same entity ID (server ID) count as running concurrently if the older
+ * process still shows signs of life this long after the newer process appeared. A shorter overlap
+ * can be an ordinary restart.
  */
 export const minOverlapMs = 1000
 
 /**
- * During a failover, both servers of a pair can briefly be active. The one that was replaced gets
- * this long to become the standby before their shared entity ID is reported as a conflict.
+ * During a failover, both servers of a failover pair can briefly be active. The replaced server
+ * gets this long to become the standby. After that, their shared entity ID is reported as a
+ * conflict.
  */
 const takeoverGraceMs = 6000
 

@@ -20,17 +20,18 @@ export function electActiveIncarnations(
     status !== 'unheard' && (wasElected || feed.isComplete)
   const newest = bestPerEntity(candidates.filter(isEstablished))
 
-  // If a server's old process has been silent since before its new process appeared, the server has
-  // restarted. The old process's entries must not be used again, even if the new process stops too.
+  // Detects the old process of a server that has restarted: it has been silent since before the new
+  // process appeared. The old process's data must not be used again, even if the new process stops
+  // too.
   const isSuperseded = (member: Member): boolean => {
     const successor = newest.get(member.feed.entity) ?? member
     if (successor === member || member === self) return false
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
-  // A member can win only if this node has its whole feed (its log of updates), so that outdated
-  // values do not reappear. The exception is a feed that is already in use, which may miss updates
-  // for a while, as in a partition.
+  // A member can be elected only if this node has the member's whole feed (update log), because a
+  // partial feed could bring back outdated values. A feed that is already in use stays eligible
+  // even while it misses updates, as in a partition.
   const isUsable = ({ feed }: Member): boolean => feed.isActive || feed.isComplete
 
   return bestPerEntity(
@@ -39,8 +40,9 @@ export function electActiveIncarnations(
 }
 
 /**
- * Returns whether `a` is preferred over `b` when both have the same entity ID and only one's
- * entries can be used. A non-standby beats a standby, and otherwise the later start wins.
+ * Returns whether member `a` wins over member `b` when both have the same entity ID, and the
+ * cluster can use the data of only one. A non-standby beats a standby. Otherwise, the member that
+ * started later wins.
  */
 export function outranks(a: Member, b: Member): boolean {
   if (isStandby(a) !== isStandby(b)) return isStandby(b)

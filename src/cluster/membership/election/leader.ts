@@ -6,14 +6,16 @@ import type { EntityId } from '../../../model/entity-id.ts'
 import type { DescribedMember } from '../member.ts'
 
 /**
- * The two servers of a failover pair each hold half of one vote. This tiny share is moved from one
- * to the other, so that a partition between the two cannot produce a tie.
+ * A leader needs a majority of votes, and the two servers of a failover pair each hold half a vote.
+ * One of the two gets this tiny amount more, and the other this much less, so that a partition
+ * between them cannot produce a tie.
  */
 const tieBreakVote = 1 / 1024
 
 /**
- * Returns the leader of a channel. If `serverCount` is above 1, returns undefined unless the alive
- * publishers form a majority of that count.
+ * Returns the leader of a channel: the longest-running server that publishes to it. If
+ * `serverCount` is above 1, there is a leader only while the alive publishers are a majority of
+ * that count.
  */
 export function leaderOf(
   servers: readonly DescribedMember[],
@@ -27,9 +29,9 @@ export function leaderOf(
   const voters = publishers.filter(({ status }) => status === 'alive')
   if (serverCount > 1 && 2 * countVotes(voters) <= serverCount) return undefined
 
-  // The candidates are the servers whose entries are in use. After a partition heals, a server is
-  // alive and can vote before its entries are used again. Include those returning servers too,
-  // because every voter must also be a candidate.
+  // Collect the candidates for leader, starting with the servers whose data the cluster currently
+  // uses. Just after a partition heals, a server can be alive and vote before its data is used
+  // again. Include such returning servers too, so that a server that votes can also win.
   const active = publishers.filter(({ feed }) => feed.isActive)
   const activeEntities = new Set(servers.flatMap(({ feed }) => (feed.isActive ? feed.entity : [])))
   const returning = voters.filter(({ feed }) => !activeEntities.has(feed.entity))

@@ -9,8 +9,9 @@ import { isDescribed, isStandby, type Member } from '../member.ts'
 import { minOverlapMs } from './conflicts.ts'
 
 /**
- * Returns the other server of this node's failover pair, if it has one. That is a running node with
- * the same entity ID, or else the partner that this node knew before.
+ * Returns the other server of this node's failover pair, or undefined if there is none. A running
+ * node with the same entity ID is preferred. Otherwise, the result is `knownPartner`, the partner
+ * that was saved earlier.
  */
 export function partnerOf(
   self: Member,
@@ -22,8 +23,8 @@ export function partnerOf(
     .filter(({ feed }) => feed.entity === self.feed.entity)
 
   // After a restart, this server's previous process is still listed with the same entity ID, and
-  // must not be mistaken for a failover partner. Unlike a partner, it shows no signs of life after
-  // this process has started.
+  // must not be mistaken for a failover partner. So require a sign of life from well after the
+  // current process started, which only a real partner can give.
   const runsConcurrently = ({ status, health }: Member): boolean =>
     status === 'alive' && health.lastSeenAt > self.health.firstSeenAt + minOverlapMs
   const isIntendedPair = (candidate: Member): boolean =>

@@ -1,7 +1,7 @@
 /**
- * The failure detector's clock and timer. This clock pauses while the process is stalled, because a
- * stalled process cannot receive heartbeats and must not blame its peers for the silence. "Machine
- * time" is the ordinary monotonic clock, which does not pause.
+ * The failure detector's clock and timer. This clock pauses while the process is stalled (frozen or
+ * overloaded), because a stalled process cannot receive heartbeats and must not blame its peers for
+ * the silence. The machine's monotonic clock, on which this clock is based, does not pause.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 
@@ -12,9 +12,9 @@ import { DeadlineTimer, type Clock } from '../../environment.ts'
 const timerSlackMs = 100
 
 /**
- * When this process stalls, its peers close their connections to it. Afterwards, they get a
- * recovery period to reconnect before they can be declared dead. The period is three times as long
- * as the stall, up to this limit.
+ * When this process stalls, its peers may close their connections to it. After the stall, the peers
+ * get a grace period to reconnect before they can be declared dead. The period is three times as
+ * long as the stall, up to this limit.
  */
 const maxRecoveryMs = 2500
 
@@ -42,7 +42,10 @@ export class DetectorClock {
   #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, recoveredAt: 0 }
   /** The reading of the machine's monotonic clock at the last call of `advance`. */
   #machineMs = 0
-  /** Whether the timer last fired late, and postponed the task for that reason. */
+  /**
+   * True if the task was postponed once because the timer fired late. The task is never postponed
+   * twice in a row.
+   */
   #isTaskDeferred = false
 
   constructor(
@@ -53,8 +56,8 @@ export class DetectorClock {
   }
 
   /**
-   * After this process has stalled, its peers get some time to reconnect before they can be
-   * declared dead. This is when that time ends for the most recent stall. It can be in the future.
+   * The end of the grace period that follows this process's most recent stall. Peers get this
+   * period to reconnect before they can be declared dead. The time can be in the future.
    */
   get recoveredAt(): number {
     return this.#lastStall.recoveredAt
@@ -94,9 +97,9 @@ export class DetectorClock {
   }
 
   /**
-   * Returns the earliest time, on the machine's monotonic clock, at which the data being read now
-   * could have arrived. That is normally the present. If this process has just stalled, it is the
-   * start of the stall, because the data may have been waiting in a socket buffer.
+   * Returns the earliest time, on the machine's monotonic clock, at which the network data being
+   * read now could have arrived. That is normally the present. Just after this process has stalled,
+   * the start of the stall is returned, because the data may have been waiting in a socket buffer.
    */
   earliestArrivalAt(now: number): number {
     const { startedAt, endedAt } = this.#lastStall
@@ -112,8 +115,8 @@ export class DetectorClock {
   }
 
   /**
-   * Schedules the task to run no later than `at`. The time is on this clock, which pauses while the
-   * process is stalled.
+   * Schedules the failure detector's task to run at `at`, unless it is already due sooner. The time
+   * is on this clock, which pauses while the process is stalled.
    */
   wakeBy(at: number): void {
     if (at >= this.#dueAt) return

@@ -1,10 +1,11 @@
 /**
- * Classifies members as near (LAN) or far (WAN). For a directly connected member, ping times decide
- * (see `link.ts`). Any other member is near if it belongs to this node's site, and otherwise gets
- * the timeout of the cluster's slowest link.
+ * Classifies members as near (LAN) or far (WAN), which determines their failure-detection timeouts.
+ * For a directly connected member, ping times decide (see `link.ts`). Any other member is near if
+ * it belongs to this node's site, and otherwise gets the timeout of the cluster's slowest WAN link,
+ * if there is one.
  *
- * A site is a group of nodes that are near each other, and is named after its oldest node. Nodes
- * publish their site and their slowest link only if the cluster has far members.
+ * A site is a group of nodes on one LAN, and is named after its oldest node. Nodes publish their
+ * site and their slowest link only if the cluster has far members.
  */
 import type { Description } from '../description.ts'
 import { isDescribed, type DescribedMember, type Member } from '../member.ts'
@@ -69,8 +70,8 @@ const siteOf = ({ peer, description }: DescribedMember): string =>
 
 /**
  * Returns the failure-detection timeout of this node's slowest WAN link, or 0 if it has none. A
- * link whose connection has closed still counts, until that member's heartbeats start to arrive
- * through another node.
+ * link still counts after its connection has closed, until the heartbeats of the member at the
+ * other end start to arrive through another node.
  */
 function ownLinkTimeoutMs(live: readonly Member[]): number {
   const timeouts = live.map(({ health: { link, isDirect } }) =>
@@ -80,9 +81,9 @@ function ownLinkTimeoutMs(live: readonly Member[]): number {
 }
 
 /**
- * Returns the failure-detection timeout that a member has published for its slowest WAN link.
- * Returns 0 for the silent old process of a server that has restarted, because its links no longer
- * exist.
+ * Returns the failure-detection timeout that a member has published for its slowest WAN link. If
+ * the member has gone silent and its data is no longer in use, as after its server has restarted,
+ * returns 0 because its links are gone.
  */
 function reportedLinkTimeoutMs({ feed, status, description }: Member): number {
   const hasLinks = feed.isActive || status === 'alive'

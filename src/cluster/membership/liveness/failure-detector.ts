@@ -39,8 +39,9 @@ export interface HeartbeatSource {
   /** Peer ID of the neighbour that delivered the heartbeat. */
   readonly from: string
   /**
-   * Set if the heartbeat was fetched in a sync, and so may be old. This is when the delivering node
-   * last knew its author to be alive, on this machine's monotonic clock. Defaults to now.
+   * When the neighbour that delivered the heartbeat last knew the heartbeat's author to be alive,
+   * on this machine's monotonic clock. Set only for a heartbeat that was fetched in a sync, which
+   * may be old. Defaults to now.
    */
   readonly aliveAt?: number | undefined
 }
@@ -49,8 +50,8 @@ export class FailureDetector implements VerdictContext {
   readonly heartbeatMs: number
   readonly #detectorClock: DetectorClock
   /**
-   * When this node next sends its periodic pings. They go to the two nodes on the LAN that follow
-   * it in peer ID order.
+   * When this node next sends its periodic pings. The LAN nodes form a ring ordered by peer ID, and
+   * each node pings the next two.
    */
   #nextPingRoundAt = 0
   /**
@@ -81,8 +82,6 @@ export class FailureDetector implements VerdictContext {
   stop(): void {
     this.#detectorClock.stop()
   }
-
-  // Queries
 
   others(): Health[] {
     return this.memberlist.others().map(({ health }) => health)
@@ -128,9 +127,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Returns whether the failure detector is waiting for a sync with this neighbour. A member whose
-   * heartbeats arrive through the neighbour has gone silent, and is not declared dead until the
-   * neighbour has been asked for a newer heartbeat.
+   * Returns whether the failure detector is waiting for a sync with this neighbour. That happens
+   * when a member whose heartbeats arrive through the neighbour goes silent. Before declaring the
+   * member dead, this node asks the neighbour for a newer heartbeat.
    */
   isRelaySyncAwaited(neighbour: string): boolean {
     return this.others().some(({ verdict, path }) => {
@@ -146,8 +145,6 @@ export class FailureDetector implements VerdictContext {
   silenceMsOf(link: Link): number {
     return this.#detectorClock.now() - link.lastDataAt
   }
-
-  // Notifications from the engine
 
   onHeartbeat(member: Member, head: Head, { from, aliveAt }: HeartbeatSource): void {
     const { health } = member
@@ -173,8 +170,8 @@ export class FailureDetector implements VerdictContext {
       this.#setVerdict(member, { status: 'left', reason: 'said-goodbye' })
       return
     }
-    // A heartbeat that was passed on by other nodes can be old. It brings a dead member back to
-    // life only if it is recent enough that the member would not have timed out again since.
+    // Re-evaluate whether the member is alive. A heartbeat that other nodes passed on can be old,
+    // so it revives a dead member only if the heartbeat is more recent than the failure timeout.
     if (isLive(health) || now < deadlinesOf(health, this).deadAt) this.#updateVerdict(member, now)
   }
 
@@ -193,11 +190,12 @@ export class FailureDetector implements VerdictContext {
       if (member === undefined || !isLive(member)) continue
       const { health } = member
 
-      // Ignore the suspicion if the suspected member has since sent a newer heartbeat, which can
-      // overtake the suspicion on its way here.
+      // Another node suspects this member of being dead. Ignore that if the member has broadcast a
+      // newer heartbeat than the suspecting node had seen, which can happen when the two messages
+      // cross.
       const isRefuted = health.publishedHeartbeat > suspicion.heartbeat
-      // Ignore a node across a WAN link that suspects a member on this node's LAN, because the WAN
-      // link itself is the more likely cause.
+      // Ignore the suspicion if the suspected member is on this node's LAN and the suspecting node
+      // is across a WAN link. A fault of the WAN link is then more likely than a dead member.
       const isDoubtful =
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
       if (isRefuted || isDoubtful) continue
@@ -209,8 +207,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Handles a ping from a connected peer. A peer on the LAN is expected to keep pinging regularly,
-   * so this node pings it back if the next ping is late.
+   * Handles a ping from a connected peer. A LAN peer is expected to keep pinging regularly, so if
+   * its next ping is late, this node pings that peer to check on it.
    */
   onPing(member: Member): void {
     const { path } = member.health
@@ -233,9 +231,9 @@ export class FailureDetector implements VerdictContext {
     this.#recordBytes(member, now)
     this.#detectorClock.wakeBy(link.pingDueAt)
 
-    // The peer has acknowledged a ping, so any heartbeat that it sent earlier should have arrived
-    // too. If its heartbeats are overdue anyway, the gossip stream is broken and the connection
-    // must be replaced.
+    // Detect a broken gossip stream on a working connection. The peer has acknowledged a ping, so
+    // the heartbeats that it sent before should have arrived too. If they are overdue anyway, the
+    // connection must be replaced.
     const isStreamLost = now - roundTripMs > gossipDueAt(health, link, this.timeoutsOf(health))
     if (isLive(health) && isStreamLost) {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
@@ -261,9 +259,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that a connected peer has responded to a sync that started `startedAgoMs` ago. Suspect
-   * members whose heartbeats arrive through this peer are checked again, because declaring them
-   * dead may have been waiting for this sync.
+   * Records that a connected peer has responded to a sync that started `startedAgoMs` ago. A
+   * suspect member whose heartbeats arrive through this peer is declared dead only after such a
+   * sync, so any such member is checked again now.
    */
   onSynced({ health }: Member, startedAgoMs: number): void {
     health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs
@@ -274,9 +272,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records a new connection. The handshake time gives a first estimate of whether the member is on
-   * the LAN. A `Network` that cannot ping or does not report that time has all its members treated
-   * as being on the LAN.
+   * Records a new connection to a member. The handshake time gives a first estimate of whether the
+   * member is on the LAN or across a WAN. If the `Network` cannot ping or reports no handshake
+   * time, the member is assumed to be on the LAN.
    */
   onConnect(member: Member, handshakeMs = 0): void {
     const { health } = member
@@ -296,8 +294,9 @@ export class FailureDetector implements VerdictContext {
     if (!isLive(health)) return
 
     // If this process has just stalled, the stall probably caused the disconnect. Discard any
-    // liveness check that is already running, so that the member gets a full timeout to reconnect.
-    // A connection closes only once, so this cannot repeat indefinitely.
+    // pending liveness check (probe) of the member, so that the member gets a full timeout to
+    // reconnect. This cannot keep a dead member listed as live forever, because a connection closes
+    // only once.
     const { recoveredAt } = this.#detectorClock
     if (now < recoveredAt) health.probe = undefined
 
@@ -329,8 +328,9 @@ export class FailureDetector implements VerdictContext {
 
   /**
    * Handles the removal of a member from the memberlist, for example because its server has
-   * restarted as a new member. Nodes that were reachable only through it stay suspect during a
-   * planned restart. From now on, they get at most one more timeout to reconnect.
+   * restarted with a new peer ID. During a planned restart, nodes that were reachable only through
+   * that member stay suspect instead of being declared dead. Once the member is removed, those
+   * nodes get at most one more failure timeout to reconnect.
    */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }
@@ -342,8 +342,6 @@ export class FailureDetector implements VerdictContext {
       this.#detectorClock.advance() + deadAfterMs,
     )
   }
-
-  // Recording evidence
 
   #pathThrough(neighbour: string, health: Health): EvidencePath {
     if (neighbour === health.peer) return { kind: 'disconnected' }
@@ -362,9 +360,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that a member was alive at `date` (on the machine's monotonic clock), or now if `date`
-   * is omitted. If a liveness check (probe) of the member began no later than that, the check has
-   * succeeded and is cleared.
+   * Records that a member was alive at `aliveAt` (on the machine's monotonic clock), or now if
+   * `aliveAt` is omitted. Clears the member's pending liveness check (probe), unless the check
+   * began after that time.
    */
   #recordEvidence(health: Health, now: number, aliveAt?: number): void {
     const evidenceAt =
@@ -406,8 +404,6 @@ export class FailureDetector implements VerdictContext {
     this.#slowestLinkTimeoutMs = slowestLinkTimeoutMs(this.memberlist.self, this.memberlist.live())
   }
 
-  // Deciding whether a member is alive, suspect or dead
-
   #updateVerdict(member: Member, now: number): void {
     const { health } = member
     const { recoveredAt } = this.#detectorClock
@@ -434,8 +430,6 @@ export class FailureDetector implements VerdictContext {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'silence' })
     }
   }
-
-  // Periodic checks
 
   #tick(): void {
     const now = this.#detectorClock.advance()
@@ -513,8 +507,8 @@ interface Accusation {
 
 interface PingRound {
   /**
-   * Whether the periodic pings are due on this tick. They go to the two nodes on the LAN that
-   * follow this one in peer ID order.
+   * Whether this node's periodic pings are due on this tick. The LAN nodes form a ring ordered by
+   * peer ID, and each node pings the next two.
    */
   readonly isPingRound: boolean
   readonly isOnRing: boolean

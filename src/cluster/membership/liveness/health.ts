@@ -10,16 +10,17 @@ export type EvidencePath =
   /** The latest evidence came over a direct connection to the member, which has since closed. */
   | { readonly kind: 'disconnected' }
   /**
-   * The member is not directly connected. `relay` is the connected peer that passed on its latest
-   * heartbeat, or the first report that another node suspects it.
+   * The member is not directly connected, and news about it arrives through another node, `relay`.
+   * That node delivered the member's latest heartbeat, or else the first report that the member is
+   * suspected.
    */
   | { readonly kind: 'relayed'; readonly relay: Health }
   | { readonly kind: 'unknown' }
 
 /**
- * A pending check of whether a member is still alive. It begins when this node pings the member,
- * loses the connection to it, or learns that another node suspects it. Any sign of life dated
- * `openedAt` or later ends the check.
+ * A pending check of whether a member is still alive. The check begins when this node pings the
+ * member, loses the connection to the member, or learns that another node suspects the member. Any
+ * sign of life from `openedAt` or later ends the check.
  */
 export interface Probe {
   /**
@@ -29,16 +30,16 @@ export interface Probe {
   readonly openedAt: number
   suspectAt: number
   /**
-   * Peer IDs of the nodes that suspect the member, because their own connection to it is silent or
-   * closed.
+   * Peer IDs of the nodes that suspect the member because their own connection to the member is
+   * silent or closed.
    */
   readonly accusers: Set<string>
   /** Whether the member's host refuses connections to its port. */
   isRefused: boolean
   /**
-   * Set if this process stalled during the liveness check: the time until which peers may still be
-   * reconnecting after the first such stall. The member is not declared dead for silence before
-   * then, because it may have come back during the stall.
+   * If this process stalled during the liveness check, the end of the grace period that peers get
+   * to reconnect. The member is not declared dead for silence before then, because this process may
+   * have missed its return. Later stalls do not extend the period.
    */
   recoveredAt: number | undefined
 }
@@ -63,8 +64,8 @@ export type Verdict =
   | { readonly status: 'dead'; readonly reason: 'did-not-return' | 'crashed' | 'silent' }
 
 /**
- * The state of a member that announced its shutdown, or that an administrator removed with
- * `forget`. Unlike the other statuses, this one is reported and not inferred from silence.
+ * The status of a member that announced its shutdown, or that an administrator removed with
+ * `forget`. This status comes from an explicit message, and is never inferred from silence.
  */
 export interface Departure {
   readonly status: 'left'
@@ -158,8 +159,8 @@ interface WithStatus {
 }
 
 /**
- * Returns whether a member is alive or suspect. Only the entries of live members contribute to the
- * cluster state.
+ * Returns whether a member is live, which means alive or suspect. The cluster state includes only
+ * the data that live members publish, apart from lasting values, which outlive their author.
  */
 export const isLive = ({ status }: WithStatus): boolean =>
   status === 'alive' || status === 'suspect'

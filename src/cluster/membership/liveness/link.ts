@@ -8,19 +8,19 @@ import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
 const never = Number.POSITIVE_INFINITY
 
 /**
- * Ping interval on a far (WAN) link. A new link is pinged more often at first, because load can
- * slow a handshake enough to make a near link look far.
+ * Ping interval on a far (WAN) link. A new link is pinged more often at first, to correct a wrong
+ * first guess: under load, a slow handshake can make a LAN link look like a WAN link.
  */
 const farPingIntervalMs = 2000
 
 /**
- * A link counts as LAN (near) until every ping for `durationMs` has taken at least `roundTripMs`.
- * Only then is it treated as a WAN link, because load and packet loss delay just some of the pings.
- * One very fast ping makes it a LAN link again.
+ * A LAN link is reclassified as a WAN link once every ping for `durationMs` has taken at least
+ * `roundTripMs`. A few slow pings are not enough, because load and packet loss cause those too. One
+ * very fast ping turns the link back into a LAN link.
  */
 const slowAckThreshold = { roundTripMs: 500, durationMs: 3000 }
 
-/** Number of recent samples whose maximum is used as the round-trip time. */
+/** The link's round-trip time is the maximum of this many recent measurements. */
 const maxSamples = 3
 
 export class Link {

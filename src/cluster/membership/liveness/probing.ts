@@ -7,8 +7,8 @@ import type { Link } from './link.ts'
 import { pingRing, type Timeouts } from './timeouts.ts'
 
 /**
- * Returns the members that this node pings regularly. The alive, connected members on the LAN are
- * arranged in a ring by peer ID, and each node pings the two that follow it.
+ * Returns the members that this node pings regularly. The alive, connected members on the LAN form
+ * a ring ordered by peer ID, and each node pings the next two.
  */
 export function nextOnRing(self: string, others: readonly Health[]): Health[] {
   const nearMembers = others
@@ -23,16 +23,16 @@ export function nextOnRing(self: string, others: readonly Health[]): Health[] {
 }
 
 /**
- * Returns when a silent connection should be closed and redialled. After an outage, TCP's
- * retransmission backoff can take longer than opening a new connection.
+ * Returns the time at which a silent connection should be closed and redialled. After an outage,
+ * opening a new connection can be faster than waiting for TCP's next retransmission.
  */
 export function closeDeadlineOf(link: Link, { reconnectAfterMs }: Timeouts): number {
   return (link.isNear ? link.oldestUnackedPingAt : link.lastDataAt) + reconnectAfterMs
 }
 
 /**
- * Returns the deadline for the next gossip message on a connection. After it, the gossip stream is
- * considered lost, even if syncs and pings still work.
+ * Returns the time by which the next gossip message must arrive on a connection. If none arrives,
+ * the gossip stream is considered broken, even if syncs and pings still work.
  */
 export function gossipDueAt(
   { heartbeatIntervalMs }: Health,
@@ -43,8 +43,8 @@ export function gossipDueAt(
 }
 
 /**
- * Each node regularly pings only two of its LAN peers. Returns whether another LAN peer should be
- * pinged in this round too, because it is suspect or has gone quiet.
+ * Returns whether a LAN member needs a ping in this round because it is suspect or has gone quiet.
+ * Such pings come on top of the regular pings, which each node sends to only two peers.
  */
 export function needsExtraPing(
   member: Health,
@@ -77,9 +77,9 @@ interface PollTimes {
 }
 
 /**
- * Decides which connected peers to ask when the heartbeat of an unconnected member is overdue. The
- * peer that usually passes on its heartbeats (its relay) is asked first. If that does not help, the
- * other peers are asked in turn.
+ * Decides which connected peers to ask for a newer heartbeat of an unconnected member whose
+ * heartbeat is overdue. The peer that usually passes on the member's heartbeats (the relay) is
+ * asked first. Once the member is suspect, the other peers are asked too, one at a time.
  */
 export function planEvidencePoll(
   member: Health,
@@ -92,9 +92,9 @@ export function planEvidencePoll(
   const dueAt = Math.max(lastPolledAt + timeouts.pollIntervalMs, lateAt)
   const nextAt = now < dueAt ? dueAt : now + timeouts.pollIntervalMs
 
-  // A silent member is not declared dead until the peer that passes on its heartbeats has been
-  // asked for a newer one. To avoid delaying that decision, the first request after the member's
-  // deadline ignores the rate limit.
+  // Requests for overdue heartbeats are rate-limited, but the first request after the member's
+  // failure timeout is exempt. The member is not declared dead until a peer has been asked for a
+  // newer heartbeat, so waiting would delay that decision.
   const isFirstAfterDeadline = now >= deadAt && lastPolledAt < deadAt
   if (now < dueAt && !isFirstAfterDeadline) return { peers: [], nextAt }
 

@@ -6,13 +6,13 @@
 import { handshakeRoundTrips } from '../../network/limits.ts'
 
 /**
- * The nodes on a LAN form a ring ordered by peer ID, and each pings the next two, every
- * `intervalFactor` heartbeats. If a node's ping has not come after `lateFactor` heartbeats, its
- * receiver pings that node instead.
+ * The nodes on a LAN form a ring ordered by peer ID. Each node pings the next two, once per
+ * `intervalFactor` heartbeat intervals. If a node receives no further ping from a peer within
+ * `lateFactor` heartbeat intervals, it pings that peer to check on it.
  */
 export const pingRing = { neighbourCount: 2, intervalFactor: 0.4, lateFactor: 0.5 } as const
 
-/** The longest WAN outage that the cluster rides out without any state changing. */
+/** The longest WAN outage that the cluster tolerates without declaring any member dead. */
 const toleratedOutageMs = 10_000
 /**
  * After a short outage on a high-latency link, TCP's retransmission backoff can keep a connection
@@ -24,8 +24,9 @@ const tcpResumeDeadlineMs = 12_750
 export const wanTimeoutRangeMs = { min: 15_000, max: 60_000 } as const
 
 /**
- * Returns the failure-detection timeout of a WAN link. It covers the tolerated outage, 3 s to
- * notice that the outage is over, and the round trips for a new connection and a sync.
+ * Returns the failure-detection timeout of a WAN link, between 15 and 60 s. The timeout allows for
+ * a 10 s outage, 3 s to notice that the outage is over, and the round trips needed to reconnect and
+ * sync.
  */
 export function wanTimeoutMs(roundTripMs: number): number {
   const neededMs = toleratedOutageMs + 3000 + (handshakeRoundTrips + 4) * roundTripMs
@@ -40,7 +41,8 @@ export type Distance =
 export interface Timeouts {
   /**
    * How long a member may be silent before this node checks on it. A connected member is pinged.
-   * For any other member, this node asks the peer that passes on its heartbeats.
+   * For an unconnected member, this node requests a newer heartbeat from the peer that usually
+   * passes them on.
    */
   readonly probeAfterMs: number
   /**
@@ -67,14 +69,14 @@ export interface Timeouts {
    */
   readonly deadAfterMs: number
   /**
-   * A member that restarts announces when it will be back. Across a WAN it gets this much extra
-   * time, because the new process has to measure the slow link again.
+   * Extra time for a member to come back from a planned restart, on top of the time that it
+   * announced. Applies only across a WAN, where the new process has to measure the slow link again.
    */
   readonly restartGraceMs: number
   /**
-   * Extra time before a member is declared dead when a WAN outage elsewhere has cut it off. Its
-   * last heartbeat can be one interval older than the outage, and redialling after the outage can
-   * take another second.
+   * Extra time before a member is declared dead, if a WAN outage between two other nodes has cut it
+   * off. The member's last heartbeat can be one interval older than the outage, and redialling
+   * after the outage can take another second.
    */
   readonly outageGraceMs: number
 }
@@ -95,18 +97,19 @@ export function timeoutsOf(
 }
 
 /**
- * Returns the timeouts for a near (LAN) member. All numbers below are multiples of `heartbeatMs`.
+ * Returns the timeouts for a near (LAN) member. Times below are in heartbeat intervals.
  *
- * Normally a peer pings the member within 0.5, waits 0.8 for the ack, and then suspects it for 1.65
- * before declaring it dead. A failure is therefore detected in less than 3, while a pause of 2 is
- * tolerated.
+ * Normally, a peer pings the member within 0.5 intervals and waits 0.8 for the ack. The member is
+ * then suspect for 1.65 before it is declared dead. A failure is therefore detected in under 3
+ * intervals, while a pause of 2 is tolerated.
  *
- * If the peers that ping it have failed too, this node waits 1.8 of the member's own heartbeat
- * intervals, and pings it within another 0.4. The same 0.8 and 1.65 follow. A member that is not
- * directly connected is suspect after 2.5 of its intervals, and dead 1.65 later.
+ * The peers that ping the member may have failed too. This node then pings the member itself after
+ * 1.8 intervals of silence, plus up to 0.4 until the next round of pings.
  *
- * If gossip is not forwarded, heartbeats travel by polling, which adds `pollIntervalMs` per hop.
- * Five such delays fit between `probeAfterMs` and `suspectAfterMs`, so members can be 6 hops apart.
+ * A member that is not directly connected is suspect after 2.5 intervals, and dead 1.65 later.
+ * Where gossip is not forwarded, nodes poll their neighbours for its heartbeats, which adds
+ * `pollIntervalMs` per hop. The timeouts leave room for five such delays, so members can be 6 hops
+ * apart.
  */
 function nearTimeouts(
   { heartbeatIntervalMs, isConnected }: TimeoutInputs,
@@ -129,12 +132,12 @@ function nearTimeouts(
 }
 
 /**
- * Returns the timeouts for a far (WAN) member, which is suspect after half of the link's timeout
+ * Returns the timeouts for a far (WAN) member. The member is suspect after half of `linkTimeoutMs`,
  * and dead after all of it.
  *
- * TCP doubles its retransmission delay, so after a 5 s outage on a link with 2 s of latency, the
- * old connection can resume as late as 12.5 s after the outage began. The connection is replaced
- * only after that, which still leaves time for a new handshake after a 10 s outage.
+ * A silent connection is not replaced for at least 12.75 s. TCP doubles its retransmission delay,
+ * so a 5 s outage on a link with 2 s of latency can silence a healthy connection for 12.5 s. That
+ * still leaves time for a new handshake after a 10 s outage.
  */
 function farTimeouts(member: TimeoutInputs, heartbeatMs: number, linkTimeoutMs: number): Timeouts {
   const near = nearTimeouts(member, heartbeatMs)

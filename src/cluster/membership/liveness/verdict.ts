@@ -42,8 +42,8 @@ export function verdictOf(member: Health, context: VerdictContext, now: number):
   if (now < deadAt) {
     return { status: 'suspect', reason: 'may-refute', until: deadAt }
   }
-  // Rules 5 to 7: the member's time is up. If its heartbeats arrive through another node, it stays
-  // suspect for as long as that node or a WAN link may be to blame for the silence.
+  // Rules 5 to 7: the member has timed out. If its heartbeats arrive through another node, the
+  // fault may lie with that node or with a WAN link, so the member can stay suspect for longer.
   const deferral = findDeferral(member, context, deadlines)
   if (deferral !== undefined && now < deferral.until) {
     return { status: 'suspect', ...deferral }
@@ -70,9 +70,9 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
 }
 
 /**
- * Returns whether a member has certainly crashed. A refused connection alone can also be caused by
- * a firewall or a planned restart. It proves a crash only if a second node also suspects the
- * member, or if there is no other node that could confirm it.
+ * Returns whether a member has certainly crashed. The member's port must refuse connections, but a
+ * firewall or a planned restart can cause that too. So a second node must also suspect the member,
+ * unless this node has no connected peer that could confirm the crash.
  */
 function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): boolean {
   if (probe?.isRefused !== true || isConnected) return false
@@ -82,9 +82,9 @@ function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): bo
 }
 
 /**
- * Returns a reason to delay declaring a silent member dead, if there is one. This applies to a
- * member whose heartbeats arrive through another node (its relay). The silence may be caused by the
- * relay, or by a link beyond it.
+ * Returns a reason to delay declaring a silent member dead, if there is one. This applies only to a
+ * member whose heartbeats arrive through another node (the relay), because the relay or a link
+ * behind the relay may be causing the silence.
  */
 function findDeferral(
   member: Health,
@@ -95,9 +95,10 @@ function findDeferral(
   const { relay } = member.path
   const distance = context.distanceOf(member)
 
-  // Rule 5: the node that passes on the member's heartbeats (its relay) is restarting, so wait for
-  // it to return. Do not wait for a LAN member that was already missing before the restart. A WAN
-  // member still gets the time, because its earlier silence may be a link outage.
+  // Rule 5: the member's heartbeats arrive through another node (the relay), and the relay is
+  // restarting. Keep the member suspect until the relay is due back. The exception is a LAN member
+  // that was already silent before the restart. For a WAN member, earlier silence may just be a
+  // link outage.
   if (relay.restartDeadline !== undefined) {
     if (distance.kind === 'near' && wasSilentBeforeRelayRestart(member, relay, suspectAt)) {
       return undefined
@@ -105,10 +106,10 @@ function findDeferral(
     return { reason: 'relay-restarts', until: deadlinesOf(relay, context).deadAt }
   }
 
-  // Rule 6: before declaring the member dead, wait for a recent sync with the node that passes on
-  // its heartbeats (its relay), which may bring a newer one. A WAN member's timeout already
-  // includes the time for that sync. A suspect relay is waited for too, because it may be
-  // reconnecting.
+  // Rule 6: the member's heartbeats arrive through another node (the relay), which may have a newer
+  // heartbeat. Before declaring the member dead, wait a limited time for the relay to respond to a
+  // recent sync. A WAN member's timeout already includes the time for that sync. Wait for a suspect
+  // relay too, because the relay may be reconnecting.
   const syncMs = handshakeRoundTrips * (relay.link?.roundTripMs ?? 0)
   const hasResponded =
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
@@ -118,8 +119,8 @@ function findDeferral(
     return { reason: 'relay-has-not-answered', until: deadAt + deadAfterMs }
   }
 
-  // Rule 7: the member stays suspect a little longer if a WAN link further along the path to it
-  // seems to be down.
+  // Rule 7: keep the member suspect a little longer if it seems to be cut off by the failure of a
+  // WAN link between two other nodes.
   if (isBehindOutage(member, context)) {
     const { outageGraceMs } = timeoutsOf(member, distance, context.heartbeatMs)
     return { reason: 'outage-beyond-relay', until: deadAt + outageGraceMs }
@@ -128,9 +129,8 @@ function findDeferral(
 }
 
 /**
- * The node that passes on a member's heartbeats (its relay) has announced a restart. Returns
- * whether the member was known to be silent before that, in which case the restart does not explain
- * the silence.
+ * Returns whether a member was already silent before its relay announced a restart. The relay is
+ * the node that passes on the member's heartbeats. If so, the restart does not explain the silence.
  */
 function wasSilentBeforeRelayRestart(
   { isAccused, probe }: Health,
@@ -143,12 +143,12 @@ function wasSilentBeforeRelayRestart(
 }
 
 /**
- * Returns whether a WAN outage elsewhere in the cluster may explain the silence of a member that is
+ * Returns whether a WAN outage between two other nodes may explain the silence of a member that is
  * not directly connected.
  *
- * When a link on the path to the member fails, no node suspects the member itself, because its own
- * connections still work. The telltale sign is another node, at the far end of that link, which is
- * suspected or has just come back.
+ * For example, with a chain A - B - C - D, this node is A and the link between B and C fails. No
+ * node reports D as suspect, because the connection between C and D still works. So this function
+ * looks for a WAN node such as C, which is suspected or has just come back.
  */
 function isBehindOutage(member: Health, context: VerdictContext): boolean {
   if (member.isAccused) return false

@@ -1,14 +1,16 @@
 /**
- * Supplements `@libp2p/mdns` (see `mdns.ts`) with what that library cannot do:
+ * Supplements the mDNS discovery of `@libp2p/mdns` (see `mdns.ts`) with what that library cannot
+ * do:
  *
  * - using interfaces without the default route, a single chosen interface, or more than 20
  *   interfaces;
  * - announcing IPv6 and public addresses;
- * - supporting diagnosis: the cluster name, detection of an occupied mDNS port, and an announcement
- *   every few seconds, which distinguishes a firewalled server from one that is down.
+ * - helping to diagnose problems. Announcements include the cluster name, and repeat every few
+ *   seconds, which distinguishes a firewalled server from a stopped one. An occupied mDNS port is
+ *   detected.
  *
- * It sends announcements in the library's format, and leaves queries to the library. Among the
- * connected nodes on a network, only the one with the smallest peer ID announces periodically.
+ * This module sends announcements in the library's format, and leaves queries to the library. Among
+ * the connected nodes on a network, only the node with the smallest peer ID announces periodically.
  */
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
@@ -22,13 +24,14 @@ import { MulticastSocket, type SocketFamily } from './multicast-socket.ts'
 
 const tickIntervalMs = 1000
 /**
- * Number of initial ticks in which a node always announces itself. One is not enough, because
- * servers that start together can miss each other's first announcement.
+ * After startup or a change of network interfaces, a node announces itself on each of this many
+ * timer ticks (one per second). One announcement is not enough, because servers that start together
+ * can miss each other's first.
  */
 const initialAnnouncementTicks = 2
 /**
- * Ticks between periodic announcements. Short enough for a new server to receive one before it
- * reports that it is alone.
+ * Interval between periodic mDNS announcements, in ticks of one second. A new server must receive
+ * an announcement before it concludes that it is alone, so the interval is short.
  */
 const announcementIntervalTicks = 5
 /**
@@ -48,7 +51,10 @@ export interface MdnsSupplementOptions {
   readonly cluster: string
   readonly peer: string
   readonly telemetry: Telemetry
-  /** Returns this node's multiaddresses. Interfaces that have none of them are not used. */
+  /**
+   * Returns this node's multiaddresses. The node announces itself only on interfaces that have one
+   * of these addresses.
+   */
   readonly addresses: () => readonly string[]
   readonly isConnected: (peer: string) => boolean
   /**
@@ -62,8 +68,8 @@ export interface MdnsSupplementOptions {
    */
   readonly onPeer: (peer: string, addresses: string[], isOnLink: boolean) => void
   /**
-   * Called when a server of another cluster is found. `cluster` is undefined for packets from
-   * `@libp2p/mdns`, which do not include the name.
+   * Called when a server of another cluster is found. `cluster` is that cluster's name, or
+   * undefined for a packet from `@libp2p/mdns`, which does not include the name.
    */
   readonly onOtherCluster: (host: string, cluster: string | undefined) => void
   /**
@@ -170,8 +176,8 @@ export class MdnsSupplement {
   }
 
   /**
-   * Returns whether this node should send the periodic announcements on an interface, which is the
-   * case unless a connected node with a smaller peer ID announces on the same network.
+   * Returns whether this node should send the periodic mDNS announcements on an interface. It
+   * should, unless a connected node with a smaller peer ID already announces on the same network.
    */
   #isDesignatedAnnouncerOn(iface: NetworkInterface): boolean {
     const { peer, isConnected } = this.options
@@ -183,11 +189,11 @@ export class MdnsSupplement {
   }
 
   /**
-   * Announces this node in response to a newly seen node. To limit traffic, normally only the node
-   * that sends the network's periodic announcements responds.
+   * Announces this node by mDNS in response to a newly seen node. To limit traffic, normally only
+   * one node per network responds: the node that sends the periodic announcements.
    *
    * A node with a public address always responds, because the new node may refuse connections from
-   * public addresses that it has not discovered.
+   * a public address until it has discovered that address.
    */
   #answerNewNode(): void {
     const mustAnswerOn = (iface: UsedInterface): boolean =>
@@ -211,15 +217,16 @@ export class MdnsSupplement {
     if (packet === undefined) return
 
     // If the user chose specific interfaces, ignore packets from other networks. Linux delivers
-    // those too when another program, such as Avahi, has joined the mDNS group there.
+    // such packets when another program, such as Avahi, has joined the mDNS group on another
+    // interface.
     if (isInterfaceChosen && !this.#interfaces.some((iface) => isOnNetworkOf(iface, sender))) return
 
     const { peer, addresses, cluster } = packet
     if (packet.serviceTag !== serviceTag) {
-      // The packet comes from a server of another cluster. Always report that server under the same
-      // IP address, so that it is listed only once. Our announcements arrive over both IPv4 and
-      // IPv6, so use the first address that they list. That order varies in responses from
-      // `@libp2p/mdns`, so use the sender's address for those.
+      // The packet comes from a server of another cluster. Pick a stable IP address for that
+      // server, so that it is reported only once. This module's announcements arrive over both IPv4
+      // and IPv6, so use the first address listed in the packet. `@libp2p/mdns` lists addresses in
+      // varying order, so for its packets use the sender's address.
       const firstAddress = cluster === undefined ? undefined : addresses[0]
       return onOtherCluster(firstAddress === undefined ? sender : hostOf(firstAddress), cluster)
     }
@@ -267,8 +274,8 @@ function encodeAnnouncement(
 }
 
 /**
- * A decoded mDNS packet from a Lampfield node. A query has only the service tag, and a response
- * from `@libp2p/mdns` has no cluster name.
+ * A decoded mDNS packet from a Lampfield node. A query has only `serviceTag`, the cluster's mDNS
+ * service name. A response from `@libp2p/mdns` has no `cluster`.
  */
 interface LampfieldPacket {
   readonly serviceTag: string

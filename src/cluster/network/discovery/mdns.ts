@@ -1,11 +1,11 @@
 /**
- * Peer discovery with `@libp2p/mdns`, which libp2p starts and stops with the node. It is sufficient
- * on a private IPv4 network on the default route's interface. `mdns-supplement.ts` covers other
- * networks.
+ * Peer discovery with `@libp2p/mdns`, which libp2p starts and stops with the node. The library is
+ * sufficient for a private IPv4 network on the interface that has the default route.
+ * `mdns-supplement.ts` covers other networks.
  *
- * A node sends a query at startup and then once a minute. It also answers its own query, which
- * announces it to the others. Only one of two nodes needs to discover the other, because that node
- * then dials.
+ * A node sends a query at startup and then once a minute. A starting node also answers its own
+ * query, and so announces itself to the others. Only one of two nodes needs to discover the other,
+ * because that node then dials.
  */
 import { randomInt } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
@@ -21,8 +21,9 @@ import { isOnLocalNetwork } from '../interfaces.ts'
 import { decorate } from '../workarounds/decorate.ts'
 
 /**
- * Interval between a node's mDNS queries. The library cannot change it at run time, so it must suit
- * a cluster of 200 nodes, where it amounts to three queries per second.
+ * Interval between a node's mDNS queries. The library cannot change the interval at run time, so
+ * one value must suit even a cluster of 200 nodes, which then sends about three queries per second
+ * in total.
  */
 const queryIntervalMs = 60_000
 /** Minimum interval between this node's mDNS answers, as required by RFC 6762. */
@@ -41,7 +42,10 @@ export const maxAddressesPerPacket = 6
  */
 const tcpAddressPattern = /^\/ip[46]\/[^/]+\/tcp\/\d+$/
 
-/** Returns a node's instance name in mDNS records. */
+/**
+ * Returns the name that identifies a node in mDNS records (its service instance name): the end of
+ * its peer ID.
+ */
 export const instanceNameOf = (peer: string): string => peer.slice(-20)
 
 export interface MdnsOptions {
@@ -65,8 +69,8 @@ export class Mdns implements Startable {
   ]
   #discovery: (PeerDiscovery & { mdns?: MdnsSocket }) | undefined
   /**
-   * The packet that `@libp2p/mdns` is currently handling, which the library does not pass to its
-   * callbacks.
+   * The mDNS packet that `@libp2p/mdns` is currently handling. It is recorded here because the
+   * library does not pass the packet to its callbacks.
    */
   #currentPacket: { readonly packet: Packet; readonly sender: string } | undefined
   #nextAnswerAt = Number.NEGATIVE_INFINITY
@@ -74,8 +78,9 @@ export class Mdns implements Startable {
   constructor(private readonly options: MdnsOptions) {}
 
   /**
-   * Hooks into the library's socket. Register this object as a libp2p service, so that libp2p calls
-   * `start` right after starting `@libp2p/mdns`, in the same turn of the event loop.
+   * Hooks into the UDP socket of `@libp2p/mdns`. This object must be registered as a libp2p
+   * service, so that libp2p calls `start` right after starting the library, in the same turn of the
+   * event loop.
    */
   start(): void {
     const socket = this.#discovery?.mdns
@@ -85,15 +90,16 @@ export class Mdns implements Startable {
       this.#currentPacket = { packet, sender: address }
     })
 
-    // Workaround: multicast-dns 7.2.5 lists the network interfaces from a timer, which throws when
-    // the process is out of file descriptors. Replacing `update` here is early enough, because the
-    // library reads it only when its socket is bound, in a later turn of the event loop.
+    // Workaround: wrap the `update` method of multicast-dns 7.2.5 to catch its errors. The method
+    // lists the network interfaces from a timer, and throws when the process is out of file
+    // descriptors. Replacing it here is early enough, because the library first reads `update` once
+    // its socket is bound, in a later turn of the event loop.
     const { update } = socket
     socket.update = () => {
       try {
         update()
       } catch (error) {
-        // The library's timer retries in five seconds.
+        // Only log the failure, because multicast-dns tries again in five seconds.
         this.options.telemetry.onFailure('joining the mDNS group', error)
       }
     }
@@ -110,10 +116,10 @@ export class Mdns implements Startable {
       interval: queryIntervalMs,
     })
 
-    // Workaround: the library asks for this node's addresses on every mDNS query from any program,
-    // and libp2p's address manager throws when the process is out of file descriptors. So supply
-    // the addresses here instead. Returning an empty list also lets this node skip a query, because
-    // the library then sends no answer.
+    // Workaround: give `@libp2p/mdns` our own source of this node's addresses. The library asks for
+    // them on every mDNS query from any program, and libp2p's default source throws when the
+    // process is out of file descriptors. Returning an empty list also lets this node skip a query,
+    // because the library then sends no answer.
     const getAddresses = (): Multiaddr[] => (this.#claimAnswerSlot() ? this.#ownAddresses() : [])
     const discovery = createMdns({
       addressManager: decorate(addressManager, { getAddresses }),

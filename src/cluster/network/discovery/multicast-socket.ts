@@ -25,9 +25,9 @@ export interface MulticastHandlers {
 
 export class MulticastSocket {
   /**
-   * Linux limits a socket to IPv4 multicast memberships on 20 interfaces. These extra sockets join
-   * the group on the remaining interfaces, and Linux then delivers those packets to the main socket
-   * too.
+   * Extra sockets for machines with many interfaces. Linux lets one socket join an IPv4 multicast
+   * group on at most 20 interfaces. The extra sockets join on the remaining interfaces, and Linux
+   * then delivers the packets from those interfaces to the main socket too.
    */
   readonly #overflowSockets: Socket[] = []
 
@@ -42,9 +42,9 @@ export class MulticastSocket {
    * out of file descriptors.
    */
   static async open(family: SocketFamily, handlers: MulticastHandlers): Promise<MulticastSocket> {
-    // Make it possible to tell that a packet came from the local link. On Linux, an IPv4 socket
-    // bound to the mDNS group address receives only that group's packets, which routers do not
-    // forward. For IPv6, a zone ID in the sender's address proves the same.
+    // Where possible, bind to the mDNS group address, to be sure that received packets come from
+    // the local network. On Linux, such an IPv4 socket receives only that group's packets, which
+    // routers do not forward. For IPv6, a zone ID in the sender's address gives the same proof.
     const canBindGroup = family === 'udp4' && process.platform === 'linux'
     const binding = bind(family, mdnsPort, canBindGroup ? multicastGroups.udp4 : undefined)
     const socket = await binding.catch((error: NodeJS.ErrnoException) => {
@@ -85,7 +85,8 @@ export class MulticastSocket {
         )
         if (error) this.handlers.onError(error)
       } catch (error) {
-        // The interface has just been removed, or its address is not usable yet.
+        // Sending fails if the interface has just been removed, or if its address is not usable
+        // yet. Report the error and go on with the next interface.
         this.handlers.onError(error)
       }
     }

@@ -7,8 +7,8 @@ import { isBug } from '../../telemetry.ts'
 import { decorate } from './decorate.ts'
 
 /**
- * Layout of a yamux frame header. A window update has no body, and its length field holds the
- * window increment.
+ * Layout of a yamux frame header. A window update (flow-control) frame has no body, and its length
+ * field holds the number of additional bytes that the peer may send.
  */
 const frameHeader = { bytes: 12, typeOffset: 1, flagsOffset: 2, streamIdOffset: 4, lengthOffset: 8 }
 const frameTypes = { windowUpdate: 1, goAway: 3 }
@@ -18,9 +18,9 @@ const frameTypes = { windowUpdate: 1, goAway: 3 }
  */
 const maxHeldWindowUpdateBytes = 32 * 1024
 /**
- * Limit on the streams whose yamux window updates are being held back. At the limit, all those
- * updates are sent. Most of the streams have closed by then, and would otherwise be tracked
- * forever.
+ * Yamux's flow-control messages (window updates) are held back to merge them. Once this many
+ * streams have an update held back, all held updates are sent. Most of those streams have closed by
+ * then, and would otherwise be tracked forever.
  */
 const maxStreamsWithHeldUpdates = 16
 /** Buffered frames are flushed immediately once they add up to this size. */
@@ -49,8 +49,8 @@ export function withFewerWrites(muxer: StreamMuxerFactory): StreamMuxerFactory {
 }
 
 /**
- * Merges the window updates of each stream, because yamux sends one after every message that it
- * receives.
+ * Merges the flow-control messages (window updates) of each stream into fewer, larger updates.
+ * Yamux would otherwise send an update for every message that it receives.
  */
 function coalesceWindowUpdates(send: SendFrame): MessageStream['send'] {
   const heldBytesByStream = new Map<number, number>()

@@ -2,9 +2,10 @@
  * Lets gossipsub open its streams to all peers concurrently.
  *
  * Workaround: gossipsub opens streams from a single queue and waits for each peer to respond, so
- * one slow or failed link would delay every peer that connects after it. This module gives
- * gossipsub connections whose `newStream` never waits. The call fails while the stream opens in the
- * background, and the peer is offered to gossipsub again once the stream is ready.
+ * one slow or failed link would delay every peer that connects later. This module wraps each
+ * connection so that `newStream` never waits. The first call fails at once, and the stream opens in
+ * the background. When the stream is ready, gossipsub is notified of the peer again, and its second
+ * call succeeds.
  */
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, PeerId, Stream, Topology } from '@libp2p/interface'
@@ -16,8 +17,8 @@ type Registrar = GossipSubComponents['registrar']
 
 export class GossipStreams {
   /**
-   * For each connection, the gossip stream that is being opened in the background. Once open, it
-   * waits here until gossipsub asks for it again.
+   * For each connection, the gossip stream that is being opened in the background. An opened stream
+   * stays in this map until gossipsub calls `newStream` again and receives it.
    */
   readonly #pendingStreams = new Map<Connection, Stream | 'opening'>()
   #topology: Topology | undefined
@@ -66,12 +67,12 @@ export class GossipStreams {
   }
 
   /**
-   * Returns whether a gossip stream to this peer is already being opened, or is ready for
-   * gossipsub, on any open connection.
+   * Returns whether any open connection to this peer has a pending gossip stream: a stream that is
+   * still opening, or that gossipsub has not picked up yet.
    *
    * Workaround: a peer uses only the last gossip stream that it receives, so two connections must
-   * not each open one. Closed connections are ignored, because their attempt stays pending until it
-   * times out.
+   * not each open a stream. Closed connections are ignored, because a stream that was opening on a
+   * closed connection stays pending until it times out.
    */
   #hasPendingStreamTo(peer: PeerId): boolean {
     return [...this.#pendingStreams.keys()].some(
