@@ -10,7 +10,11 @@ import type { Symptom } from '../model/condition.ts'
 export const setupRemedy = 'To check its configuration, run "lampfield asterisk setup".'
 const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
 const publishRefusedRemedy =
-  'Run "lampfield asterisk setup". For 401, compare username and password in lampfield.conf with the auth section of Asterisk. For 489, load res_pjsip_publish_asterisk.so.'
+  'Run "lampfield asterisk setup". ' +
+  'For 401, compare username and password in lampfield.conf with the auth section in pjsip_lampfield.conf. ' +
+  'For 403, look for an access list or another identify section that matches the node. ' +
+  'For 404, check that pjsip.conf includes pjsip_lampfield.conf. ' +
+  'For 489, load res_pjsip_publish_asterisk.so.'
 
 /**
  * The kinds of problem that raise the `asterisk` alarm. The manual's list is generated from this

@@ -172,10 +172,14 @@ export class AsteriskConnection {
     }
     if (status === 401 && settings.credentials !== undefined) {
       return (
-        'Compare username and password in [asterisk] of lampfield.conf with its auth section. ' +
-        setupRemedy
+        'Compare username and password in [asterisk] of lampfield.conf with its auth section, ' +
+        `normally in pjsip_lampfield.conf. ${setupRemedy}`
       )
     }
+    if (status === 403) {
+      return `Look for an access list or another identify section that matches the node. ${setupRemedy}`
+    }
+    if (status === 404) return `Check that pjsip.conf includes pjsip_lampfield.conf. ${setupRemedy}`
     return setupRemedy
   }
 }

@@ -98,10 +98,10 @@ export function alarmsPage(): string {
     ),
     formatTable(
       ['subject', 'meaning', 'remedy'],
-      Object.entries(problemKinds).map(([subject, { meaning, remedy }]) => [
+      Object.entries(problemKinds).map(([subject, { meaning, remedy }], index, rows) => [
         inlineCode(subject),
         escapeMarkdown(meaning),
-        escapeMarkdown(remedy),
+        remedy === rows[index - 1]?.[1].remedy ? 'As above.' : escapeMarkdown(remedy),
       ]),
     ),
     '## Severities',
