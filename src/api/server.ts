@@ -25,7 +25,7 @@ export interface ApiServerOptions extends DaemonContext {
  * Time allowed at shutdown for event stream clients to receive the final `end` event before they
  * are disconnected.
  */
-const lastEventGraceMs = 100
+const endEventGraceMs = 100
 
 interface TcpServer {
   readonly listener: HttpListener
@@ -166,7 +166,7 @@ export class ApiServer {
     }
 
     this.#history.close()
-    if (this.#streams.size > 0) await sleep(this.#clock, lastEventGraceMs)
+    if (this.#streams.size > 0) await sleep(this.#clock, endEventGraceMs)
     for (const listener of listeners) listener.abortRequests(isEventStream)
 
     this.#socketListener = undefined

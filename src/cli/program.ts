@@ -165,7 +165,7 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
   let isSuccess = true
   const parser = createParser(terminal, commandsFor(args), async (command, subcommand) => {
     const context = createCommandContext(subcommand, terminal)
-    assertInScope(command, context)
+    assertCommandCanRun(command, context)
     isSuccess = (await command.run(context)) !== false
   })
   try {
@@ -219,7 +219,7 @@ function createCommandContext(subcommand: Parser, terminal: Terminal): CommandCo
   }
 }
 
-function assertInScope({ usage, scope }: Command, { options }: CommandContext): void {
+function assertCommandCanRun({ usage, scope }: Command, { options }: CommandContext): void {
   if (scope !== undefined && options.node !== undefined) {
     throw invalidArgument(`"${usage}" works on this machine only: leave out --node`)
   }

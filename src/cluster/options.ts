@@ -147,7 +147,7 @@ export interface NodeOptions {
  * A channel that the node is configured with, and whether the node publishes and subscribes to that
  * channel.
  */
-export interface OpenChannel {
+export interface ConfiguredChannel {
   readonly channel: AnyChannel
   readonly publish: boolean
   readonly subscribe: boolean
@@ -163,7 +163,7 @@ export interface OpenChannel {
 export interface Settings extends Omit<NodeOptions, 'clusterKey' | 'channels' | 'latestDevices'> {
   readonly cluster: string
   readonly name: string
-  readonly channels: ReadonlyMap<string, OpenChannel>
+  readonly channels: ReadonlyMap<string, ConfiguredChannel>
   readonly listen: readonly string[]
   readonly peers: readonly string[]
   readonly clusterKeys: readonly Uint8Array[]
@@ -291,9 +291,9 @@ function readClusterKey(key: Uint8Array | string): Uint8Array {
   )
 }
 
-function readChannels(options: NodeOptions): Map<string, OpenChannel> {
+function readChannels(options: NodeOptions): Map<string, ConfiguredChannel> {
   const { channels = ['device_state', 'mwi'], latestDevices = [], dataDirectory, storage } = options
-  const openChannels = new Map<string, OpenChannel>()
+  const configuredChannels = new Map<string, ConfiguredChannel>()
   for (const option of channels) {
     const role = isChannelOption(option) ? option : { channel: option }
     assertArgumentType('an item of the option channels', role.channel, aChannel)
@@ -304,7 +304,7 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
     } = validateOptions('an item of channels', role, channelOptionTypes)
     const channel =
       typeof reference === 'string' ? defineBuiltInChannel(reference, latestDevices) : reference
-    if (openChannels.has(channel.name)) {
+    if (configuredChannels.has(channel.name)) {
       throw invalidArgument(`the channel ${channel.name} is given twice`)
     }
 
@@ -315,17 +315,19 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
         `the channel ${channel.name} is persistent, but nothing is saved: give createNode a dataDirectory`,
       )
     }
-    openChannels.set(channel.name, {
+    configuredChannels.set(channel.name, {
       channel,
       publish,
       subscribe,
       rule: channel.rule ?? requireReducer(channel, '').name,
     })
   }
-  if (openChannels.size > maxChannels) {
-    throw invalidArgument(`there are ${openChannels.size} channels: use at most ${maxChannels}`)
+  if (configuredChannels.size > maxChannels) {
+    throw invalidArgument(
+      `there are ${configuredChannels.size} channels: use at most ${maxChannels}`,
+    )
   }
-  return openChannels
+  return configuredChannels
 }
 
 const isChannelOption = (option: ChannelOption | ChannelReference): option is ChannelOption =>

@@ -101,7 +101,7 @@ export async function withCombinedSignal<Result>(
  * Runs an application callback and waits for it to finish. The callback might never finish, so this
  * rejects with `aborted` as soon as one of the signals is aborted.
  */
-export async function unlessAborted(
+export async function runUnlessAborted(
   signals: readonly (AbortSignal | undefined)[],
   work: () => Promise<void>,
 ): Promise<void> {

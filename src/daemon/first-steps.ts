@@ -49,7 +49,7 @@ export function suggestNextSteps(
  * directory. The new message suggests a command that runs a node in the user's own directory. Any
  * other error is returned unchanged.
  */
-export function addUserNodeRemedy(
+export function addUserDirectoryRemedy(
   error: unknown,
   { settings, settingViews }: Configuration,
   flags: Flags,

@@ -44,7 +44,7 @@ export function createLogger(
   { env, stdout }: Terminal,
 ): Logger {
   const output = openOutput()
-  const hasPriorities = isJournalStream(1, env)
+  const writesToJournal = isJournalStream(1, env)
   const isJson =
     logFormat === 'json' ||
     (logFormat === 'auto' && env['JOURNAL_STREAM'] !== undefined && stdout.isTTY !== true)
@@ -52,7 +52,7 @@ export function createLogger(
   const write = (json: string): void => {
     const record = JSON.parse(json) as LogRecord
     const lines = isJson ? json : formatLogRecord(record, stdout)
-    output.write(hasPriorities ? withJournalPriority(record.level, lines) : lines)
+    output.write(writesToJournal ? withJournalPriority(record.level, lines) : lines)
   }
   const options = {
     level: logLevel,

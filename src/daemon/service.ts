@@ -41,7 +41,7 @@ const stopGracePeriodMs = 5000
  * How long a shutdown may spend clearing the device states that this node has sent to Asterisk. A
  * restart skips this step. The step runs concurrently with the wait for running hooks.
  */
-const withdrawTimeoutMs = 6000
+const clearAsteriskStatesTimeoutMs = 6000
 
 /**
  * Some values, such as mailbox counts, must remain in the cluster after the node that wrote them
@@ -222,7 +222,7 @@ export class Service {
     return {
       start: async () => this.#bridge?.start(),
       finish: async ({ isRestart }) => {
-        if (!isRestart) await this.#bridge?.stop({ withdrawMs: withdrawTimeoutMs })
+        if (!isRestart) await this.#bridge?.stop({ withdrawMs: clearAsteriskStatesTimeoutMs })
       },
       // For a planned restart, stop the Asterisk bridge here rather than in the earlier `finish`
       // step, so that it continues to exchange states with Asterisk for as long as possible.

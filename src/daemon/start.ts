@@ -13,7 +13,7 @@ import {
   type Flags,
 } from './configuration/configuration.ts'
 import type { Terminal } from '../user-io/terminal.ts'
-import { suggestNextSteps, addUserNodeRemedy } from './first-steps.ts'
+import { suggestNextSteps, addUserDirectoryRemedy } from './first-steps.ts'
 import { keepHeapSmall } from './heap.ts'
 import { createLogger } from './log.ts'
 import { addOwnershipRemedy } from './ownership.ts'
@@ -25,7 +25,7 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
   const loadConfiguration = (): Configuration => readConfiguration(flags, terminal.env)
   const configuration = loadConfiguration()
   const withRemedy = (error: unknown): unknown =>
-    addUserNodeRemedy(error, configuration, flags, terminal.env)
+    addUserDirectoryRemedy(error, configuration, flags, terminal.env)
   if (configuration.errors.length > 0) throw withRemedy(configurationError(configuration))
 
   // Refuse to start if another daemon is listening on the Unix socket in this data directory. The

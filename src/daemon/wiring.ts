@@ -84,11 +84,11 @@ export function describePorts({ general, asterisk }: Settings, node: Node): stri
  */
 function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): ChannelRole[] {
   const roles = builtInChannelNames.map((channel) => {
-    const { isEvent } = builtInChannels[channel]
+    const { isAsteriskEvent } = builtInChannels[channel]
     return {
       channel,
-      publish: !isEvent || publishEvent.includes(channel),
-      subscribe: !isEvent || subscribeEvent.includes(channel),
+      publish: !isAsteriskEvent || publishEvent.includes(channel),
+      subscribe: !isAsteriskEvent || subscribeEvent.includes(channel),
     }
   })
   return roles.filter(({ publish, subscribe }) => publish || subscribe)

@@ -32,7 +32,7 @@ interface BuiltInChannel<Value> {
    * Whether the channel corresponds to an Asterisk event type, and can therefore be named in the
    * `publish_event` and `subscribe_event` settings.
    */
-  readonly isEvent: boolean
+  readonly isAsteriskEvent: boolean
 }
 
 export const builtInChannels: {
@@ -42,26 +42,26 @@ export const builtInChannels: {
     define: createDeviceStateChannel,
     parseKey: normalizeDeviceName,
     format: String,
-    isEvent: true,
+    isAsteriskEvent: true,
   },
   mwi: {
     define: () => mwiChannel,
     parseKey: parseMailbox,
     format: ({ newMessages, oldMessages }) => `${newMessages} new, ${oldMessages} old`,
-    isEvent: true,
+    isAsteriskEvent: true,
   },
   shared_db: {
     define: () => databaseChannel,
     parseKey: String,
     format: String,
-    isEvent: false,
+    isAsteriskEvent: false,
   },
 }
 
 export const builtInChannelNames = Object.keys(builtInChannels) as readonly BuiltInChannelName[]
 
 export const eventChannelNames: readonly BuiltInChannelName[] = builtInChannelNames.filter(
-  (name) => builtInChannels[name].isEvent,
+  (name) => builtInChannels[name].isAsteriskEvent,
 )
 
 /** Looks up a built-in channel by name. Returns undefined for an application-defined channel. */

@@ -250,14 +250,14 @@ const formatPathSegment = (segment: PropertyKey | { readonly key: PropertyKey })
 export function createDeviceStateChannel(
   latestPatterns: readonly string[] = [],
 ): Channel<DeviceState> {
-  const isLatest = createGlobMatcher(...latestPatterns)
+  const isLastWriterWins = createGlobMatcher(...latestPatterns)
   const lastWriteReducer = latestReducer<DeviceState>()
   return {
     name: 'device_state',
     value: isDeviceState,
-    reducer: (device) => (isLatest(device) ? lastWriteReducer : deviceStateReducer),
+    reducer: (device) => (isLastWriterWins(device) ? lastWriteReducer : deviceStateReducer),
     persistent: isCustomDevice,
-    lasting: isLatest,
+    lasting: isLastWriterWins,
     rule:
       latestPatterns.length === 0
         ? 'asterisk'

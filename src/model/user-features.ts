@@ -18,7 +18,7 @@ export interface UserFeature<Name extends string = UserFeatureName> {
    * `Custom:DND104` for that user, and `Custom:DEVDND5104` for the user's phone 5104.
    */
   readonly family: string
-  readonly lamp: { readonly on: DeviceState; readonly off: DeviceState }
+  readonly lampStates: { readonly on: DeviceState; readonly off: DeviceState }
   /**
    * Whether the feature's value in Asterisk's database is a phone number that calls are forwarded
    * to. Forwarded calls can cost money, so such a feature requires a cluster key and a SIP
@@ -29,8 +29,18 @@ export interface UserFeature<Name extends string = UserFeatureName> {
 }
 
 export const userFeatures = [
-  { name: 'dnd', family: 'DND', lamp: { on: 'BUSY', off: 'UNAVAILABLE' }, hasCallTarget: false },
-  { name: 'forwarding', family: 'CF', lamp: { on: 'BUSY', off: 'NOT_INUSE' }, hasCallTarget: true },
+  {
+    name: 'dnd',
+    family: 'DND',
+    lampStates: { on: 'BUSY', off: 'UNAVAILABLE' },
+    hasCallTarget: false,
+  },
+  {
+    name: 'forwarding',
+    family: 'CF',
+    lampStates: { on: 'BUSY', off: 'NOT_INUSE' },
+    hasCallTarget: true,
+  },
 ] as const satisfies readonly UserFeature<string>[]
 
 export type UserFeatureName = (typeof userFeatures)[number]['name']

@@ -77,7 +77,7 @@ function formatNotice(directory: string): string {
   if (licenceText.length >= minLicenceTextLength) return formatSection(heading, licenceText)
   return formatSection(
     heading,
-    `${licenceText || formatCopyright(manifest)}\n\n${standardTermsOf(manifest)}`,
+    `${licenceText || formatCopyright(manifest)}\n\n${standardLicenceTextOf(manifest)}`,
   )
 }
 
@@ -86,7 +86,7 @@ function formatCopyright({ name, author }: PackageManifest): string {
   return `Copyright (c) ${holder || `the authors of ${name}`}`
 }
 
-function standardTermsOf({ name, license }: PackageManifest): string {
+function standardLicenceTextOf({ name, license }: PackageManifest): string {
   const offeredLicences = license.split(' OR ')
   const [, terms] = Object.entries(standardTerms).find(([id]) => offeredLicences.includes(id)) ?? []
   if (terms === undefined) {

@@ -180,7 +180,7 @@ function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Prom
     while (clock.now() < endMs) {
       const beforeMs = clock.now()
       await setImmediate()
-      if (!isPending || !network.runsTimers) return
+      if (!isPending || !network.areTimersRunning) return
       if (clock.now() === beforeMs) await clock.advance(1)
     }
     await call
@@ -193,7 +193,7 @@ function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Prom
  * Wraps a node's `stop` and `drain` methods so that they advance virtual time themselves. Both
  * methods wait for other nodes, so a test that simply awaited them would otherwise hang.
  */
-function makeAwaitable(node: Node, network: VirtualNetwork): void {
+function advanceTimeInStopAndDrain(node: Node, network: VirtualNetwork): void {
   // Compatibility tests run older releases here, and releases before 0.7 have no `drain`.
   if (typeof node.drain === 'function') {
     const drain = node.drain.bind(node)
@@ -202,7 +202,7 @@ function makeAwaitable(node: Node, network: VirtualNetwork): void {
 
   const stop = node.stop.bind(node)
   node.stop = (options) => {
-    if (network.runsTimers || node.status === 'stopping') {
+    if (network.areTimersRunning || node.status === 'stopping') {
       return advanceWhilePending(network, stop(options))
     }
 
@@ -296,7 +296,7 @@ export class VirtualServer {
       ...this.options,
       log: this.#createLog(),
     })
-    makeAwaitable(node, network)
+    advanceTimeInStopAndDrain(node, network)
     return node
   }
 

@@ -39,7 +39,7 @@ export class VirtualLan {
   readonly #firewalledPaths = new Set<string>()
   readonly #lastDeliveryAtByPath = new Map<string, number>()
   readonly #wanLinksByHost = new Map<string, VirtualLine>()
-  #loss = 0
+  #packetLossRate = 0
   #messageCount = 0
   /** The virtual time of the last change to `loss` or to the partitions. */
   changedAt = 0
@@ -162,12 +162,12 @@ export class VirtualLan {
    * dropped, while all other traffic is retransmitted and arrives late.
    */
   get loss(): number {
-    return this.#loss
+    return this.#packetLossRate
   }
 
   set loss(share: number) {
     this.changedAt = this.clock.now()
-    this.#loss = share
+    this.#packetLossRate = share
   }
 
   /**
@@ -221,10 +221,12 @@ export class VirtualLan {
   ): void {
     const path = pathKeyOf(from.name, to.name)
     const lossDelayMs =
-      onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? retransmitDelayMs : 0
+      onLost !== undefined && this.#packetLossRate > 0 && this.random() < this.#packetLossRate
+        ? retransmitDelayMs
+        : 0
     const deliverAt = Math.max(
       this.#lastDeliveryAtByPath.get(path) ?? 0,
-      this.clock.now() + lossDelayMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2),
+      this.clock.now() + lossDelayMs + 0.2 + this.random() * (this.#packetLossRate > 0 ? 20 : 2),
     )
     this.#lastDeliveryAtByPath.set(path, deliverAt)
     const send = (): void => {

@@ -117,7 +117,7 @@ export class TcpPipe {
   #packets: Packet[] = []
   #inFlightCount = 0
   #lastArrivalAt = 0
-  #isWaiting = false
+  #isTransmitScheduled = false
   /**
    * Incremented when the packets in flight are lost or the pipe is closed. Each packet's arrival
    * timer remembers the generation, and does nothing if the generation has changed.
@@ -152,7 +152,7 @@ export class TcpPipe {
   }
 
   #transmit(): void {
-    while (!this.#isWaiting && this.#inFlightCount < this.#packets.length) {
+    while (!this.#isTransmitScheduled && this.#inFlightCount < this.#packets.length) {
       const now = this.clock.now()
       const bufferFreeAt = Math.max(
         ...this.route.map(([wanLink, direction]) => wanLink.bufferFreeAt(direction)),
@@ -198,10 +198,10 @@ export class TcpPipe {
   }
 
   #transmitAfter(ms: number): void {
-    if (this.#isWaiting) return
-    this.#isWaiting = true
+    if (this.#isTransmitScheduled) return
+    this.#isTransmitScheduled = true
     this.clock.after(ms, () => {
-      this.#isWaiting = false
+      this.#isTransmitScheduled = false
       this.#transmit()
     })
   }

@@ -14,7 +14,7 @@ export interface TextFile {
    * Line numbers, starting at 1, of the lines that are not valid UTF-8. They were decoded as
    * Windows-1252, which also covers Latin-1.
    */
-  readonly legacyLines: ReadonlySet<number>
+  readonly nonUtf8Lines: ReadonlySet<number>
   /** Whether the file is valid UTF-8 but was decoded in another encoding at the user's request. */
   readonly overridesUtf8?: boolean
 }
@@ -156,7 +156,7 @@ function detectEncoding([first, second]: Uint8Array): string {
 
 export function decodeText(bytes: Uint8Array): TextFile {
   const encoding = detectEncoding(bytes)
-  const legacyLines = new Set<number>()
+  const nonUtf8Lines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)
   if (text.includes('\0')) throw new Error('it is not a text file: check the path')
   // A replacement character suggests that the file is not valid UTF-8. Decode each line separately,
@@ -165,11 +165,11 @@ export function decodeText(bytes: Uint8Array): TextFile {
     const lines = Buffer.from(bytes).toString('latin1').replaceAll(/\r\n?/g, '\n').split('\n')
     text = lines
       .map((line, index) =>
-        decodeLine(Buffer.from(line, 'latin1'), () => legacyLines.add(index + 1)),
+        decodeLine(Buffer.from(line, 'latin1'), () => nonUtf8Lines.add(index + 1)),
       )
       .join('\n')
   }
-  return { text: text.replaceAll(/\r\n?/g, '\n'), legacyLines }
+  return { text: text.replaceAll(/\r\n?/g, '\n'), nonUtf8Lines }
 }
 
 /** Decodes a file in the given encoding, unless its first bytes identify it as UTF-8 or UTF-16. */
@@ -190,7 +190,7 @@ function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   }
 
   const overridesUtf8 = decoder.encoding !== 'utf-8' && isUtf8(bytes) && !isAscii(bytes)
-  return { text, legacyLines: new Set(), overridesUtf8 }
+  return { text, nonUtf8Lines: new Set(), overridesUtf8 }
 }
 
 /** Maps the encoding names used by iconv, Python and Windows to labels that `TextDecoder` knows. */

@@ -13,7 +13,7 @@ import type {
 import { fetchJson, UnauthorizedError, sendRequest } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
-import { isDeparture, withEvent } from './recent-events.ts'
+import { isDeparture, addRecentEvent } from './recent-events.ts'
 import type { LampStates, StateStore } from './state-store.ts'
 
 /**
@@ -51,7 +51,7 @@ export interface ClusterOverview {
   readonly canWrite: boolean
 }
 
-export class NodeConnection {
+export class DaemonConnection {
   overview: ClusterOverview = {
     members: [],
     hints: [],
@@ -69,7 +69,7 @@ export class NodeConnection {
     onEvent: (event, { isPast }) => {
       if (!isPast) this.#applyEvent(event)
       this.#updateOverview({
-        recentEvents: withEvent(this.overview.recentEvents, event),
+        recentEvents: addRecentEvent(this.overview.recentEvents, event),
         lastSeenAt: Date.now(),
       })
     },
@@ -111,7 +111,7 @@ export class NodeConnection {
    * due.
    */
   async refresh(): Promise<void> {
-    const { withdrawn } = this.states
+    const { recentlyRemovedLamps } = this.states
     const [response, members] = await Promise.all([
       sendRequest('/node'),
       fetchJson<Member[]>('/members'),
@@ -132,7 +132,7 @@ export class NodeConnection {
         this.states.lastKnown.get(member.peer) ?? (await fetchLastKnownLamps(member)),
       )
     }
-    this.states.applyPoll(lastKnown, withdrawn)
+    this.states.updateLastKnownLamps(lastKnown, recentlyRemovedLamps)
     this.#updateOverview({})
     void this.#refreshExpiries()
   }

@@ -1,7 +1,7 @@
 /** The Preact hook that gives components a live view of the cluster. */
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
 import type { Member } from '../api/schemas.ts'
-import { NodeConnection, type ClusterOverview } from './connection.ts'
+import { DaemonConnection, type ClusterOverview } from './connection.ts'
 import { StateStore } from './state-store.ts'
 
 export interface LiveCluster extends ClusterOverview {
@@ -22,7 +22,7 @@ export const isLiveMember = ({ status }: Member): boolean => status !== 'dead' &
  * re-renders after changes, at most once per animation frame.
  */
 export function useLiveCluster(): LiveCluster {
-  const [connection] = useState(() => new NodeConnection(new StateStore()))
+  const [connection] = useState(() => new DaemonConnection(new StateStore()))
   const [overview, setOverview] = useState(connection.overview)
 
   useLayoutEffect(() => {

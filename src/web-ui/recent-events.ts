@@ -21,7 +21,7 @@ const departureWindowMs = { before: 250, after: 5000 }
 export const isDeparture = (event: StreamedEvent): boolean =>
   event.type === 'member' && (event.to === 'dead' || event.to === 'left')
 
-export function withEvent(
+export function addRecentEvent(
   recentEvents: readonly StreamedEvent[],
   event: StreamedEvent,
 ): readonly StreamedEvent[] {

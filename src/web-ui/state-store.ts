@@ -33,7 +33,7 @@ export class StateStore {
    * grey rather than vanish, but the removals can arrive before the news of the death. These
    * devices therefore stay visible until the member list has been polled again.
    */
-  readonly #withdrawn = new Map<string, KeyState>()
+  readonly #recentlyRemovedLamps = new Map<string, KeyState>()
   /** Cache of each channel's sorted keys, invalidated when a key is added or removed. */
   readonly #sortedKeys = new Map<string, readonly string[]>()
 
@@ -82,8 +82,8 @@ export class StateStore {
     return this.#lastKnownByPeer
   }
 
-  get withdrawn(): LampStates {
-    return new Map(this.#withdrawn)
+  get recentlyRemovedLamps(): LampStates {
+    return new Map(this.#recentlyRemovedLamps)
   }
 
   /**
@@ -92,14 +92,19 @@ export class StateStore {
    * devices whose state was removed before the poll began. Those devices now disappear, unless a
    * dead server reported them.
    */
-  applyPoll(lastKnown: ReadonlyMap<string, LampStates>, withdrawn: LampStates): void {
+  updateLastKnownLamps(
+    lastKnown: ReadonlyMap<string, LampStates>,
+    recentlyRemovedLamps: LampStates,
+  ): void {
     const hasSameDeadServers =
       [...lastKnown.keys()].join() === [...this.#lastKnownByPeer.keys()].join()
-    if (hasSameDeadServers && withdrawn.size === 0) return
+    if (hasSameDeadServers && recentlyRemovedLamps.size === 0) return
 
     this.#lastKnownByPeer = lastKnown
-    for (const [device, lampState] of withdrawn) {
-      if (this.#withdrawn.get(device) === lampState) this.#withdrawn.delete(device)
+    for (const [device, lampState] of recentlyRemovedLamps) {
+      if (this.#recentlyRemovedLamps.get(device) === lampState) {
+        this.#recentlyRemovedLamps.delete(device)
+      }
     }
     this.#sortedKeys.delete('device_state')
   }
@@ -123,12 +128,12 @@ export class StateStore {
     if (after === null || before === undefined) this.#sortedKeys.delete(channel)
     if (channel === 'shared_db') this.expiries.delete(key)
     if (channel === 'device_state' && after === null && before !== undefined) {
-      this.#withdrawn.set(key, { ...before, lastKnownAt: Date.now() })
+      this.#recentlyRemovedLamps.set(key, { ...before, lastKnownAt: Date.now() })
     }
   }
 
   get #lastKnownLamps(): readonly LampStates[] {
-    return [...this.#lastKnownByPeer.values(), this.#withdrawn]
+    return [...this.#lastKnownByPeer.values(), this.#recentlyRemovedLamps]
   }
 
   #getSortedKeys(channel: string, states: readonly LampStates[]): readonly string[] {

@@ -36,7 +36,7 @@ for (let index = 0; index < count; index += 1) {
     ...options,
     cluster: 'crowd',
     isConnected: () => true,
-    isInterfaceChosen: false,
+    isLimitedToInterfaces: false,
     onOtherCluster() {},
     onPortTaken() {},
   })

@@ -69,7 +69,7 @@ const clusterRequestTimeoutMs = 65_000
  * per change, because the daemon first times a sync with the other servers, and then waits up to
  * two seconds for them to acknowledge the change.
  */
-const timeoutPerChangeMs = 5000
+const timeoutPerTestChangeMs = 5000
 /**
  * Timeout for importing or deleting many shared values. Each of these operations takes seconds, and
  * may be queued behind others.
@@ -161,7 +161,7 @@ export class ApiClient {
   members = (): Promise<Member[]> => this.#request('/members')
   channels = (): Promise<Channel[]> => this.#request('/channels')
   hints = (): Promise<Hint[]> => this.#request('/hints')
-  check = (): Promise<Check> => this.#requestSlow('/check')
+  check = (): Promise<Check> => this.#requestWithLongTimeout('/check')
   /**
    * Returns the status of the SIP bridge to Asterisk. Rejects with `not-found` if the daemon runs
    * without a bridge.
@@ -188,7 +188,7 @@ export class ApiClient {
    * the cluster. Returns false if there is no such server.
    */
   forget = (server: string): Promise<boolean> =>
-    this.#requestSlow(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
+    this.#requestWithLongTimeout(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
       () => true,
       ifNotFound(false),
     )
@@ -201,7 +201,7 @@ export class ApiClient {
     this.#request('/roundTrips', {
       method: 'POST',
       query: { changes },
-      timeoutMs: clusterRequestTimeoutMs + changes * timeoutPerChangeMs,
+      timeoutMs: clusterRequestTimeoutMs + changes * timeoutPerTestChangeMs,
     })
 
   explain = (channel: string, key: string): Promise<Explanation> =>
@@ -234,7 +234,7 @@ export class ApiClient {
     this.#deleteIfExists(`/deviceStates/${encodeKeyForPath(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> =>
-    this.#requestSlow('/db', { query: { family } })
+    this.#requestWithLongTimeout('/db', { query: { family } })
   /**
    * Looks up a key in the cluster's shared key-value database. Returns undefined if the key does
    * not exist.
@@ -339,7 +339,7 @@ export class ApiClient {
     }
     const response = await this.#sendRequest('/events', { query }, signal)
     if (response.statusCode !== 200) {
-      throw problemError(JSON.parse(await readAll(response)) as Problem)
+      throw problemToError(JSON.parse(await readAll(response)) as Problem)
     }
     return readEvents(response, signal, onEventId)
   }
@@ -348,7 +348,7 @@ export class ApiClient {
     options: ApiRequestOptions,
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> {
-    const response = await this.#notifyIfWaitingForJoin(() =>
+    const response = await this.#sendWithJoinNotice(() =>
       this.#sendRequest('/db', { ...options, timeoutMs: bulkTimeoutMs }),
     )
     let lastReport: Progress | Problem | undefined
@@ -363,7 +363,7 @@ export class ApiClient {
       // last report may show that the operation had already finished.
       cause = error
     }
-    if (lastReport !== undefined && 'detail' in lastReport) throw problemError(lastReport)
+    if (lastReport !== undefined && 'detail' in lastReport) throw problemToError(lastReport)
     if (lastReport !== undefined && lastReport.done === lastReport.total) return lastReport
 
     const reason = cause === undefined ? '' : ` (${messageOf(cause)})`
@@ -381,8 +381,8 @@ export class ApiClient {
   /**
    * Sends a request with a long timeout, for routes on which the daemon may wait for other members.
    */
-  #requestSlow<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
-    return this.#notifyIfWaitingForJoin(() =>
+  #requestWithLongTimeout<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
+    return this.#sendWithJoinNotice(() =>
       this.#request(path, { ...options, timeoutMs: clusterRequestTimeoutMs }),
     )
   }
@@ -392,7 +392,7 @@ export class ApiClient {
    * calls `onWait` if the delay is noticeable. A quick status request is sent first, to learn what
    * the node is waiting for and to detect a hung daemon early.
    */
-  async #notifyIfWaitingForJoin<Result>(send: () => Promise<Result>): Promise<Result> {
+  async #sendWithJoinNotice<Result>(send: () => Promise<Result>): Promise<Result> {
     const { waitingFor } = await this.node()
     if (waitingFor === undefined) return send()
 
@@ -406,7 +406,7 @@ export class ApiClient {
       throw this.#unreachableError(error)
     })
     const result: unknown = text === '' ? undefined : JSON.parse(text)
-    if ((response.statusCode ?? 500) >= 400) throw problemError(result as Problem)
+    if ((response.statusCode ?? 500) >= 400) throw problemToError(result as Problem)
     return result as Result
   }
 
@@ -438,11 +438,11 @@ export class ApiClient {
         // the API version header. The daemon's 403 responses (for a read-only token, for example)
         // are sent before that header is added. Recognise them by their content type, since their
         // body explains why access was denied.
-        const isFromNode =
+        const isFromDaemon =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&
             headers['content-type']?.startsWith('application/problem') === true)
-        if (isFromNode) return resolve(response)
+        if (isFromDaemon) return resolve(response)
         response.destroy()
         reject(this.#unexpectedResponseError(response))
       })
@@ -515,7 +515,7 @@ function versionMismatchError(headers: IncomingHttpHeaders): LampfieldError {
  * for codes that only the HTTP API uses, such as `not-found`, which callers need to be able to
  * match.
  */
-const problemError = ({ code, detail }: Problem): LampfieldError =>
+const problemToError = ({ code, detail }: Problem): LampfieldError =>
   new LampfieldError(code as ErrorCode, detail)
 
 /**

@@ -4,7 +4,7 @@
  */
 import { LampfieldError } from '../../model/error.ts'
 
-const createFallback =
+const createFallbackFactory =
   (...codes: readonly string[]) =>
   <Result>(result: Result) =>
   (error: unknown): Result => {
@@ -12,19 +12,19 @@ const createFallback =
     throw error
   }
 
-export const ifNotFound = createFallback('not-found')
+export const ifNotFound = createFallbackFactory('not-found')
 
 /**
  * Returns a `catch` handler that yields a fallback value if the node does not subscribe to the
  * requested channel (a kind of state, such as mailboxes).
  */
-export const ifUnsubscribed = createFallback('channel-closed')
+export const ifUnsubscribed = createFallbackFactory('channel-closed')
 
 /**
  * Returns a `catch` handler that yields a fallback value if the daemon is not running, belongs to
  * another user, or has an incompatible API version.
  */
-export const ifUnreachable = createFallback(
+export const ifUnreachable = createFallbackFactory(
   'not-running',
   'data-directory-unusable',
   'peer-unreachable',

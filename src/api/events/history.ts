@@ -59,7 +59,7 @@ export class EventHistory {
   }
 
   /** A signal that is aborted when the daemon shuts down. No events are recorded after that. */
-  get closing(): AbortSignal {
+  get shutdownSignal(): AbortSignal {
     return this.#abortController.signal
   }
 

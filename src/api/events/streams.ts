@@ -112,12 +112,12 @@ export class EventStreams {
     if (request.channel !== undefined) this.node.snapshot(request.channel)
     const stream = { ...request, matchesKey: createGlobMatcher(request.pattern), isReplaced: false }
     this.#streams.add(stream)
-    if (request.reader !== undefined) this.#evictOldestStream(request.reader)
+    if (request.reader !== undefined) this.#evictOldestStreamIfOverLimit(request.reader)
     response.once('close', () => this.#streams.delete(stream))
     return Readable.from(this.#generateEvents(stream), { objectMode: false })
   }
 
-  #evictOldestStream(reader: string): void {
+  #evictOldestStreamIfOverLimit(reader: string): void {
     const [oldest, ...newerStreams] = [...this.#streams].filter(
       (stream) => stream.reader === reader && !stream.isReplaced,
     )
@@ -166,7 +166,7 @@ export class EventStreams {
         yield text === '' ? `${this.#formatIdLine(position)}\n` : text
         lastSentAt = clock.now()
         await sleep(clock, stream.gatherMs)
-      } else if (history.closing.aborted) {
+      } else if (history.shutdownSignal.aborted) {
         yield formatEventBlock({ type: 'end' })
         return
       } else {

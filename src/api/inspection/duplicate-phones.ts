@@ -36,7 +36,7 @@ interface Server {
  * undefined if there are none. `entries` holds the states that the servers report, for one device
  * or for all devices.
  */
-export function findDuplicatePhonesNote(
+export function findDuplicatePhonesWarning(
   entries: Iterable<EntryView>,
   members: readonly Server[] = [],
 ): string | undefined {

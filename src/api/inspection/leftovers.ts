@@ -18,14 +18,14 @@ const featureLampPattern = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\
 const userMailboxPattern = /^(?<number>\d+)@[\w-]+$/
 const numberedPhonePattern = /^[^:/]+\/(?<number>\d+)$/
 
-const maxNotes = 5
+const maxWarnings = 5
 
 /**
  * Returns warnings about states that a deleted extension may have left behind. An example is a lit
  * do-not-disturb lamp for extension 100 on pbx1, while phone 100 is now on pbx2. Waiting voicemail
  * is checked too. `onlyKey` limits the check to one key.
  */
-export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
+export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[] {
   if (
     onlyKey !== undefined &&
     !featureLampPattern.test(onlyKey) &&
@@ -39,10 +39,10 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
   const phones = new PhoneIndex(node, devices)
   const isSelected = ({ key, counted }: EntryView): boolean => counted && (onlyKey ?? key) === key
 
-  const lampNotes = devices.filter(isSelected).flatMap((entry) => {
+  const lampWarnings = devices.filter(isSelected).flatMap((entry) => {
     const { ofPhone, family, number = '' } = featureLampPattern.exec(entry.key)?.groups ?? {}
-    const lamp = userFeatures.find((feature) => feature.family === family)?.lamp
-    if (lamp === undefined || entry.value !== lamp.on) return []
+    const lampStates = userFeatures.find((feature) => feature.family === family)?.lampStates
+    if (lampStates === undefined || entry.value !== lampStates.on) return []
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
     // Warn about a lit feature lamp, such as do-not-disturb, only if the user's phone is on another
@@ -53,14 +53,21 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
     // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)
     // from Asterisk's database. The key controls call routing, so a leftover key would make the
     // next user of this number unreachable.
-    const clearKey = ofPhone === undefined ? [`database del ${family} ${number}`] : []
-    const clearLamp = `devstate change ${entry.key} ${lamp.off}`
-    const commands = [...clearKey, clearLamp].map((command) => `asterisk -rx "${command}"`)
-    return formatLeftoverNote(entry, `${entry.key} as ${lamp.on}`, remotePhone, commands.join('; '))
+    const deleteKeyCommands = ofPhone === undefined ? [`database del ${family} ${number}`] : []
+    const clearLampCommand = `devstate change ${entry.key} ${lampStates.off}`
+    const commands = [...deleteKeyCommands, clearLampCommand].map(
+      (command) => `asterisk -rx "${command}"`,
+    )
+    return formatLeftoverWarning(
+      entry,
+      `${entry.key} as ${lampStates.on}`,
+      remotePhone,
+      commands.join('; '),
+    )
   })
 
   const reportedMailboxes = new Set(mailboxes.map(({ key, entity }) => `${entity} ${key}`))
-  const mailboxNotes = mailboxes.filter(isSelected).flatMap((entry) => {
+  const mailboxWarnings = mailboxes.filter(isSelected).flatMap((entry) => {
     const { key } = entry
     const remotePhone = phones.findPhoneElsewhere(
       userMailboxPattern.exec(key)?.groups?.['number'] ?? '',
@@ -81,7 +88,7 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
     const isLikelyLeftover =
       onlyKey !== undefined || reportedMailboxes.has(`${remotePhone.entity} ${key}`)
     return isLikelyLeftover
-      ? formatLeftoverNote(
+      ? formatLeftoverWarning(
           entry,
           `new messages in ${key}`,
           remotePhone,
@@ -90,7 +97,7 @@ export function findLeftoverNotes(node: Node, onlyKey?: string): string[] {
       : []
   })
 
-  return [...lampNotes, ...mailboxNotes].slice(0, maxNotes)
+  return [...lampWarnings, ...mailboxWarnings].slice(0, maxWarnings)
 }
 
 /** An index of which phone numbers are configured and reachable on which servers. */
@@ -137,7 +144,7 @@ class PhoneIndex {
   findPhoneElsewhere(number: string, { entity }: EntryView): EntryView | undefined {
     const phones = this.#reachablePhonesByNumber.get(number) ?? []
     const isOnSameServerOrPair = phones.some(
-      (phone) => phone.entity === entity || this.#isActivePair(entity, phone.entity, number),
+      (phone) => phone.entity === entity || this.#serveSameUsers(entity, phone.entity, number),
     )
     return isOnSameServerOrPair ? undefined : phones[0]
   }
@@ -149,7 +156,7 @@ class PhoneIndex {
    * Two servers count as a pair if both have the `follow` setting, which syncs user features. They
    * also count if most phone numbers of `phoneServer`, apart from `number`, exist on `server` too.
    */
-  #isActivePair(server: EntityId, phoneServer: EntityId, number: string): boolean {
+  #serveSameUsers(server: EntityId, phoneServer: EntityId, number: string): boolean {
     if (this.#serversWithFollow.has(server) && this.#serversWithFollow.has(phoneServer)) return true
 
     const otherUsers = [...(this.#numbersByServer.get(phoneServer) ?? [])].filter(
@@ -160,7 +167,7 @@ class PhoneIndex {
   }
 }
 
-function formatLeftoverNote(
+function formatLeftoverWarning(
   { name }: EntryView,
   reportedState: string,
   remotePhone: EntryView,

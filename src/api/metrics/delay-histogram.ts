@@ -46,9 +46,9 @@ export class DelayHistogram {
 
   constructor(
     node: Node,
-    readonly history: Pick<EventHistory, 'clock' | 'closing' | 'nameOf'>,
+    readonly history: Pick<EventHistory, 'clock' | 'shutdownSignal' | 'nameOf'>,
   ) {
-    const { clock, closing: signal } = history
+    const { clock, shutdownSignal: signal } = history
     const startedAt = clock.wallMs()
     /**
      * When each server joined the cluster or came back. Values that a server wrote before then

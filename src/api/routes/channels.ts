@@ -5,12 +5,12 @@
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
-import { findLeftoverNotes } from '../inspection/leftovers.ts'
-import { findDuplicatePhonesNote } from '../inspection/duplicate-phones.ts'
+import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
+import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import {
-  describeRoute,
+  createRouteOptions,
   resolveKey,
   notFoundError,
   wildcardParams,
@@ -24,7 +24,7 @@ import {
  * then see no unexpected channel on clusters that don't use the database.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
-  const isAlwaysOpen = findBuiltInChannel(channel)?.isEvent === false
+  const isAlwaysOpen = findBuiltInChannel(channel)?.isAsteriskEvent === false
   return !isAlwaysOpen || node.channels().some((view) => view.channel === channel && view.keys > 0)
 }
 
@@ -34,7 +34,11 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
 
   app.get(
     '/channels',
-    describeRoute('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
+    createRouteOptions(
+      'listChannels',
+      'The kinds of state that are shared',
+      listOf(schemas.Channel),
+    ),
     // Also list a hidden, empty channel if it still holds records of deleted keys (tombstones).
     // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
     // being joined.
@@ -58,7 +62,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
   }
   app.get(
     '/entries',
-    describeRoute(
+    createRouteOptions(
       'listEntries',
       'What each server reports',
       listOf(schemas.EntryView),
@@ -77,7 +81,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
   const explainRequest = { params, querystring: Type.Object({ channel }) }
   app.get(
     '/explain/*',
-    describeRoute(
+    createRouteOptions(
       'explain',
       'What each server reports for a key, and which rule decided',
       schemas.Explanation,
@@ -96,7 +100,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
   }
   app.get(
     '/history/*',
-    describeRoute(
+    createRouteOptions(
       'getHistory',
       'What each server reported for a key, and when',
       schemas.History,
@@ -124,9 +128,9 @@ function explainWithNotes(node: Node, channel: string, key: string): schemas.Exp
   const explanation = node.explain(channel, key)
   const note =
     channel === 'device_state'
-      ? findDuplicatePhonesNote(explanation.entries, node.members())
+      ? findDuplicatePhonesWarning(explanation.entries, node.members())
       : undefined
-  const messages = [explanation.rule, note, ...findLeftoverNotes(node, explanation.key)]
+  const messages = [explanation.rule, note, ...findLeftoverStateWarnings(node, explanation.key)]
 
   const rule = messages.filter((message) => message !== undefined).join(' ')
   return { ...explanation, rule, value: explanation.value ?? null }

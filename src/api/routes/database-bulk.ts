@@ -112,10 +112,10 @@ export class BulkWriter {
   ): Promise<void> {
     return this.#runExclusively(clientSignal, async () => {
       const { current, skipped } = selectWritableValues(values)
-      const foreignIndex = values.findIndex(({ key }) => !isInFamily(key, family))
-      if (foreignIndex >= 0) {
+      const firstIndexOutsideFamily = values.findIndex(({ key }) => !isInFamily(key, family))
+      if (firstIndexOutsideFamily >= 0) {
         throw invalidArgument(
-          `nothing was imported: value ${foreignIndex + 1} is not in the family ${family}`,
+          `nothing was imported: value ${firstIndexOutsideFamily + 1} is not in the family ${family}`,
         )
       }
       if (current.length === 0) {

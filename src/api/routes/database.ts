@@ -13,8 +13,8 @@ import { apiRoot } from '../client/client.ts'
 import { parseValueFields, type RequestFields } from './request-body.ts'
 import { BulkWriter, importLimits, isInFamily, type ProgressReporter } from './database-bulk.ts'
 import {
-  describeRoute,
-  describeNoContentRoute,
+  createRouteOptions,
+  createNoContentRouteOptions,
   notFoundError,
   wildcardParams,
   type App,
@@ -64,7 +64,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
   }
   app.get(
     `${apiRoot}/db`,
-    describeRoute(
+    createRouteOptions(
       'listValues',
       'The shared values of a family',
       listOf(DatabaseValue),
@@ -78,7 +78,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
   )
   app.get(
     path,
-    describeRoute('getValue', 'The shared value of a key', DatabaseValue, { params }),
+    createRouteOptions('getValue', 'The shared value of a key', DatabaseValue, { params }),
     ({ params: { '*': key } }) => {
       const { value, expiresAt } = node.explain(channel, key)
       if (typeof value === 'string') {
@@ -90,7 +90,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
   app.put(
     path,
     {
-      ...describeNoContentRoute(
+      ...createNoContentRouteOptions(
         'putValue',
         'Sets the shared value of a key on all servers',
         putValueRequest,
@@ -104,7 +104,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
   )
   app.delete(
     path,
-    describeNoContentRoute('deleteValue', 'Deletes a key on all servers', { params }),
+    createNoContentRouteOptions('deleteValue', 'Deletes a key on all servers', { params }),
     async ({ params }, reply) => {
       if (await node.unset(channel, params['*'])) return reply.code(204).send(null)
       throw notFoundError(`there is no key ${params['*']}`)
@@ -114,7 +114,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
   const plainTextResponse = (description: string) => ({
     200: { description, content: { 'text/plain': { schema: Type.String() } } },
   })
-  const readSchema = describeRoute(
+  const readSchema = createRouteOptions(
     'getValueText',
     'The shared value of a key, for a dialplan',
     Type.String(),
@@ -131,7 +131,7 @@ export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
     async ({ params }, reply) =>
       reply.type('text/plain; charset=utf-8').send(node.get(channel, params['*']) ?? ''),
   )
-  const writeSchema = describeRoute(
+  const writeSchema = createRouteOptions(
     'putValueText',
     'Sets the shared value of a key from a dialplan. An empty value deletes the key',
     Type.String(),
@@ -183,7 +183,7 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
   }
   const summary =
     'Sets many shared values on all servers, or none if any is rejected. Skips expired values and the CF family'
-  const writeSchema = describeRoute('importValues', summary, Progress).schema
+  const writeSchema = createRouteOptions('importValues', summary, Progress).schema
   app.post(
     `${apiRoot}/db`,
     {
@@ -201,7 +201,7 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
   const querystring = Type.Object({
     family: Type.String({ description: 'Such as `desk` or `AMPUSER/100`.' }),
   })
-  const replaceSchema = describeRoute(
+  const replaceSchema = createRouteOptions(
     'replaceValues',
     'Replaces the values of a family on all servers, and writes only the differences',
     Progress,
@@ -225,7 +225,7 @@ export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): vo
     },
   )
 
-  const deleteSchema = describeRoute(
+  const deleteSchema = createRouteOptions(
     'deleteValues',
     'Deletes all keys of a family on all servers',
     Progress,

@@ -8,8 +8,8 @@ import { parseDeviceState } from '../../model/device-state.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import {
-  describeRoute,
-  describeNoContentRoute,
+  createRouteOptions,
+  createNoContentRouteOptions,
   resolveKey,
   notFoundError,
   wildcardParams,
@@ -33,7 +33,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
   }
   app.get(
     '/deviceStates',
-    describeRoute(
+    createRouteOptions(
       'listDeviceStates',
       'The cluster state of all devices',
       listOf(schemas.DeviceState),
@@ -51,7 +51,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
 
   app.get(
     '/deviceStates/*',
-    describeRoute('getDeviceState', 'The cluster state of a device', schemas.DeviceState, {
+    createRouteOptions('getDeviceState', 'The cluster state of a device', schemas.DeviceState, {
       params,
     }),
     ({ params }) => {
@@ -63,7 +63,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
 
   app.put(
     '/deviceStates/*',
-    describeNoContentRoute(
+    createNoContentRouteOptions(
       'setDeviceState',
       'Sets what this server reports for a device',
       setRequest,
@@ -82,7 +82,7 @@ export function addDeviceStateRoutes(app: App, { node }: RouteDependencies): voi
 
   app.delete(
     '/deviceStates/*',
-    describeNoContentRoute(
+    createNoContentRouteOptions(
       'unsetDeviceState',
       'Withdraws what this server reports for a device. If the device matches a `latest` pattern, deletes its state on all servers',
       {

@@ -4,13 +4,13 @@
  */
 import { Type } from 'typebox'
 import { LampfieldError } from '../../model/error.ts'
-import { describeRoute, type App, type RouteDependencies } from './route.ts'
+import { createRouteOptions, type App, type RouteDependencies } from './route.ts'
 
 export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
   const statusSchema = Type.Object({ status: Type.String() })
   app.get(
     '/healthz',
-    describeRoute('getHealth', 'Liveness check: whether the node responds', statusSchema),
+    createRouteOptions('getHealth', 'Liveness check: whether the node responds', statusSchema),
     () => ({
       status: node.status,
     }),
@@ -18,7 +18,7 @@ export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
 
   app.get(
     '/readyz',
-    describeRoute(
+    createRouteOptions(
       'getReadiness',
       'Readiness check: whether the node has the states of the other servers',
       statusSchema,

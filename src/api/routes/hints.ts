@@ -5,12 +5,12 @@
 import { extensionStateOf } from '../../model/hint.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
-import { describeRoute, resolveKey, type App, type RouteDependencies } from './route.ts'
+import { createRouteOptions, resolveKey, type App, type RouteDependencies } from './route.ts'
 
 export function addHintRoutes(app: App, { node, streams, daemon }: RouteDependencies): void {
   app.get(
     '/hints',
-    describeRoute(
+    createRouteOptions(
       'listHints',
       'The hints, and the extension state that phones show for each',
       listOf(schemas.Hint),

@@ -7,8 +7,8 @@ import { maxMessageCount, parseMailbox, type MailboxCounts } from '../../model/m
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import {
-  describeRoute,
-  describeNoContentRoute,
+  createRouteOptions,
+  createNoContentRouteOptions,
   notFoundError,
   wildcardParams,
   type App,
@@ -33,13 +33,19 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
 
   app.get(
     '/mailboxes',
-    describeRoute('listMailboxes', 'The message counts of all mailboxes', listOf(schemas.Mailbox)),
+    createRouteOptions(
+      'listMailboxes',
+      'The message counts of all mailboxes',
+      listOf(schemas.Mailbox),
+    ),
     () => node.list('mwi').map(({ key, value }) => toMailboxResponse(key, value)),
   )
 
   app.get(
     '/mailboxes/*',
-    describeRoute('getMailbox', 'The message counts of a mailbox', schemas.Mailbox, { params }),
+    createRouteOptions('getMailbox', 'The message counts of a mailbox', schemas.Mailbox, {
+      params,
+    }),
     ({ params }) => {
       const name = parseMailbox(params['*'])
       const counts = node.get('mwi', name)
@@ -50,7 +56,7 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
 
   app.put(
     '/mailboxes/*',
-    describeNoContentRoute(
+    createNoContentRouteOptions(
       'setMailbox',
       'Sets what this server reports for a mailbox',
       setMailboxRequest,
@@ -63,7 +69,7 @@ export function addMailboxRoutes(app: App, { node }: RouteDependencies): void {
 
   app.delete(
     '/mailboxes/*',
-    describeNoContentRoute(
+    createNoContentRouteOptions(
       'unsetMailbox',
       'Deletes the message counts of a mailbox on all servers',
       { params },

@@ -6,13 +6,13 @@ import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { isLibraryConditionKind, formatConditions, severities } from '../../model/condition.ts'
 import { connectedPeersOf } from '../inspection/connections.ts'
-import { findLeftoverNotes } from '../inspection/leftovers.ts'
-import { findDuplicatePhonesNote } from '../inspection/duplicate-phones.ts'
+import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
+import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import { isChannelListed } from './channels.ts'
 import {
-  describeRoute,
+  createRouteOptions,
   notFoundError,
   wildcardParams,
   type App,
@@ -29,11 +29,11 @@ const checkTimeoutMs = 10_000
 export function addMemberRoutes(app: App, { node }: RouteDependencies): void {
   app.get(
     '/members',
-    describeRoute('listMembers', 'All servers of the cluster', listOf(schemas.Member)),
+    createRouteOptions('listMembers', 'All servers of the cluster', listOf(schemas.Member)),
     () => listMembers(node),
   )
 
-  const forgetOptions = describeRoute(
+  const forgetOptions = createRouteOptions(
     'forgetServer',
     'Removes a decommissioned server from the member lists of all nodes, and deletes the mailboxes that only it reported',
     Type.Null(),
@@ -48,14 +48,14 @@ export function addMemberRoutes(app: App, { node }: RouteDependencies): void {
 
   app.get(
     '/check',
-    describeRoute('check', 'Compares this node with all other servers', schemas.Check),
+    createRouteOptions('check', 'Compares this node with all other servers', schemas.Check),
     () => runCheck(node),
   )
 
   const roundTripsRequest = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
   app.post(
     '/roundTrips',
-    describeRoute(
+    createRouteOptions(
       'timeRoundTrips',
       'Measures how long changes take to each server',
       schemas.RoundTrips,
@@ -92,9 +92,11 @@ async function runCheck(node: Node): Promise<schemas.Check> {
     .channels()
     .some((role) => role.channel === 'device_state' && role.subscribe)
   const note = hasDevices
-    ? findDuplicatePhonesNote(node.entries('device_state'), node.members())
+    ? findDuplicatePhonesWarning(node.entries('device_state'), node.members())
     : undefined
-  const notes = [note, ...findLeftoverNotes(node)].filter((candidate) => candidate !== undefined)
+  const notes = [note, ...findLeftoverStateWarnings(node)].filter(
+    (candidate) => candidate !== undefined,
+  )
 
   // Add the problems that only the daemon detects, such as trouble with Asterisk, to the result of
   // the check. Leave out dead servers and the alarms that the replication library raises, because

@@ -5,8 +5,8 @@
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import {
-  describeRoute,
-  describeNoContentRoute,
+  createRouteOptions,
+  createNoContentRouteOptions,
   notFoundError,
   type App,
   type RouteDependencies,
@@ -18,32 +18,36 @@ export function addNodeRoutes(
 ): void {
   const { dataDirectory, version, settings, logLevel, asterisk } = daemon
 
-  app.get('/node', describeRoute('getNode', 'The status of this node', schemas.NodeInfo), () => {
-    const { entity, peer, name, cluster, keyed, status } = node
-    return {
-      entity,
-      peer,
-      name,
-      cluster,
-      keyed,
-      status,
-      addresses: node.addresses(),
-      dataDirectory,
-      version,
-      pid: process.pid,
-      startedAt,
-      joined: status === 'running' && node.hasJoined(),
-      waitingFor: node.readiness.waitingFor,
-      conditions: node.monitor.conditions(),
-      missing: status === 'running' ? node.missingServers() : [],
-      page: url() ?? null,
-      problems: asterisk?.().problems ?? [],
-    }
-  })
+  app.get(
+    '/node',
+    createRouteOptions('getNode', 'The status of this node', schemas.NodeInfo),
+    () => {
+      const { entity, peer, name, cluster, keyed, status } = node
+      return {
+        entity,
+        peer,
+        name,
+        cluster,
+        keyed,
+        status,
+        addresses: node.addresses(),
+        dataDirectory,
+        version,
+        pid: process.pid,
+        startedAt,
+        joined: status === 'running' && node.hasJoined(),
+        waitingFor: node.readiness.waitingFor,
+        conditions: node.monitor.conditions(),
+        missing: status === 'running' ? node.missingServers() : [],
+        page: url() ?? null,
+        problems: asterisk?.().problems ?? [],
+      }
+    },
+  )
 
   app.get(
     '/settings',
-    describeRoute(
+    createRouteOptions(
       'listSettings',
       'All settings, and where each value comes from',
       listOf(schemas.Setting),
@@ -51,18 +55,22 @@ export function addNodeRoutes(
     () => settings(),
   )
 
-  app.get('/stats', describeRoute('getStats', 'All counters and gauges', schemas.Stats), () =>
+  app.get('/stats', createRouteOptions('getStats', 'All counters and gauges', schemas.Stats), () =>
     stats(),
   )
 
-  app.get('/logLevel', describeRoute('getLogLevel', 'The log level', schemas.LogLevelView), () => ({
-    level: logLevel.level,
-  }))
+  app.get(
+    '/logLevel',
+    createRouteOptions('getLogLevel', 'The log level', schemas.LogLevelView),
+    () => ({
+      level: logLevel.level,
+    }),
+  )
 
   const logLevelRequest = { querystring: schemas.LogLevelView }
   app.put(
     '/logLevel',
-    describeNoContentRoute(
+    createNoContentRouteOptions(
       'setLogLevel',
       'Changes the log level, until the configuration is reloaded',
       logLevelRequest,
@@ -75,7 +83,7 @@ export function addNodeRoutes(
 
   app.get(
     '/asterisk',
-    describeRoute('getAsterisk', 'The SIP bridge to the local Asterisk', schemas.Asterisk),
+    createRouteOptions('getAsterisk', 'The SIP bridge to the local Asterisk', schemas.Asterisk),
     () => {
       if (asterisk !== undefined) return { ...asterisk() }
       throw notFoundError(

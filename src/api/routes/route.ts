@@ -92,7 +92,7 @@ export const errorResponse = {
  * Builds the Fastify options for a route that returns JSON. The schemas are used both to validate
  * requests and to generate the OpenAPI description.
  */
-export const describeRoute = <TResponse extends TSchema, TRequest extends RequestSchemas>(
+export const createRouteOptions = <TResponse extends TSchema, TRequest extends RequestSchemas>(
   operationId: string,
   summary: string,
   responseSchema: TResponse,
@@ -105,8 +105,8 @@ export const describeRoute = <TResponse extends TSchema, TRequest extends Reques
     ...(requestSchemas as TRequest),
   },
 })
-/** Like `describeRoute`, for a route that responds with 204 No Content. */
-export const describeNoContentRoute = <TRequest extends RequestSchemas>(
+/** Like `createRouteOptions`, for a route that responds with 204 No Content. */
+export const createNoContentRouteOptions = <TRequest extends RequestSchemas>(
   operationId: string,
   summary: string,
   requestSchemas: TRequest,

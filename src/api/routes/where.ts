@@ -7,7 +7,7 @@ import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import { apiRoot } from '../client/client.ts'
 import {
-  describeRoute,
+  createRouteOptions,
   resolveKey,
   wildcardParams,
   type App,
@@ -33,7 +33,7 @@ const ringingStates: readonly DeviceState[] = ['RINGING', 'RINGINUSE']
  * by the device's state there (idle first). Ties go to the local server, and then to the most
  * recent report.
  */
-function locateDevice(node: Node, device: string, mustRing = false): DeviceLocation[] {
+function locateDevice(node: Node, device: string, onlyRinging = false): DeviceLocation[] {
   const rankOf = ({ state }: DeviceLocation): number => reachableStates.indexOf(state)
   return node
     .explain('device_state', resolveKey(node, 'device_state', device))
@@ -45,7 +45,8 @@ function locateDevice(node: Node, device: string, mustRing = false): DeviceLocat
       since: time,
     }))
     .filter(
-      (location) => rankOf(location) >= 0 && (!mustRing || ringingStates.includes(location.state)),
+      (location) =>
+        rankOf(location) >= 0 && (!onlyRinging || ringingStates.includes(location.state)),
     )
     .sort(
       (a, b) =>
@@ -70,7 +71,7 @@ export function addWhereRoutes(app: App, { node }: RouteDependencies): void {
   }
   app.get(
     `${apiRoot}/where/*`,
-    describeRoute(
+    createRouteOptions(
       'whereIsDevice',
       'The servers where a device can be reached now, the best one first',
       listOf(DeviceLocation),
@@ -83,7 +84,7 @@ export function addWhereRoutes(app: App, { node }: RouteDependencies): void {
       'Names of servers, the best one first, separated by commas: `pbx2,pbx3`. `none` if the device cannot be reached on any server.',
     content: { 'text/plain': { schema: Type.String() } },
   }
-  const { schema } = describeRoute(
+  const { schema } = createRouteOptions(
     'whereIsDeviceText',
     'The servers where a device can be reached, as plain text for a dialplan',
     Type.String(),

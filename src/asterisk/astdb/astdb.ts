@@ -50,7 +50,7 @@ export class AstDbReconciler implements Reconciler {
   readonly #queue: RequestQueue
   readonly #poller: Poller
   readonly #mismatches: MismatchTracker
-  readonly #userKeys: UserKeyReconciler
+  readonly #userKeyReconciler: UserKeyReconciler
   #cancelPolls: Cancel | undefined
 
   constructor(private readonly options: AstDbReconcilerOptions) {
@@ -62,9 +62,9 @@ export class AstDbReconciler implements Reconciler {
 
     const sharedDeps = { ...options, queue: this.#queue, mismatches: this.#mismatches }
     this.nightMode = new NightMode(sharedDeps)
-    this.#userKeys = new UserKeyReconciler({
+    this.#userKeyReconciler = new UserKeyReconciler({
       ...sharedDeps,
-      features: securedFeaturesOf(options),
+      features: replicableFeaturesOf(options),
       cluster: this.#cluster,
       poller: this.#poller,
     })
@@ -75,7 +75,7 @@ export class AstDbReconciler implements Reconciler {
   }
 
   start(): void {
-    const reconcile = (key: string): void => this.#userKeys.reconcile(key)
+    const reconcile = (key: string): void => this.#userKeyReconciler.reconcile(key)
     this.#cluster.watch({ onEntry: reconcile, onChange: reconcile })
     this.#cancelPolls = every(this.options.clock, pollIntervalMs, () => this.#poll())
     this.#reportInsecureFeatures()
@@ -83,7 +83,7 @@ export class AstDbReconciler implements Reconciler {
 
   onJoined(): void {
     this.#cluster.hasJoined = true
-    for (const key of this.options.ledger.keys()) this.#userKeys.reconcile(key)
+    for (const key of this.options.ledger.keys()) this.#userKeyReconciler.reconcile(key)
   }
 
   stop(): void {
@@ -96,29 +96,29 @@ export class AstDbReconciler implements Reconciler {
 
   onAsteriskRestart(): void {
     this.#queue.dropCurrent()
-    this.#userKeys.onAsteriskRestart()
+    this.#userKeyReconciler.onAsteriskRestart()
   }
 
   onReport(device: string, report: Report): void {
-    this.#userKeys.onLampReport(device, report)
+    this.#userKeyReconciler.onLampReport(device, report)
   }
 
   onCaughtUp(): void {
     this.#queue.requeueCurrent()
     this.#mismatches.clearAll()
-    this.#userKeys.onCaughtUp()
+    this.#userKeyReconciler.onCaughtUp()
     this.#queue.sendNext()
   }
 
   #poll(): void {
     if (!this.options.link.isInStep) return
     this.nightMode.rewriteAll()
-    this.#userKeys.poll()
+    this.#userKeyReconciler.poll()
   }
 
   #reportInsecureFeatures(): void {
     const { node, settings, problems } = this.options
-    if (securedFeaturesOf(this.options).length === findFeaturesByName(settings.follow).length) {
+    if (replicableFeaturesOf(this.options).length === findFeaturesByName(settings.follow).length) {
       return
     }
 
@@ -136,5 +136,5 @@ export class AstDbReconciler implements Reconciler {
  * forwarding) requires a cluster key, because otherwise any host could join the cluster and
  * redirect calls.
  */
-const securedFeaturesOf = ({ node, settings }: AstDbReconcilerOptions): UserFeature[] =>
+const replicableFeaturesOf = ({ node, settings }: AstDbReconcilerOptions): UserFeature[] =>
   dialplanFeaturesOf(settings).filter(({ hasCallTarget }) => !hasCallTarget || node.keyed)

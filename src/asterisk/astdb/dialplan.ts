@@ -9,19 +9,19 @@ import {
   type UserFeature,
 } from '../../model/user-features.ts'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'
-import { dialplanFeaturesOf, nightSwitch, safeCharacters } from './keys.ts'
+import { dialplanFeaturesOf, dayNightSwitchFormat, safeCharacters } from './keys.ts'
 
 /**
  * Returns the dialplan context that handles the node's SIP messages. To set a day/night switch, the
  * node uses the switch number as the extension and sends the mode as the body.
  */
 export function formatAstDbDialplan(settings: AsteriskSettings): string {
-  const dbKey = `${nightSwitch.keyPrefix}\${EXTEN}`
+  const dbKey = `${dayNightSwitchFormat.keyPrefix}\${EXTEN}`
   const nightModeSection = `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
 [${settings.name}-switch]
 exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
  same => n,GotoIf($["\${mode}" = "\${FILTER(A-Z,\${DB(${dbKey})})}"]?end)
- same => n,Set(DB(${nightSwitch.keyPrefix}\${FILTER(0-9,\${EXTEN})})=\${mode})
+ same => n,Set(DB(${dayNightSwitchFormat.keyPrefix}\${FILTER(0-9,\${EXTEN})})=\${mode})
  same => n(end),Hangup()
 `
   const features = dialplanFeaturesOf(settings)
@@ -73,7 +73,7 @@ const formatReplySteps = ({
  * sets the user's BLF lamps to match the key.
  */
 function formatCompareAndSetExtension(feature: UserFeature, settings: AsteriskSettings): string {
-  const { name, family, lamp } = feature
+  const { name, family, lampStates } = feature
   const [id, number = '', oldValue, newValue, lightFlag] = [1, 2, 3, 4, 5].map(
     (field) => `\${CUT(fields,/,${field})}`,
   )
@@ -88,9 +88,9 @@ exten => ${name},1,Set(fields=\${FILTER(${safeCharacters}/,\${MESSAGE(body)})})
  same => n(off),Set(deleted=\${DB_DELETE(${dbKey})})
  same => n,Goto(light)
  same => n(kept),GotoIf($["${lightFlag}" != "light"]?answer)
- same => n(light),Set(state=${lamp.off})
+ same => n(light),Set(state=${lampStates.off})
  same => n,GotoIf($[\${LEN(\${DB(${dbKey})})} = 0]?user)
- same => n,Set(state=${lamp.on})
+ same => n,Set(state=${lampStates.on})
  same => n(user),Set(DEVICE_STATE(${userLampOf(feature, number)})=\${state})
  same => n,Set(phones=\${FILTER(0-9&,\${DB(AMPUSER/${number}/device)})})
  same => n,GotoIf($["\${phones}" != ""]?phone)

@@ -12,7 +12,7 @@ import type { AsteriskSettings } from '../settings.ts'
  * How FreePBX represents a day/night switch. For example, switch 1 has the AstDB key `DAYNIGHT/C1`
  * and the BLF lamp `Custom:DAYNIGHT1`.
  */
-export const nightSwitch = {
+export const dayNightSwitchFormat = {
   keyPrefix: 'DAYNIGHT/C',
   lampPrefix: 'Custom:DAYNIGHT',
   modes: new Map<DeviceState, string>([

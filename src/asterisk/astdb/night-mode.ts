@@ -7,7 +7,7 @@ import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import type { AsteriskSettings } from '../settings.ts'
 import type { DialplanClient } from './dialplan-client.ts'
-import { nightSwitch, parseNumberAfterPrefix } from './keys.ts'
+import { dayNightSwitchFormat, parseNumberAfterPrefix } from './keys.ts'
 import type { MismatchTracker } from './mismatches.ts'
 import type { RequestAttempt, RequestQueue } from './request-queue.ts'
 
@@ -22,7 +22,7 @@ export interface NightModeOptions {
 export class NightMode {
   /** The mode that each switch should have, `DAY` or `NIGHT`, by switch number. */
   readonly #desiredModes = new Map<string, string>()
-  #hasWarned = false
+  #hasWarnedOfMissingDialplan = false
 
   constructor(private readonly options: NightModeOptions) {}
 
@@ -31,10 +31,10 @@ export class NightMode {
    * Devices that are not day/night switches are ignored.
    */
   syncKeyWithLamp(device: string, state: DeviceState): void {
-    const number = parseNumberAfterPrefix(nightSwitch.lampPrefix, device)
+    const number = parseNumberAfterPrefix(dayNightSwitchFormat.lampPrefix, device)
     if (number === undefined) return
 
-    const mode = nightSwitch.modes.get(state)
+    const mode = dayNightSwitchFormat.modes.get(state)
     if (mode === undefined) {
       this.#desiredModes.delete(number)
       this.options.mismatches.clear(switchKeyOf(number))
@@ -93,17 +93,17 @@ export class NightMode {
     const setupCommand = '"lampfield asterisk setup"'
     // Detect FreePBX from the `devices_local` setting. The setup command adds the day/night lamps
     // to that setting only on a FreePBX server.
-    const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true
+    const isFreepbx = settings.devicesLocal?.test(dayNightSwitchFormat.lampPrefix + number) === true
 
     if (isFreepbx) {
       const key = switchKeyOf(number)
       const problem = { message: `Calls ${symptom}, ${key}.`, remedy: `Run ${setupCommand}.` }
       mismatches.record(key, problem, () => this.#enqueueWrite(number))
-    } else if (!this.#hasWarned) {
-      this.#hasWarned = true
+    } else if (!this.#hasWarnedOfMissingDialplan) {
+      this.#hasWarnedOfMissingDialplan = true
       log.warn(`asterisk: calls ${symptom}. If it has FreePBX, run ${setupCommand}`)
     }
   }
 }
 
-const switchKeyOf = (number: string): string => nightSwitch.keyPrefix + number
+const switchKeyOf = (number: string): string => dayNightSwitchFormat.keyPrefix + number

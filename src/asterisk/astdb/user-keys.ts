@@ -101,7 +101,7 @@ export class UserKeyReconciler {
         // Queue a compare-and-set that writes the cluster's value to AstDB. Do so even if the value
         // was already sent (`await`), because only the reply to a compare-and-set confirms the
         // write.
-        return this.#ensureCheck(key, 'comparison')
+        return this.#enqueueCheckIfAbsent(key, 'comparison')
       case 'leave':
         return
     }
@@ -154,7 +154,9 @@ export class UserKeyReconciler {
     const isUnused = isOff && observed === undefined && !this.#isLampOnByKey.has(key)
     if (isUnused || !link.isInStep) return
 
-    if (observed === undefined || value !== observed) return this.#ensureCheck(key, 'comparison')
+    if (observed === undefined || value !== observed) {
+      return this.#enqueueCheckIfAbsent(key, 'comparison')
+    }
     this.#lastReadAtMs.set(key, clock.wallMs())
     this.reconcile(key)
   }
@@ -180,14 +182,16 @@ export class UserKeyReconciler {
   onCaughtUp(): void {
     const { ledger, cluster } = this.options
     this.#checkTriggers.clear()
-    for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'comparison')
+    for (const key of [...ledger.keys(), ...cluster.keys()]) {
+      this.#enqueueCheckIfAbsent(key, 'comparison')
+    }
   }
 
   /**
    * Queues a check (a compare-and-set) of an AstDB key, unless the key already has one queued. In
    * that case, the new `trigger` is ignored.
    */
-  #ensureCheck(key: string, trigger: CheckTrigger): void {
+  #enqueueCheckIfAbsent(key: string, trigger: CheckTrigger): void {
     const userKey = this.#parseKey(key)
     if (userKey !== undefined && !this.options.queue.has(key)) this.#enqueueCheck(userKey, trigger)
   }
@@ -218,7 +222,7 @@ export class UserKeyReconciler {
       extension: feature.name,
       args: [user, oldValue, newValue, ...(this.#mustCorrectLamp(userKey) ? ['light'] : [])],
       onResponse: (isAccepted) => {
-        if (!isAccepted) this.#raiseNoDialplan()
+        if (!isAccepted) this.#raiseMissingDialplanProblem()
       },
       onReply: (value) => {
         // If AstDB still has the old value, the write failed. Do not call `done`, so that the queue
@@ -229,8 +233,8 @@ export class UserKeyReconciler {
       },
     })
     const onTimeout = (): void => {
-      if (link.isInStep) this.#raiseNoDialplan()
-      this.#ensureCheck(key, trigger)
+      if (link.isInStep) this.#raiseMissingDialplanProblem()
+      this.#enqueueCheckIfAbsent(key, trigger)
     }
     return { cancel, onTimeout }
   }
@@ -330,10 +334,10 @@ export class UserKeyReconciler {
   }
 
   #recordMismatch(key: string, problem: Problem | undefined): void {
-    this.options.mismatches.record(key, problem, () => this.#ensureCheck(key, 'lamp'))
+    this.options.mismatches.record(key, problem, () => this.#enqueueCheckIfAbsent(key, 'lamp'))
   }
 
-  #raiseNoDialplan(): void {
+  #raiseMissingDialplanProblem(): void {
     this.options.problems.raise('no-dialplan', {
       message:
         'The dialplan for the "follow" setting does not answer, so do not disturb and forwarding are not replicated.',
@@ -353,5 +357,5 @@ const unsafeValueProblem = (key: string): Problem => ({
 
 const lampMismatchProblem = ({ feature, key, lamp }: UserKey, position: 'on' | 'off'): Problem => ({
   message: `${key} is ${position} in AstDB, but its BLF lamp is not.`,
-  remedy: `Run asterisk -rx "devstate change ${lamp} ${feature.lamp[position]}".`,
+  remedy: `Run asterisk -rx "devstate change ${lamp} ${feature.lampStates[position]}".`,
 })

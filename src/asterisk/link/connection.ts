@@ -150,9 +150,9 @@ export class AsteriskConnection {
    */
   #recordAsteriskEntityId(entity: string): void {
     const link = this.links['asterisk-devicestate']
-    const wereWithheld = this.identity.isUncertain && !link.isInStep
+    const wereRemoteStatesWithheld = this.identity.isAsteriskIdUncertain && !link.isInStep
     this.identity.onReport(entity)
-    if (wereWithheld && !this.identity.hasConflict) link.resendAll()
+    if (wereRemoteStatesWithheld && !this.identity.hasConflict) link.resendAll()
   }
 
   #describeRefusal({ status, reason }: SipResponse): Problem {

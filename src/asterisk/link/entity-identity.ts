@@ -32,7 +32,7 @@ export class EntityIdentity {
    * Entity IDs that the node never adopts. They are MAC addresses assigned by Docker, which
    * containers on other hosts can have too.
    */
-  readonly #ambiguousIds = dockerMacAddresses()
+  readonly #dockerMacAddresses = dockerMacAddresses()
 
   constructor(private readonly options: EntityIdentityOptions) {}
 
@@ -46,8 +46,8 @@ export class EntityIdentity {
    * Docker before Asterisk's first report. Asterisk derives its ID from its MAC address, and
    * containers on different hosts can have the same address, so the ID may be that of another node.
    */
-  get isUncertain(): boolean {
-    return this.reportedId === undefined && this.#ambiguousIds.length > 0
+  get isAsteriskIdUncertain(): boolean {
+    return this.reportedId === undefined && this.#dockerMacAddresses.length > 0
   }
 
   /**
@@ -83,7 +83,7 @@ export class EntityIdentity {
    */
   onReport(entity: EntityId): void {
     const { node, isEntityFixed, store, problems, log } = this.options
-    const isDifferent = entity !== node.entity && !this.#ambiguousIds.includes(entity)
+    const isDifferent = entity !== node.entity && !this.#dockerMacAddresses.includes(entity)
     this.reportedId = entity
     this.hasConflict = isDifferent && isEntityFixed
 

@@ -92,7 +92,7 @@ export class Link {
    * Whether the node must ask Asterisk for all states when it next connects, because reports may
    * have been missed. A freshly started Asterisk reports everything without being asked.
    */
-  #needsRefresh = true
+  #mustRequestAllStates = true
   /**
    * Reports that arrive after connecting, while Asterisk is still sending old values. They are
    * merged into one report per key, and are processed once Asterisk has sent all of the old values.
@@ -105,7 +105,7 @@ export class Link {
    */
   #controlPublication: Publication
   #cancelRetry: Cancel | undefined
-  #lastRefreshProbeAt = Number.NEGATIVE_INFINITY
+  #lastPublishProbeAt = Number.NEGATIVE_INFINITY
 
   /**
    * The ID that the node currently puts in its markers, the dummy states that Asterisk reports
@@ -155,7 +155,7 @@ export class Link {
    */
   onInitialPublish(): void {
     if (this.#state !== 'starting') {
-      this.#needsRefresh = this.#state === 'catching up' || this.#state === 'refused'
+      this.#mustRequestAllStates = this.#state === 'catching up' || this.#state === 'refused'
     }
     this.#resetToState('starting')
     this.#backlog.clear()
@@ -166,7 +166,7 @@ export class Link {
 
   /** Asks Asterisk to report all of its states again, because reports may have been lost. */
   catchUp(): void {
-    this.#needsRefresh = true
+    this.#mustRequestAllStates = true
     this.#resetToState('catching up')
     this.#sendHandshake()
   }
@@ -294,12 +294,12 @@ export class Link {
     const { clock, credentials } = this.options
     if (
       credentials !== undefined &&
-      clock.now() < this.#lastRefreshProbeAt + authenticatedProbeIntervalMs
+      clock.now() < this.#lastPublishProbeAt + authenticatedProbeIntervalMs
     ) {
       return this.#controlPublication.ping(() => this.#sendNextMarkerIfNeeded())
     }
 
-    this.#lastRefreshProbeAt = clock.now()
+    this.#lastPublishProbeAt = clock.now()
     this.#controlPublication.refresh((response) => {
       if (isSuccess(response)) this.#sendNextMarkerIfNeeded()
       else this.catchUp()
@@ -317,12 +317,15 @@ export class Link {
     const { event, identity, onAccepted } = this.options
     const refresh = { type: 'refresh', eid: identity.asteriskId } as const
     this.#markerId = newMarkerId()
-    this.#sendControlMessage(this.#needsRefresh ? refresh : createSilentMarker(event), () => {
-      onAccepted()
-      this.publisher.open()
-      this.#sendMarker([() => this.#finishCatchUp()])
-      this.resendAll()
-    })
+    this.#sendControlMessage(
+      this.#mustRequestAllStates ? refresh : createSilentMarker(event),
+      () => {
+        onAccepted()
+        this.publisher.open()
+        this.#sendMarker([() => this.#finishCatchUp()])
+        this.resendAll()
+      },
+    )
   }
 
   #sendControlMessage(message: StateMessage, onSuccess: () => void): void {

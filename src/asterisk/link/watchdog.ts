@@ -32,7 +32,7 @@ const stallThresholdMs = 2000
  * After this many lifetimes without one, the node assumes that reports were lost, and requests all
  * states again.
  */
-const maxMissedLifetimes = 2.5
+const maxMissedPublishIntervals = 2.5
 
 export interface WatchdogOptions {
   readonly node: Node
@@ -48,7 +48,7 @@ export class Watchdog {
   readonly #links: readonly Link[]
   #asteriskState: 'unknown' | 'connected' | 'gone' = 'unknown'
   #lastSeenAt = 0
-  #publicationDueAt = Number.POSITIVE_INFINITY
+  #nextPublishDeadline = Number.POSITIVE_INFINITY
   #lastTickAt = 0
   /** Cancels the tick timer. Undefined while the watchdog is stopped. */
   #cancelTicks: Cancel | undefined
@@ -90,7 +90,7 @@ export class Watchdog {
    * `lifetimeMs`, the SIP Expires time.
    */
   onPublication(lifetimeMs: number): void {
-    this.#publicationDueAt = this.options.clock.now() + maxMissedLifetimes * lifetimeMs
+    this.#nextPublishDeadline = this.options.clock.now() + maxMissedPublishIntervals * lifetimeMs
   }
 
   get #address(): string {
@@ -106,9 +106,9 @@ export class Watchdog {
 
     // Reports may be missing if a PUBLISH is overdue, or if this process stalled for longer than
     // `hungTimeoutMs`, which is about how long Asterisk retransmits a report before dropping it.
-    const mayHaveLostReports = now > this.#publicationDueAt || sinceLastTickMs > hungTimeoutMs
+    const mayHaveLostReports = now > this.#nextPublishDeadline || sinceLastTickMs > hungTimeoutMs
     if (this.isConnected && mayHaveLostReports) {
-      this.#publicationDueAt = Number.POSITIVE_INFINITY
+      this.#nextPublishDeadline = Number.POSITIVE_INFINITY
       for (const link of this.#links) link.catchUp()
     }
 
@@ -167,7 +167,7 @@ export class Watchdog {
     // at once. After a reboot, the node is up long before Asterisk.
     const severity = this.#asteriskState === 'unknown' ? 'pending' : 'alarm'
     this.#asteriskState = 'gone'
-    this.#publicationDueAt = Number.POSITIVE_INFINITY
+    this.#nextPublishDeadline = Number.POSITIVE_INFINITY
     node.standBy(true)
 
     for (const event of eventPackages) problems.clear(`${event}-refused`)

@@ -139,7 +139,7 @@ export class SipSocket {
     handler.onActivity()
 
     if ('status' in message) {
-      this.#endBoot()
+      this.#stopBootRetransmission()
       this.#clientTransactions.onResponse(message)
     } else if (message.method !== 'ACK') {
       this.#onRequest(message, from, handler)
@@ -151,7 +151,7 @@ export class SipSocket {
     if (cachedResponse !== undefined) return this.#send(cachedResponse)
 
     const isBooting = isInitialPublish(request)
-    if (!isBooting) this.#endBoot()
+    if (!isBooting) this.#stopBootRetransmission()
 
     const reply = this.#catchMalformed(() => handler.onRequest(request))
     const { status, headers } = reply ?? { status: 400, headers: [] }
@@ -171,7 +171,7 @@ export class SipSocket {
     this.#bootRetransmission?.cancelRepeat()
     const cancelRepeat = every(clock, bootRetransmission.intervalMs, () => {
       for (const bootResponse of responses) this.#send(bootResponse)
-      if (clock.now() > deadline) this.#endBoot()
+      if (clock.now() > deadline) this.#stopBootRetransmission()
     })
     this.#bootRetransmission = { responses, cancelRepeat }
   }
@@ -181,7 +181,7 @@ export class SipSocket {
    * started reading its socket. Sends those responses one last time, along with any pending
    * requests, because Asterisk dropped all packets while booting.
    */
-  #endBoot(): void {
+  #stopBootRetransmission(): void {
     if (this.#bootRetransmission === undefined) return
     const { responses, cancelRepeat } = this.#bootRetransmission
     this.#bootRetransmission = undefined

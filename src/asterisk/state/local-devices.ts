@@ -95,7 +95,7 @@ export class LocalDevices {
       verdict.kind === 'change' ||
       (verdict.kind === 'repetition' && owner === 'asterisk')
     ) {
-      this.#ownership.releaseClaim(device)
+      this.#ownership.unmarkProgramOwned(device)
       this.#ownership.copyToCluster(device, state)
       // Asterisk changed the device while an older state from this node was still in flight, and
       // the older state may overwrite the change. Send the changed state too, so that Asterisk ends
@@ -114,7 +114,7 @@ export class LocalDevices {
    */
   onAsteriskRestart(): void {
     for (const device of this.#ledger.keys()) {
-      this.#ownership.releaseClaim(device)
+      this.#ownership.unmarkProgramOwned(device)
       this.#ledger.update(device, { observed: undefined })
     }
   }
@@ -168,7 +168,7 @@ export class LocalDevices {
    * If no server has set a switch, Asterisk's state can now be published as its initial value.
    */
   onJoined(): void {
-    for (const device of this.#knownSwitches()) this.reconcile(device)
+    for (const device of this.#knownSharedSwitches()) this.reconcile(device)
   }
 
   /**
@@ -190,20 +190,23 @@ export class LocalDevices {
     if (!link.isInStep || cluster.isClosed) return
 
     const owner = this.#ownership.ownerOf(device)
-    if (owner === 'cluster') this.#reconcileSwitch(device)
+    if (owner === 'cluster') this.#reconcileSharedSwitch(device)
     else if (owner === 'program') this.#reconcileProgramState(device)
   }
 
   #reconcileAll(): void {
     const { node, cluster, filter } = this.options
-    const devices = new Set([...this.#knownSwitches(), ...this.#ownership.claimedDevices()])
+    const devices = new Set([
+      ...this.#knownSharedSwitches(),
+      ...this.#ownership.programOwnedDevices(),
+    ])
     for (const { entity, key } of cluster.entries()) {
       if (entity === node.entity || filter.isSharedSwitch(key)) devices.add(key)
     }
     for (const device of devices) this.reconcile(device)
   }
 
-  #reconcileSwitch(device: string): void {
+  #reconcileSharedSwitch(device: string): void {
     const { cluster, filter, nightMode } = this.options
     const desired = cluster.hasTombstone(device) ? noState : cluster.get(device)
     const action = this.#decideActionFor(device, desired)
@@ -224,8 +227,8 @@ export class LocalDevices {
 
     const desired = cluster.ownValue(device) ?? noState
     const action = this.#decideActionFor(device, desired)
-    if (desired !== noState) this.#ownership.addClaim(device)
-    else if (action.kind === 'confirm') this.#ownership.releaseClaim(device)
+    if (desired !== noState) this.#ownership.markProgramOwned(device)
+    else if (action.kind === 'confirm') this.#ownership.unmarkProgramOwned(device)
 
     if (action.kind === 'send') this.#send(device, action.value)
   }
@@ -270,7 +273,7 @@ export class LocalDevices {
     sendDeviceState(this.options, slot, state, () => link.afterQueuedReports(onMarker))
   }
 
-  #knownSwitches(): string[] {
+  #knownSharedSwitches(): string[] {
     return this.#ledger.keys().filter((device) => this.options.filter.isSharedSwitch(device))
   }
 }

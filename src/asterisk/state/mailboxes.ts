@@ -27,7 +27,7 @@ import { SharedStorageDetector } from './shared-storage-detector.ts'
  * A voicemail count sent by the node can race with a count reported by Asterisk. For this long
  * after Asterisk accepts the node's count, the node cannot tell which of the two Asterisk has kept.
  */
-const crossingWindowMs = 5000
+const raceWindowMs = 5000
 
 const emptyCounts = '0/0'
 
@@ -74,7 +74,7 @@ export class MailboxReconciler implements Reconciler {
 
   start(): void {
     this.#cluster.watch({
-      onEntry: (mailbox) => this.#markSynced(mailbox),
+      onEntry: (mailbox) => this.#recordSyncedTime(mailbox),
       onChange: (mailbox, before) => this.#reconcile(mailbox, { isReplaced: before !== undefined }),
     })
   }
@@ -146,10 +146,10 @@ export class MailboxReconciler implements Reconciler {
 
     // If this report raced with a count that the node sent, Asterisk's cache could hold either
     // value. Mark the cache as unknown, so that the cluster's count is sent again.
-    const mayHaveCrossed = isLive
+    const mayHaveRaced = isLive
       ? this.#wasJustSent(mailbox)
       : verdict.kind === 'change' && previousRecord.syncedTime !== undefined
-    if (mayHaveCrossed) this.#asteriskCache.delete(mailbox)
+    if (mayHaveRaced) this.#asteriskCache.delete(mailbox)
     else this.#asteriskCache.set(mailbox, { kind: 'reported', value })
 
     if (verdict.kind !== 'echo') this.#ledger.update(mailbox, { observed: value })
@@ -216,7 +216,7 @@ export class MailboxReconciler implements Reconciler {
 
   #wasJustSent(mailbox: string): boolean {
     const cached = this.#asteriskCache.get(mailbox)
-    if (cached?.kind === 'delivered') return this.options.clock.now() - cached.at < crossingWindowMs
+    if (cached?.kind === 'delivered') return this.options.clock.now() - cached.at < raceWindowMs
     return cached?.kind === 'sent'
   }
 
@@ -235,7 +235,7 @@ export class MailboxReconciler implements Reconciler {
     const { settings, link } = this.options
     if (!link.isInStep) return
 
-    this.#markSynced(mailbox)
+    this.#recordSyncedTime(mailbox)
     if (settings.mode !== 'bridge' || settings.mailboxesOut?.test(mailbox) === false) return
 
     const cached = this.#asteriskCache.get(mailbox)
@@ -272,7 +272,7 @@ export class MailboxReconciler implements Reconciler {
    * Records the timestamp of the cluster's newest entry for a mailbox. If the node later has to
    * backdate a change that it missed in Asterisk, the change is still dated after that entry.
    */
-  #markSynced(mailbox: string): void {
+  #recordSyncedTime(mailbox: string): void {
     const { link, settings } = this.options
     if (!link.isInStep) return
 

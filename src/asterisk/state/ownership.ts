@@ -62,22 +62,22 @@ export class DeviceOwnership {
     if (copiedState === undefined || copiedState === cluster.ownValue(device)) return
 
     this.#copiedStates.delete(device)
-    if (filter.allowsOutbound(device)) this.addClaim(device)
+    if (filter.allowsOutbound(device)) this.markProgramOwned(device)
   }
 
   /**
    * Records that a program, rather than Asterisk, controls a device's state. The record remains
    * after the program unsets the state, so that the node knows to clear the state in Asterisk too.
    */
-  addClaim(device: string): void {
+  markProgramOwned(device: string): void {
     this.context.sentStates.add(this.#slotOf(device))
   }
 
-  releaseClaim(device: string): void {
+  unmarkProgramOwned(device: string): void {
     this.context.sentStates.delete(this.#slotOf(device))
   }
 
-  claimedDevices(): string[] {
+  programOwnedDevices(): string[] {
     const { node, sentStates } = this.context
     return sentStates.list().flatMap(({ entity, device }) => (entity === node.entity ? device : []))
   }

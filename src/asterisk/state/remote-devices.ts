@@ -71,6 +71,6 @@ export class RemoteDevices {
    */
   get #canSend(): boolean {
     const { link, identity } = this.context
-    return link.publisher.isOpen && (!identity.isUncertain || link.isInStep)
+    return link.publisher.isOpen && (!identity.isAsteriskIdUncertain || link.isInStep)
   }
 }

@@ -62,7 +62,12 @@ const maxRowBytes = 1e6
 const rowTooLongMessage = `this row has more than ${maxRowBytes / 1e6} MB: shorten it, or close its quotation marks`
 
 /** Options for `csv-parse`, shared so that the header and the rows are parsed the same way. */
-const dialect = { record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true }
+const parserOptions = {
+  record_delimiter: '\n',
+  trim: true,
+  relax_column_count: true,
+  relax_quotes: true,
+}
 export const delimiters = [',', ';', '\t', '|']
 
 /**
@@ -103,7 +108,7 @@ export function parseHeaderAt(lines: readonly string[], index: number): CsvHeade
 
 function parseFirstRecord(text: string, delimiter: string): string[] {
   try {
-    return parse(text.slice(0, maxRowBytes), { ...dialect, delimiter, to: 1 })[0] ?? []
+    return parse(text.slice(0, maxRowBytes), { ...parserOptions, delimiter, to: 1 })[0] ?? []
   } catch (error) {
     if (error instanceof CsvError) return []
     throw error
@@ -177,7 +182,7 @@ export function readRecords(
 
   try {
     parse(lines.join('\n'), {
-      ...dialect,
+      ...parserOptions,
       delimiter,
       max_record_size: maxRowBytes,
       on_record: onParsed,

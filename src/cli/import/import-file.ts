@@ -118,7 +118,7 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
     printWarning(terminal, `${name} looks like UTF-8: if it is, leave out --encoding`)
   }
 
-  const [line] = file.legacyLines
+  const [line] = file.nonUtf8Lines
   if (line === undefined) return
 
   const sample = sanitizeForTerminal(file.text.split('\n')[line - 1] ?? '')

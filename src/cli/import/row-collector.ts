@@ -19,7 +19,7 @@ export class RowCollector {
    * key in the file has a prefix.
    */
   readonly #rowsWithoutFamily: ImportRow[] = []
-  #hasFamilies = false
+  #hasKeyWithFamily = false
   #requestBytes = JSON.stringify({ values: [] }).length
 
   constructor(
@@ -37,7 +37,7 @@ export class RowCollector {
     if (family === undefined) return this.#acceptRow(row)
     if (!row.key.includes('/')) return void this.#rowsWithoutFamily.push(row)
 
-    this.#hasFamilies = true
+    this.#hasKeyWithFamily = true
     if (isInFamily(row.key, family)) {
       this.#acceptRow(row)
     } else if (isInFamily(normalizeName(row.key), normalizeName(family))) {
@@ -70,7 +70,7 @@ export class RowCollector {
    */
   finish(): { values: DatabaseValue[]; problems: RowProblem[] } {
     for (const row of this.#rowsWithoutFamily) {
-      if (this.#hasFamilies) {
+      if (this.#hasKeyWithFamily) {
         const message =
           'the key has no family, but other keys have a slash: ' +
           `write ${this.#family}/${sanitizeForTerminal(row.key)}, or add a column "family"`

@@ -100,14 +100,14 @@ export function extensibleCodec<TRequired extends Fields, TAppended extends Fiel
   appendedFields: TAppended,
 ): Codec<ValuesOf<TRequired> & Partial<ValuesOf<TAppended>>> {
   const required: Field<Record<string, any>> = struct<Fields>(requiredFields)
-  const optional = Object.entries(appendedFields)
+  const appendedFieldEntries = Object.entries(appendedFields)
 
   return codec<any>({
     write(encoder, value) {
       required.write(encoder, value)
 
       let firstAbsentName: string | undefined
-      for (const [name, field] of optional) {
+      for (const [name, field] of appendedFieldEntries) {
         if (value[name] === undefined) firstAbsentName ??= name
         else if (firstAbsentName === undefined) field.write(encoder, value[name])
         else {
@@ -117,7 +117,7 @@ export function extensibleCodec<TRequired extends Fields, TAppended extends Fiel
     },
     read(decoder) {
       const value = required.read(decoder)
-      for (const [name, field] of optional) {
+      for (const [name, field] of appendedFieldEntries) {
         value[name] = decoding.hasContent(decoder) ? field.read(decoder) : undefined
       }
       return value

@@ -12,26 +12,26 @@ export class Withdrawals {
   /**
    * IDs of the keys that are marked as withdrawn (removed) in this segment of a node's update log.
    */
-  readonly #ids = new Set<string>()
-  readonly #previousSegmentIds: ReadonlySet<string>
+  readonly #withdrawnKeyIds = new Set<string>()
+  readonly #previouslyWithdrawnKeyIds: ReadonlySet<string>
 
   constructor(previous?: Withdrawals) {
-    this.#previousSegmentIds = previous === undefined ? new Set() : previous.#ids
+    this.#previouslyWithdrawnKeyIds = previous === undefined ? new Set() : previous.#withdrawnKeyIds
   }
 
   /**
    * Returns whether a node on release 0.2 would fail to notice the removal of this key. Release 0.2
    * misses a removal if the previous segment of the update log already marks the key as removed.
    */
-  wouldBeOverlooked(id: string): boolean {
-    return this.#previousSegmentIds.has(id)
+  isMissedByRelease02(id: string): boolean {
+    return this.#previouslyWithdrawnKeyIds.has(id)
   }
 
   add(id: string): void {
-    this.#ids.add(id)
+    this.#withdrawnKeyIds.add(id)
   }
 
   delete(id: string): void {
-    this.#ids.delete(id)
+    this.#withdrawnKeyIds.delete(id)
   }
 }

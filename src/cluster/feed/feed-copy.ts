@@ -148,26 +148,26 @@ export class FeedCopy extends Feed {
     if (state.kind === 'corrupt' && head.heartbeat < state.minHeartbeat) return 'skipped'
 
     const isWholeFeed = first === head.oldStart
-    const isReplaced =
+    const replacesCopy =
       isWholeFeed && (state.kind === 'corrupt' || this.currentSegment.length < first)
     // Skip a gossip message that would replace this whole copy of the author's log. A whole log can
     // contain old values that other nodes have long since overwritten, and those values would
     // reappear. A sync is safe, because it delivers the newer values first.
-    if (isReplaced && via === 'gossip') return 'skipped'
+    if (replacesCopy && via === 'gossip') return 'skipped'
 
-    const base: Segments = isReplaced
+    const baseSegments: Segments = replacesCopy
       ? { oldSegment: undefined, currentSegment: new Segment(first) }
       : { oldSegment: this.oldSegment, currentSegment: this.currentSegment }
-    if (base.currentSegment.length < first) return 'skipped'
+    if (baseSegments.currentSegment.length < first) return 'skipped'
 
-    const newUpdates = updates.slice(base.currentSegment.length - first)
+    const newUpdates = updates.slice(baseSegments.currentSegment.length - first)
     const isBacklog = via === 'sync' && newUpdates.length > maxBacklog
     let isApplied = false
     this.#state = { kind: 'receiving', length: head.length }
     try {
-      if (!(yield* matchesHash(head, base, newUpdates))) return 'wrong-hash'
-      if (isReplaced) {
-        isApplied = yield* this.#replaceSegments(head, base.currentSegment, newUpdates)
+      if (!(yield* matchesHash(head, baseSegments, newUpdates))) return 'wrong-hash'
+      if (replacesCopy) {
+        isApplied = yield* this.#replaceSegments(head, baseSegments.currentSegment, newUpdates)
       } else isApplied = yield* this.#appendUpdates(head, newUpdates, { isBacklog })
       return isApplied ? 'applied' : 'malformed'
     } finally {
@@ -207,18 +207,18 @@ export class FeedCopy extends Feed {
     // so that we can report the ones that vanish when we discard the old updates too.
     const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
-    const backlog = new Map<string, ChannelKey>()
+    const deferredKeys = new Map<string, ChannelKey>()
     for (const update of newUpdates) {
       const changedKeys = this.#applyUpdate(head, update)
       if (changedKeys === undefined) return false
 
-      if (isBacklog) for (const key of changedKeys) backlog.set(channelKeyIdOf(key), key)
+      if (isBacklog) for (const key of changedKeys) deferredKeys.set(channelKeyIdOf(key), key)
       yield isBacklog ? [] : changedKeys
     }
     if (!isCompacting(head)) this.oldSegment = undefined
     this.head = head
 
-    for (const key of backlog.values()) yield [key]
+    for (const key of deferredKeys.values()) yield [key]
     for (const key of unverifiedKeys) {
       if (key !== undefined && this.jsonOf(key.channel, key.key) === undefined) yield [key]
     }

@@ -59,18 +59,20 @@ export class Outbox {
 
   /** Returns the keys whose latest pending change sets an entry, rather than removing one. */
   keys(): ChannelKey[] {
-    const latest = [...this.#latestByChannel.values()].flatMap((changes) => [...changes.values()])
-    return latest.filter(({ json }) => json !== withdrawnMarker)
+    const latestChanges = [...this.#latestByChannel.values()].flatMap((changes) => [
+      ...changes.values(),
+    ])
+    return latestChanges.filter(({ json }) => json !== withdrawnMarker)
   }
 
   add(channel: string, key: string, json: string): void {
-    let latest = this.#latestByChannel.get(channel)
-    if (latest === undefined) {
-      latest = new Map()
-      this.#latestByChannel.set(channel, latest)
+    let latestByKey = this.#latestByChannel.get(channel)
+    if (latestByKey === undefined) {
+      latestByKey = new Map()
+      this.#latestByChannel.set(channel, latestByKey)
     }
 
-    const previous = latest.get(key)
+    const previous = latestByKey.get(key)
     if (previous !== undefined) {
       this.#overwrittenCount += 1
       // Keys are changing faster than commits can publish them, so drop the intermediate value.
@@ -82,7 +84,7 @@ export class Outbox {
     }
 
     const change = { channel, key, json, transaction: this.#currentTransaction }
-    latest.set(key, change)
+    latestByKey.set(key, change)
     this.#pendingChanges.push(change)
   }
 
@@ -126,8 +128,8 @@ export class Outbox {
     }
 
     for (const change of removed) {
-      const latest = this.#latestByChannel.get(change.channel)
-      if (latest?.get(change.key) === change) latest.delete(change.key)
+      const latestByKey = this.#latestByChannel.get(change.channel)
+      if (latestByKey?.get(change.key) === change) latestByKey.delete(change.key)
     }
   }
 }

@@ -217,9 +217,9 @@ export class OwnFeed extends Feed {
     yield* super.invariantViolations()
 
     const { head } = this
-    const hasContinued =
+    const hasSkippedAhead =
       this.continuedAfterHeartbeat > 0 && (head?.length ?? 0) < this.currentSegment.start
-    if (head !== undefined && !hasContinued && !this.matchesHead(head)) {
+    if (head !== undefined && !hasSkippedAhead && !this.matchesHead(head)) {
       yield 'the head does not match the segments'
     }
     if (head !== undefined && head.heartbeat < this.continuedAfterHeartbeat) {
@@ -238,8 +238,10 @@ export class OwnFeed extends Feed {
       yield `the entry count is ${this.entryCount} for ${entries.length} entries`
     }
     for (const [channel, count] of this.#entryCounts) {
-      const actual = entries.filter((entry) => entry.channel === channel).length
-      if (count !== actual) yield `the entry count of ${channel} is ${count} for ${actual} entries`
+      const actualCount = entries.filter((entry) => entry.channel === channel).length
+      if (count !== actualCount) {
+        yield `the entry count of ${channel} is ${count} for ${actualCount} entries`
+      }
     }
   }
 

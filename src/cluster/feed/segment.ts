@@ -199,7 +199,7 @@ export class Segment {
     if (isLive && !wasLive) this.#liveCount += 1
     if (wasLive && !isLive) this.#liveCount -= 1
 
-    if (wasLive && !isLive && this.withdrawals.wouldBeOverlooked(channelKeyIdOf(change))) {
+    if (wasLive && !isLive && this.withdrawals.isMissedByRelease02(channelKeyIdOf(change))) {
       map.delete(key)
       return
     }

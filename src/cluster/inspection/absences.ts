@@ -19,8 +19,8 @@ export function* absenceSymptomsOf({
     yield { kind: 'joining', severity: 'pending', message }
   }
 
-  const others = memberlist.servers().filter((member) => member !== memberlist.self)
-  for (const member of others) {
+  const otherServers = memberlist.servers().filter((member) => member !== memberlist.self)
+  for (const member of otherServers) {
     if (member.status === 'dead') {
       yield deadServerSymptom(member.description, statusReasonOf(member))
     }
@@ -29,11 +29,14 @@ export function* absenceSymptomsOf({
   // Report a previously known server that has not appeared since this node started as a `pending`
   // problem, rather than raising an alarm at once. After a site-wide power failure, that server may
   // still be booting.
-  const missing = knownServers.missing()
-  for (const server of missing) yield { ...deadServerSymptom(server), severity: 'pending' }
+  const missingServers = knownServers.missingServers()
+  for (const server of missingServers) yield { ...deadServerSymptom(server), severity: 'pending' }
 
-  if (missing.length > 0 || others.some(({ status }) => status !== 'left')) return
-  const departed = [...others.map(({ description }) => description), ...knownServers.departed()]
+  if (missingServers.length > 0 || otherServers.some(({ status }) => status !== 'left')) return
+  const departed = [
+    ...otherServers.map(({ description }) => description),
+    ...knownServers.departedServers(),
+  ]
   const names = [...new Set(departed.map(({ name }) => name))]
   if (names.length > 0) {
     const message = `${names.join(', ')} ${names.length === 1 ? 'has' : 'have'} left the cluster.`

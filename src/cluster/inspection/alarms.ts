@@ -24,15 +24,15 @@ import type { InspectedNode } from './inspected.ts'
  */
 const maxClockOffsetMs = 5000
 
-const rules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] = [
+const alarmRules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] = [
   entityConflicts,
   connectivityAlarms,
   missingPartners,
   publicAddressWithoutKey,
   storageProblems,
-  fullServers,
-  fullChannels,
-  refusedValues,
+  serverEntryLimitAlarms,
+  channelEntryLimitAlarms,
+  rejectedValueAlarms,
   ignoredServers,
   differingClocks,
   differingHeartbeats,
@@ -40,7 +40,7 @@ const rules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] = [
 ]
 
 export const alarmSymptomsOf = (node: InspectedNode): AlarmSymptom[] =>
-  rules.flatMap((rule) => [...rule(node)])
+  alarmRules.flatMap((rule) => [...rule(node)])
 
 export const alarmsOf = (node: InspectedNode): Alarm[] => alarmSymptomsOf(node).map(toAlarm)
 
@@ -108,7 +108,7 @@ function* storageProblems({ memberlist: { self }, store }: InspectedNode): Gener
   }
 }
 
-function* fullServers({
+function* serverEntryLimitAlarms({
   memberlist,
   entryLimit,
   settings,
@@ -124,7 +124,7 @@ function* fullServers({
   }
 }
 
-function* fullChannels({
+function* channelEntryLimitAlarms({
   memberlist,
   entryLimit,
   settings,
@@ -152,12 +152,12 @@ function* ignoredServers({ memberlist, settings }: InspectedNode): Generator<Ala
  * Reports values that this node has rejected as invalid. There is one alarm per channel and server,
  * with the first rejected key as an example.
  */
-function* refusedValues({ memberlist, replica }: InspectedNode): Generator<AlarmSymptom> {
+function* rejectedValueAlarms({ memberlist, replica }: InspectedNode): Generator<AlarmSymptom> {
   for (const [channel, { rejectedValues }] of replica.states) {
-    const reported = new Set<EntityId>()
+    const reportedEntities = new Set<EntityId>()
     for (const { key, entity, reason } of rejectedValues.all()) {
-      if (reported.has(entity)) continue
-      reported.add(entity)
+      if (reportedEntities.has(entity)) continue
+      reportedEntities.add(entity)
 
       const [member] = memberlist.serversOf(entity)
       const message =

@@ -56,40 +56,43 @@ export async function checkCluster(
   const others = memberlist
     .servers()
     .filter((member) => member !== memberlist.self && member.status !== 'left')
-  const compared = await Promise.all(others.map((member) => checkMember(node, member, signal)))
+  const comparisonResults = await Promise.all(
+    others.map((member) => checkMember(node, member, signal)),
+  )
 
   const alarms = alarmSymptomsOf(node)
   const isHealthy =
     hasJoined && alarms.every(({ kind }) => conditionKinds[kind].severity === 'note')
   const isAlone = memberlist.live().length === 1
-  const onlyDiscovered = isHealthy && isAlone ? memberlist.others().filter(isOnlyDiscovered) : []
+  const unheardMembers =
+    isHealthy && isAlone ? memberlist.others().filter(isDiscoveredButUnheard) : []
 
-  const checked: MemberCheckResult[] = [
-    ...compared,
-    ...onlyDiscovered.map((member) => ({
+  const memberResults: MemberCheckResult[] = [
+    ...comparisonResults,
+    ...unheardMembers.map((member) => ({
       entity: member.feed.entity,
       name: formatMember(member),
       ...unreachableOutcome({ kind: 'only-found' }),
     })),
     ...knownServers
-      .missing()
+      .missingServers()
       .map(({ entity, name }) => ({ entity, name, ...unreachableOutcome({ kind: 'gone' }) })),
   ]
-  const findings = checked.flatMap((result) => result.findings)
+  const findings = memberResults.flatMap((result) => result.findings)
 
-  const joining = [...absenceSymptomsOf(node)].filter(({ kind }) => kind === 'joining')
+  const joiningSymptoms = [...absenceSymptomsOf(node)].filter(({ kind }) => kind === 'joining')
   const report = {
     agreed: isHealthy && findings.every(isHarmless),
-    members: checked.map((result) => ({
+    members: memberResults.map((result) => ({
       ...result,
       findings: result.findings.map(describeFinding),
     })),
-    alarms: formatConditions([...alarms, ...joining]),
+    alarms: formatConditions([...alarms, ...joiningSymptoms]),
   }
-  const differing = compared.filter(({ verdict }) => verdict === 'differs')
+  const differingResults = comparisonResults.filter(({ verdict }) => verdict === 'differs')
   return {
     report,
-    isReplicated: differing.every((result) => isPermanentDifference(node, result.findings)),
+    isReplicated: differingResults.every((result) => isPermanentDifference(node, result.findings)),
   }
 }
 
@@ -186,11 +189,14 @@ async function compareUntilDecided(
       const mayBeLateUpdates =
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
-      const canArrive =
+      const shouldAwaitLateUpdates =
         mayBeLateUpdates && clock.now() < lateUpdateDeadline && signal?.aborted !== true
       const needsConfirmation =
-        findings.length === 0 && stateComparison.hasSuspectKeys && sampleNumber === sampling.count
-      const isDecided = areEqual || (hasEnoughSamples && !canArrive && !needsConfirmation)
+        findings.length === 0 &&
+        stateComparison.hasKeyDifferences &&
+        sampleNumber === sampling.count
+      const isDecided =
+        areEqual || (hasEnoughSamples && !shouldAwaitLateUpdates && !needsConfirmation)
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     }
 
@@ -229,5 +235,5 @@ const isRelayed = (member: Member): boolean =>
  * Whether a member is known only from discovery or a handshake, and no message from it has arrived
  * yet.
  */
-const isOnlyDiscovered = ({ status, contact }: Member): boolean =>
+const isDiscoveredButUnheard = ({ status, contact }: Member): boolean =>
   status === 'unheard' && contact.addresses.length > 0

@@ -56,14 +56,16 @@ export function* entriesOf(
 export function explain(node: InspectedNode, state: ClusterState, key: string): Explanation {
   const channel = state.channel.name
   const servers = node.memberlist.servers()
-  const published = servers.flatMap((member) => publishedEntryViews(node, member, state, key))
+  const publishedEntries = servers.flatMap((member) =>
+    publishedEntryViews(node, member, state, key),
+  )
   const setBy = node.lasting.winnerOf(channel, key)?.entity
 
   return {
     channel,
     key,
     value: deepCopy(state.get(key)),
-    entries: [...published, ...retainedEntryViews(node, servers, channel, key)],
+    entries: [...publishedEntries, ...retainedEntryViews(node, servers, channel, key)],
     rule: describeRule(node, state, key),
     ...(setBy !== undefined && { setBy }),
     ...expiryOf(node, state, key),
@@ -86,8 +88,8 @@ export function expiryOf(node: InspectedNode, state: ClusterState, key: string):
   }
 
   const [first, ...others] = state.publishersOf(key)
-  const isOnlyOwn = first === node.memberlist.self.feed && others.length === 0
-  return isOnlyOwn ? ownExpiryOf(node, channel, key) : {}
+  const isSolePublisher = first === node.memberlist.self.feed && others.length === 0
+  return isSolePublisher ? ownExpiryOf(node, channel, key) : {}
 }
 
 /**

@@ -19,7 +19,7 @@ export interface InspectedNode {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
   readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers' | 'isolation'>
-  readonly knownServers: Pick<KnownServers, 'missing' | 'departed'>
+  readonly knownServers: Pick<KnownServers, 'missingServers' | 'departedServers'>
   readonly replica: Pick<Replica, 'states'>
   readonly lasting: Pick<LastingValues, 'winnerOf' | 'valueOf' | 'registers' | 'expiryClock'>
   readonly localWriter: Pick<LocalWriter, 'expiresAt'>

@@ -58,7 +58,7 @@ export class StateComparison {
    * Whether the last sample found a key on which the two nodes disagree, although the key has not
    * changed locally during the comparison.
    */
-  get hasSuspectKeys(): boolean {
+  get hasKeyDifferences(): boolean {
     return this.#lastFindings.size > 0
   }
 

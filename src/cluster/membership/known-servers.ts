@@ -50,7 +50,7 @@ export class KnownServers {
    * Returns the saved servers that should be running, but are not in the memberlist. Servers that
    * shut down cleanly, and temporary nodes (which save no state), are not counted as missing.
    */
-  missing(): KnownServer[] {
+  missingServers(): KnownServer[] {
     const listed = this.memberlist.servers().map(({ description }) => description)
     const isExpected = (server: KnownServer): boolean =>
       !hasLeft(server) && server.isTemporary === false
@@ -64,7 +64,7 @@ export class KnownServers {
    * Returns the servers that shut down cleanly and may return. Temporary nodes are excluded,
    * because they get a new entity ID at every start.
    */
-  departed(): KnownServer[] {
+  departedServers(): KnownServer[] {
     return this.#servers.filter((server) => hasLeft(server) && server.isTemporary === false)
   }
 

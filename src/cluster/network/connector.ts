@@ -6,7 +6,7 @@ import type { Telemetry } from '../telemetry.ts'
 import { hostOf } from './address.ts'
 import type { Connections } from './connections.ts'
 import type { GossipTopic } from './gossip-topic.ts'
-import { respondedEvent, type Libp2pNode } from './libp2p-node.ts'
+import { tcpConnectedEvent, type Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import type { NetworkHandlers } from './network.ts'
 import type { PendingConnections } from './pending-connections.ts'
@@ -77,7 +77,7 @@ export class Connector {
 
     let respondedAt: number | undefined
     const onProgress = ({ type }: { readonly type: string }): void => {
-      if (type !== respondedEvent) return
+      if (type !== tcpConnectedEvent) return
       respondedAt = performance.now()
       onResponse()
     }

@@ -49,7 +49,7 @@ const maxConnections = 300
  * Type of the dial progress event that fires as soon as the remote address accepts the TCP
  * connection.
  */
-export const respondedEvent = 'lampfield:responded'
+export const tcpConnectedEvent = 'lampfield:responded'
 
 /** Creates a libp2p node without starting it. */
 export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode> {
@@ -123,7 +123,7 @@ function createProtector(privateNetwork: Libp2pNodeOptions['privateNetwork']): C
       // that here. libp2p's own first event comes a round trip later, after the cluster key
       // exchange.
       const { onProgress } = (options ?? {}) as { onProgress?: (event: Event) => void }
-      onProgress?.(new Event(respondedEvent))
+      onProgress?.(new Event(tcpConnectedEvent))
 
       return privateNetwork?.protect(connection) ?? withJoinedWrites(connection)
     },

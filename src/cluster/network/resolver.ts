@@ -19,7 +19,7 @@ const notFoundExitCode = 2
  * A promise chain that spaces out the `getent` child processes, so that at most one is spawned per
  * turn of the event loop. Each lookup appends a one-turn delay and waits for it.
  */
-let lastSpawnTurn = Promise.resolve()
+let spawnQueue = Promise.resolve()
 
 /**
  * Resolves a host name to its IP addresses, and rejects if it has none. The system resolver applies
@@ -59,8 +59,8 @@ export async function resolveDnsAddress(address: string, signal: AbortSignal): P
 
 async function runGetent(name: string, signal: AbortSignal): Promise<string[]> {
   // Spawning a process blocks the event loop for milliseconds, so spawn at most one per turn.
-  lastSpawnTurn = lastSpawnTurn.then(() => setImmediate())
-  await lastSpawnTurn
+  spawnQueue = spawnQueue.then(() => setImmediate())
+  await spawnQueue
   signal.throwIfAborted()
 
   const options = { signal, killSignal: 'SIGKILL' } as const

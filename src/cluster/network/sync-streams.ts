@@ -23,7 +23,7 @@ const shortResponseBytes = 16 * 1024
  * While sending a response, yield to the event loop at least this often. Yielding only for large
  * responses is not enough, because small parts can be slow to produce too.
  */
-const maxTurnMs = 8
+const maxBlockingMs = 8
 
 /** Thrown when the next part of a sync response does not arrive in time. */
 class ResponseTimeoutError extends LampfieldError {
@@ -114,7 +114,7 @@ const decodeFrames = (stream: Stream): AsyncIterable<Part> =>
 function createStreamSink(stream: Stream) {
   return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
     let bytes = 0
-    let turnEndsAt = performance.now() + maxTurnMs
+    let yieldAt = performance.now() + maxBlockingMs
     for await (const part of source) {
       stream.send(part)
       // Workaround: wait in a loop until the write buffer has drained. `onDrain` resolves whenever
@@ -122,10 +122,10 @@ function createStreamSink(stream: Stream) {
       while (stream.writableNeedsDrain) await stream.onDrain()
 
       bytes += part.length
-      if (bytes <= shortResponseBytes && performance.now() < turnEndsAt) continue
+      if (bytes <= shortResponseBytes && performance.now() < yieldAt) continue
 
       await setImmediate()
-      turnEndsAt = performance.now() + maxTurnMs
+      yieldAt = performance.now() + maxBlockingMs
     }
     await stream.close()
   }

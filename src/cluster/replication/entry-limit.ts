@@ -59,11 +59,13 @@ export class EntryLimit {
    * and those members have used up their equal share of the limit.
    */
   fullMembers(): Member[] {
-    const stored = this.deps.memberlist.live().filter(({ feed }) => !feed.isIgnored)
+    const storedMembers = this.deps.memberlist.live().filter(({ feed }) => !feed.isIgnored)
     const fullThreshold = fullRatio * this.maxEntries
-    if (totalEntriesOf(stored) < fullThreshold) return []
+    if (totalEntriesOf(storedMembers) < fullThreshold) return []
 
-    return stored.filter(({ feed }) => feed.entryCount >= fullThreshold / stored.length)
+    return storedMembers.filter(
+      ({ feed }) => feed.entryCount >= fullThreshold / storedMembers.length,
+    )
   }
 
   /**

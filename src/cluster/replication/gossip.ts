@@ -77,7 +77,7 @@ export class Gossip {
    * Whether another node suspects that this node is down. The next message refutes the suspicion,
    * and must therefore reach every node.
    */
-  #isRefuting = false
+  #mustRefuteSuspicion = false
   #cancelHeartbeat: Cancel = () => {}
 
   constructor(private readonly deps: GossipDependencies) {
@@ -132,7 +132,7 @@ export class Gossip {
     }
 
     if (message.suspects.some(({ peer }) => peer === this.#ownFeed.peer)) {
-      this.#isRefuting = true
+      this.#mustRefuteSuspicion = true
       this.commitSoon()
     }
     return message.signature.length > 0 && memberlist.needsForwarding(message.connections)
@@ -199,7 +199,7 @@ export class Gossip {
     // node even if a connection is broken. Receivers only forward a message if its author has too
     // few connections to reach everyone directly. An urgent message therefore reports 0
     // connections.
-    const isUrgent = this.#isRefuting || suspects.length > 0
+    const isUrgent = this.#mustRefuteSuspicion || suspects.length > 0
     return {
       nextMs: memberlist.heartbeatMs,
       connections: isUrgent ? 0 : memberlist.neighbours().length,
@@ -228,7 +228,7 @@ export class Gossip {
         ? encoded
         : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
     )
-    this.#isRefuting = false
+    this.#mustRefuteSuspicion = false
 
     this.#cancelHeartbeat()
     this.#cancelHeartbeat = clock.after(memberlist.heartbeatMs, () => this.commit())

@@ -64,7 +64,7 @@ interface CleanupKeys {
    * Keys to examine in the next `cleanUp`. Either the key's value was deleted or has expired, or
    * the value must be deleted when the process that wrote it ends.
    */
-  readonly unsettled: Set<string>
+  readonly keysToCheck: Set<string>
   /**
    * For each key whose tombstone this node still publishes, when `cleanUp` first saw the tombstone.
    * The tombstone is unpublished a fixed time later.
@@ -213,7 +213,7 @@ export class LocalWriter {
   }
 
   queueForCleanUp({ channel, key }: ChannelKey): void {
-    this.#cleanupKeysOf(channel).unsettled.add(key)
+    this.#cleanupKeysOf(channel).keysToCheck.add(key)
   }
 
   /**
@@ -226,9 +226,9 @@ export class LocalWriter {
   *cleanUp(): Work {
     const now = this.deps.settings.clock.now()
     const keys: ChannelKey[] = []
-    for (const [channel, { unsettled, tombstoneSeenAt }] of this.#cleanupKeys) {
-      for (const key of unsettled) keys.push({ channel, key })
-      unsettled.clear()
+    for (const [channel, { keysToCheck, tombstoneSeenAt }] of this.#cleanupKeys) {
+      for (const key of keysToCheck) keys.push({ channel, key })
+      keysToCheck.clear()
 
       for (const [key, firstSeenAt] of tombstoneSeenAt) {
         if (now >= firstSeenAt + tombstoneInFeedMs) keys.push({ channel, key })
@@ -248,7 +248,7 @@ export class LocalWriter {
   #cleanupKeysOf(channel: string): CleanupKeys {
     let keys = this.#cleanupKeys.get(channel)
     if (keys === undefined) {
-      keys = { unsettled: new Set(), tombstoneSeenAt: new Map() }
+      keys = { keysToCheck: new Set(), tombstoneSeenAt: new Map() }
       this.#cleanupKeys.set(channel, keys)
     }
     return keys

@@ -23,11 +23,11 @@ export class PublishRateLimiter {
    * When the token bucket will be full again. Each message that is sent moves this time further
    * into the future.
    */
-  #busyUntil = Number.NEGATIVE_INFINITY
+  #bucketFullAt = Number.NEGATIVE_INFINITY
 
   /** Returns how long the next message must wait. Zero or less means that it can be sent now. */
   waitMs(now: number): number {
-    return this.#busyUntil - burstAllowance * averageIntervalMs - now
+    return this.#bucketFullAt - burstAllowance * averageIntervalMs - now
   }
 
   onMessage(changeCount: number, now: number): void {
@@ -37,9 +37,9 @@ export class PublishRateLimiter {
       averageIntervalMs + busyBackoff.delayPerChangeMs * extraChanges,
     )
     const startAt = Math.min(
-      Math.max(this.#busyUntil, now),
+      Math.max(this.#bucketFullAt, now),
       now + burstAllowance * averageIntervalMs,
     )
-    this.#busyUntil = startAt + costMs
+    this.#bucketFullAt = startAt + costMs
   }
 }

@@ -62,7 +62,7 @@ export function createComponents(
     network,
     clock,
     isMdnsEnabled: settings.mdns !== false,
-    farTimeoutMs: Math.max(0, ...Object.values(store.farTimeouts)),
+    startupGraceMs: Math.max(0, ...Object.values(store.farTimeouts)),
   })
 
   const states = new Map(

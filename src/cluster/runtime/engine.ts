@@ -532,7 +532,7 @@ export class Engine {
   #sweepMembers(): void {
     const { departures, knownServers } = this.components
     const forgotten = departures.forgottenPeers()
-    const forgottenServers = knownServers.missing().filter(({ peer }) => forgotten.has(peer))
+    const forgottenServers = knownServers.missingServers().filter(({ peer }) => forgotten.has(peer))
     departures.sweep()
     if (knownServers.update(forgotten)) this.#setSeeds()
     for (const server of forgottenServers) this.#reporter.reportForgotten(server)

@@ -81,19 +81,19 @@ export function findJoinBlocker<TSource extends JoinSource>(
 ): JoinBlocker<TSource> | undefined {
   const { sources, syncedWith } = inputs
 
-  const ahead = sources.filter(({ isAhead }) => isAhead)
-  if (ahead.length > 0) return { reason: 'values', sources: ahead }
+  const sourcesAhead = sources.filter(({ isAhead }) => isAhead)
+  if (sourcesAhead.length > 0) return { reason: 'values', sources: sourcesAhead }
 
-  const withMissingFeed = sources.filter(
+  const sourcesWithMissingFeed = sources.filter(
     ({ link, isFeedMissing }) => isFeedMissing && link !== 'found',
   )
-  if (withMissingFeed.length > 0 || inputs.isApplying) {
-    return { reason: 'feeds', sources: withMissingFeed }
+  if (sourcesWithMissingFeed.length > 0 || inputs.isApplying) {
+    return { reason: 'feeds', sources: sourcesWithMissingFeed }
   }
 
-  const possibleValueSources = syncedWith === 'joined' ? [] : sources.filter(mayBringValues)
-  if (possibleValueSources.length > 0) {
-    return { reason: 'neighbours', sources: possibleValueSources }
+  const neighboursToAwait = syncedWith === 'joined' ? [] : sources.filter(mayStillProvideValues)
+  if (neighboursToAwait.length > 0) {
+    return { reason: 'neighbours', sources: neighboursToAwait }
   }
 
   if (inputs.isFarServerMissing) return { reason: 'far-server', sources: [] }
@@ -108,12 +108,12 @@ export function findJoinBlocker<TSource extends JoinSource>(
  * neighbour, or the two nodes could wait for each other.
  */
 export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
-  const isSending = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
+  const isAwaitingDataFrom = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
     isAhead || (link === 'connected' && isFeedMissing)
-  return seeds === 'dialling' || sources.some(isSending) ? 'fetching' : 'searching'
+  return seeds === 'dialling' || sources.some(isAwaitingDataFrom) ? 'fetching' : 'searching'
 }
 
-const mayBringValues = ({ link, stage }: JoinSource): boolean =>
+const mayStillProvideValues = ({ link, stage }: JoinSource): boolean =>
   link === 'connected' && stage !== 'searching'
 
 /**
@@ -129,6 +129,6 @@ function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
 function isSearching({ sources, syncedWith, isSyncing }: JoinInputs): boolean {
   const isExpected = ({ link, isFeedMissing }: JoinSource): boolean =>
     link === 'opening' || isFeedMissing
-  const mayLearnOfMore = isSyncing && syncedWith !== 'joined'
-  return sources.length === 0 || mayLearnOfMore || sources.some(isExpected)
+  const mayDiscoverMoreServers = isSyncing && syncedWith !== 'joined'
+  return sources.length === 0 || mayDiscoverMoreServers || sources.some(isExpected)
 }

@@ -120,7 +120,7 @@ export class Monitor {
 
     const previous = this.#activeConditions
     const current = indexById(
-      this.conditions().filter((condition) => this.#isWorthReporting(condition)),
+      this.conditions().filter((condition) => this.#shouldReportNow(condition)),
     )
     this.#activeConditions = new Map(
       [...current].map(([id, condition]) => [id, previous.get(id) ?? condition]),
@@ -161,7 +161,7 @@ export class Monitor {
    * server, are suppressed for the first two heartbeat intervals, because a node that has just
    * started has not heard from anyone yet.
    */
-  #isWorthReporting({ severity }: Condition): boolean {
+  #shouldReportNow({ severity }: Condition): boolean {
     const { clock, heartbeatMs } = this.deps.settings
     return severity !== 'pending' || clock.now() >= this.#startedAt + 2 * heartbeatMs
   }

@@ -183,8 +183,8 @@ export class Readiness {
     // them must be across a WAN link, because a LAN neighbour may need that link for its own
     // download.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
-    const areFar = members.every(({ health }) => health.link?.isNear === false)
-    const isParallel = reason === 'neighbours' && areFar
+    const areAllAcrossWan = members.every(({ health }) => health.link?.isNear === false)
+    const isParallel = reason === 'neighbours' && areAllAcrossWan
     if (members.length === 0 || (scheduler.isSyncing && !isParallel)) return
 
     this.#lastResyncAt = clock.now()
@@ -202,10 +202,10 @@ export class Readiness {
     const completeEntities = new Set(
       feeds.filter((feed) => feed.isActive && feed.isComplete).map(({ entity }) => entity),
     )
-    const members = this.#reachableMembers().filter(({ peer }) => !ignoredPeers.includes(peer))
+    const members = this.#membersToAwait().filter(({ peer }) => !ignoredPeers.includes(peer))
 
     return {
-      sources: members.map((member) => sourceOf(member, completeEntities)),
+      sources: members.map((member) => toJoinSource(member, completeEntities)),
       syncedWith: syncClient.syncedWith,
       seeds: this.#seedProgress(ignoredPeers),
       isFarServerMissing: Object.entries(store.farTimeouts).some(
@@ -253,7 +253,7 @@ export class Readiness {
    * are left out, for example if they are dead, have left, have a stalled connection, or exceed the
    * entry limit and are not connected.
    */
-  #reachableMembers(): Member[] {
+  #membersToAwait(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
     const stalled = diagnosis.stalledMembers()
     // Do not wait for a member that is down for a planned restart, once this node has synced with
@@ -266,12 +266,13 @@ export class Readiness {
     // A member that exceeds the entry limit has its own updates ignored by this node. Such a member
     // is worth waiting for only if it is connected, because a sync can then still fetch the values
     // that it stores on behalf of the cluster.
-    const canSend = ({ feed, isConnected }: Member): boolean => isConnected || !feed.isIgnored
+    const canProvideData = ({ feed, isConnected }: Member): boolean =>
+      isConnected || !feed.isIgnored
 
     return memberlist
       .others()
       .filter((member) => !isDeadOrLeft(member) && !isRestartingWithoutFeed(member))
-      .filter((member) => canSend(member) && !stalled.includes(member))
+      .filter((member) => canProvideData(member) && !stalled.includes(member))
   }
 }
 
@@ -279,7 +280,7 @@ export class Readiness {
  * Describes a member as an input for the join decision. `completeEntities` are the IDs of the
  * servers whose entries this node has fully received and is using.
  */
-function sourceOf(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
+function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
   return {
     member,
@@ -288,7 +289,7 @@ function sourceOf(member: Member, completeEntities: ReadonlySet<string>): Member
     // An interrupted sync may have fetched only some of the member's values. Keep waiting for the
     // rest while the member is connected, or merely suspected of having failed. Give up once the
     // member is dead, or reachable only through other nodes.
-    isAhead: sync.isAhead && (isConnected || status === 'suspect'),
+    isAhead: sync.mayHaveNewLastingValues && (isConnected || status === 'suspect'),
     isFeedMissing:
       !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),
   }

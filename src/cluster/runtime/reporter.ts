@@ -127,9 +127,9 @@ export class Reporter {
    * Drops the recorded statuses of servers that are no longer members. Call it once per heartbeat.
    */
   tick(): void {
-    const listed = new Set(this.deps.memberlist.all().map(serverIdOf))
+    const currentServerIds = new Set(this.deps.memberlist.all().map(serverIdOf))
     for (const server of this.#reportedStatuses.keys()) {
-      if (!listed.has(server)) this.#reportedStatuses.delete(server)
+      if (!currentServerIds.has(server)) this.#reportedStatuses.delete(server)
     }
   }
 

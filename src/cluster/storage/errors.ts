@@ -41,8 +41,9 @@ export function unusableStoreError(directory: string, cause: unknown): Lampfield
   // Report the store as damaged only when that is certain, because the suggested remedy discards
   // the data. LevelDB reports a missing or truncated file as a generic I/O error, so recognise
   // those two cases by the error message.
-  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(reason)
-  if (code === 'LEVEL_CORRUPTION' || cause instanceof SyntaxError || isIncomplete) {
+  const isFileMissingOrTruncated =
+    /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(reason)
+  if (code === 'LEVEL_CORRUPTION' || cause instanceof SyntaxError || isFileMissingOrTruncated) {
     return damagedStoreError(directory, reason, { cause })
   }
 

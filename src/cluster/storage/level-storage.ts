@@ -124,9 +124,9 @@ class LevelStorage implements Storage {
 
   async read(): Promise<ReadonlyMap<string, unknown>> {
     const directory = this.directory
-    const reading =
+    const contentPromise =
       this.#level === undefined ? readFromTemporaryCopy(directory) : readContent(this.#level)
-    const content = await reading.catch((error: unknown) => {
+    const content = await contentPromise.catch((error: unknown) => {
       throw unusableStoreError(directory, error)
     })
     if (content === undefined) {
@@ -207,10 +207,10 @@ class LevelStorage implements Storage {
     const level = await openLevel<string>(directory, 'utf8')
     this.#level = level
 
-    const bytes = await countSkippedLogBytes(directory)
-    if (bytes > 0) {
+    const skippedBytes = await countSkippedLogBytes(directory)
+    if (skippedBytes > 0) {
       this.loss =
-        `the store in ${directory} was damaged, and ${bytes} bytes of its latest changes are ` +
+        `the store in ${directory} was damaged, and ${skippedBytes} bytes of its latest changes are ` +
         'lost: check the disk, and republish the states that programs had set on this server. ' +
         'Restart the node to clear this alarm'
     }
@@ -309,12 +309,12 @@ function formatDamageMessage(directory: string, names: readonly Buffer[]): strin
   const examples = names
     .slice(0, maxReportedNames)
     .map((name) => JSON.stringify(String(name).slice(0, 80)))
-  const loss =
+  const damageSummary =
     names.length === 0
       ? 'records are missing'
       : `skipped ${names.length} of them (${examples.join(', ')})`
   return (
-    `the store in ${directory} has damaged records, and ${loss}: check the disk. Other servers ` +
+    `the store in ${directory} has damaged records, and ${damageSummary}: check the disk. Other servers ` +
     'restore shared values and mailboxes; republish the Custom: states that programs had set on ' +
     'this server. Restart the node to clear this alarm'
   )

@@ -79,7 +79,7 @@ export function decodeStoreContent(
   records: Iterable<readonly [name: Buffer, text: string]>,
 ): StoreContent {
   const values = new Map<string, unknown>()
-  const unchecked: string[] = []
+  const namesWithoutChecksum: string[] = []
   const damaged: Buffer[] = []
   let total = 0
 
@@ -91,16 +91,17 @@ export function decodeStoreContent(
       continue
     }
     values.set(name, record.value)
-    if (record.kind === 'unchecked') unchecked.push(name)
+    if (record.kind === 'unchecked') namesWithoutChecksum.push(name)
     else if (name !== totalChecksumKey) total ^= record.checksum
   }
 
   // Compare the XOR of all checksums with the stored total, to detect lost records. Skip the
   // comparison if any record lacks a checksum, because an earlier release has then written to the
   // store without updating the total.
-  const isIncomplete = unchecked.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
+  const isIncomplete =
+    namesWithoutChecksum.length === 0 && total !== (values.get(totalChecksumKey) ?? 0)
   values.delete(totalChecksumKey)
-  return { values, total, unchecked, damaged, isIncomplete }
+  return { values, total, unchecked: namesWithoutChecksum, damaged, isIncomplete }
 }
 
 const computeChecksum = (name: string, json: string): number =>

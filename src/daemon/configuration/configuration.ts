@@ -213,11 +213,11 @@ function readEntries(
   warnings: ConfigProblem[],
 ): ConfEntry[] {
   if (file === systemConfFile && !existsSync(file)) return []
-  const { text, legacyLines } = readConfText(file, errors)
+  const { text, nonUtf8Lines } = readConfText(file, errors)
   const entries: ConfEntry[] = []
   for (const entry of parseConf(file, text, errors)) {
     const { section, key, value, rawValue, line, source } = entry
-    if (legacyLines.has(line)) {
+    if (nonUtf8Lines.has(line)) {
       warnings.push({
         source,
         sentence: `this line is not UTF-8. It was read as "${value}": save the file in UTF-8`,
@@ -236,7 +236,7 @@ function readEntries(
     const knownKeys = allSettings
       .filter((definition) => definition.section === section)
       .map((definition) => definition.key)
-    if (isEventKey(key)) {
+    if (isPublishOrSubscribeKey(key)) {
       entries.push({ ...entry, section: 'general' })
     } else if (section === 'hints' && key === 'exten') addDialplanHint(entry, entries, errors)
     else if (knownKeys.includes(key)) entries.push(entry)
@@ -271,11 +271,13 @@ function readEntries(
   // A file copied from Asterisk's `res_corosync.conf` may list the `ping` and `cluster_discovery`
   // events. Lampfield has no use for these events, so drop their lines.
   return entries.filter(
-    ({ key, value }) => !(isEventKey(key) && /^(ping|cluster_discovery)$/i.test(value)),
+    ({ key, value }) =>
+      !(isPublishOrSubscribeKey(key) && /^(ping|cluster_discovery)$/i.test(value)),
   )
 }
 
-const isEventKey = (key: string): boolean => key === 'publish_event' || key === 'subscribe_event'
+const isPublishOrSubscribeKey = (key: string): boolean =>
+  key === 'publish_event' || key === 'subscribe_event'
 
 /** Returns whether a value is a list of peer IDs, which the `peers` setting held in version 0.1. */
 const isListOfPeerIds = (value: string): boolean =>
@@ -306,7 +308,7 @@ function readConfText(file: string, errors: ConfigProblem[]): TextFile {
     return readTextFile(file, 'the configuration file')
   } catch (error) {
     errors.push({ source: file, sentence: (error as Error).message })
-    return { text: '', legacyLines: new Set() }
+    return { text: '', nonUtf8Lines: new Set() }
   }
 }
 

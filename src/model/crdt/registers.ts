@@ -76,7 +76,7 @@ export class Registers {
    * Invariant: this map lists exactly the tombstones in `merkleTree`.
    */
   readonly #tombstoneTimes = new Map<string, number>()
-  #rangeMerges: RangeMerge[] = []
+  #unsavedRangeMerges: RangeMerge[] = []
 
   /**
    * The timestamp up to which this node has discarded old tombstones (deletion records). A new
@@ -176,8 +176,8 @@ export class Registers {
    * list. The caller saves the changes to disk.
    */
   drainRangeMerges(): RangeMerge[] {
-    const merges = this.#rangeMerges
-    if (merges.length > 0) this.#rangeMerges = []
+    const merges = this.#unsavedRangeMerges
+    if (merges.length > 0) this.#unsavedRangeMerges = []
     return merges
   }
 
@@ -240,7 +240,7 @@ export class Registers {
 
     for (const absorbedRange of merge.absorbed) this.merkleTree.deleteRange(absorbedRange)
     this.merkleTree.addRange(merge.merged)
-    this.#rangeMerges.push(merge)
+    this.#unsavedRangeMerges.push(merge)
     return merge
   }
 
@@ -252,11 +252,11 @@ export class Registers {
     const { writer } = merge.merged
     if (writer === tombstoneWriter) {
       const { tombstoneHorizon } = this
-      const forgotten: string[] = []
+      const discardedKeys: string[] = []
       for (const [key, time] of this.#tombstoneTimes) {
-        if (time <= tombstoneHorizon) forgotten.push(key)
+        if (time <= tombstoneHorizon) discardedKeys.push(key)
       }
-      yield* forgotten
+      yield* discardedKeys
       return
     }
 

@@ -8,11 +8,11 @@ const firewallNote =
   'the FreePBX firewall admits only trusted hosts. Add the other servers on each server: ' +
   'Connectivity > Firewall > Networks, Trusted'
 
-export function printPlan(stdout: Output, { draft, modules }: SetupPlan): void {
+export function printPlan(stdout: Output, { draft, modulesToLoad }: SetupPlan): void {
   const steps = draft.changes.flatMap(({ file, before, reasons }) =>
     reasons.map((reason) => `${file}${before === undefined ? ' (new)' : ''}: ${reason}`),
   )
-  if (modules.length > 0) steps.push(`Asterisk: load ${modules.join(', ')}`)
+  if (modulesToLoad.length > 0) steps.push(`Asterisk: load ${modulesToLoad.join(', ')}`)
   if (steps.length === 0) {
     stdout.write('No file needs a change.\n')
     return

@@ -11,7 +11,7 @@ import type { ApiClient } from '../../api/client/client.ts'
 import { DeviceFilter } from '../../asterisk/state/device-context.ts'
 import { CommandError } from '../../user-io/command-error.ts'
 import type { Terminal } from '../../user-io/terminal.ts'
-import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
+import { readOwnMailboxes, deleteOwnMailboxes } from './apply/mailboxes.ts'
 import { readSharedSwitches, storeSwitchesInAsterisk } from './apply/switches.ts'
 import { SetupTransaction } from './apply/transaction.ts'
 import { checkHintSpelling, checkPerServerHints } from './check/hints.ts'
@@ -120,7 +120,7 @@ async function disconnect(
   try {
     await storeSwitchesInAsterisk(plan.pbx, switches)
   } finally {
-    printWarnings(stdout, await withdrawMailboxes(client, mailboxes))
+    printWarnings(stdout, await deleteOwnMailboxes(client, mailboxes))
   }
   stdout.write('Asterisk and Lampfield are not connected any more.\n')
   return true

@@ -46,7 +46,7 @@ export async function readAsteriskStatus(
   // then waits for one console timeout instead of two.
   const [causes, hintProblems] = await Promise.all([
     diagnose(status, flags, env),
-    inspectIfPermitted(async () => {
+    tryInspect(async () => {
       const { settings } = new NodeConf(flags, env)
       return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
     }),
@@ -81,7 +81,7 @@ export async function findSetupAdvice(
  * `observe` mode, because the node then sends no states.
  */
 function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
-  return inspectIfPermitted(async () => {
+  return tryInspect(async () => {
     const isHarmful = mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
     return isHarmful ? [corosyncMessage] : []
   })
@@ -92,14 +92,14 @@ function diagnose(
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<string[]> {
-  return inspectIfPermitted(() => diagnoseConnection(status, new NodeConf(flags, env)))
+  return tryInspect(() => diagnoseConnection(status, new NodeConf(flags, env)))
 }
 
 /**
  * Runs a function that looks for problems in the local Asterisk. Returns an empty list if Asterisk
  * or the configuration cannot be inspected, which is normal without root.
  */
-async function inspectIfPermitted(inspect: () => Promise<string[]>): Promise<string[]> {
+async function tryInspect(inspect: () => Promise<string[]>): Promise<string[]> {
   try {
     return await inspect()
   } catch (error) {
@@ -138,7 +138,7 @@ async function diagnoseConnection(
 }
 
 function describeNeededSteps(
-  { pbx, draft, modules }: SetupPlan,
+  { pbx, draft, modulesToLoad }: SetupPlan,
   nodeConf: NodeConf,
   { isHealthy }: { readonly isHealthy: boolean },
 ): string[] {
@@ -155,6 +155,6 @@ function describeNeededSteps(
 
   return [
     ...draft.changes.filter(isNeeded).map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
-    ...modules.map((name) => `load ${name}`),
+    ...modulesToLoad.map((name) => `load ${name}`),
   ]
 }

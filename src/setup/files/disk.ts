@@ -160,17 +160,17 @@ export function applyChange(change: FileChange, steps: UndoableStep[]): void {
   })
   // Wraps a file operation so that it can run later, on undo or commit. The empty list of required
   // owners skips the ownership check, which could fail once the file has been deleted.
-  const deferInDirectory = (action: (name: string) => void) => (): void =>
+  const deferFileAction = (action: (name: string) => void) => (): void =>
     withPinnedDirectory(path, [], action)
   if (before === undefined) {
     steps.push({
-      undo: deferInDirectory((name) => rmSync(name, { force: true })),
+      undo: deferFileAction((name) => rmSync(name, { force: true })),
       commit: () => {},
     })
   } else {
     steps.push({
-      undo: deferInDirectory((name) => renameSync(hiddenSiblingOf(name, 'old'), name)),
-      commit: deferInDirectory((name) =>
+      undo: deferFileAction((name) => renameSync(hiddenSiblingOf(name, 'old'), name)),
+      commit: deferFileAction((name) =>
         backupSuffix === undefined
           ? rmSync(hiddenSiblingOf(name, 'old'))
           : renameSync(hiddenSiblingOf(name, 'old'), name + backupSuffix),

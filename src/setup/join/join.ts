@@ -34,7 +34,7 @@ import {
   decodeInvitation,
   type Invitation,
 } from './invitation.ts'
-import { lastingDataWarning } from './lasting-data.ts'
+import { buildDataMergeWarning } from './lasting-data.ts'
 
 type JoinOptions = Readonly<{ config?: string; dataDir?: string; address?: string; yes?: boolean }>
 
@@ -178,7 +178,7 @@ export async function join(context: JoinContext): Promise<boolean> {
  * whether to continue. Confirmation is only requested if standard input is a terminal.
  */
 async function confirmDataMerge(context: JoinContext, { cluster }: Invitation): Promise<boolean> {
-  const warning = await lastingDataWarning(context.client, {
+  const warning = await buildDataMergeWarning(context.client, {
     cluster,
     isService: targetsService(context),
   })

@@ -14,7 +14,7 @@ import { formatCount } from '../../user-io/terminal.ts'
  * Returns a warning that the node's stored values and deletions will be merged into the cluster
  * that it is joining. Returns undefined if the node has no such data.
  */
-export async function lastingDataWarning(
+export async function buildDataMergeWarning(
   client: ApiClient,
   { cluster, isService }: { readonly cluster: string; readonly isService: boolean },
 ): Promise<string | undefined> {

@@ -18,9 +18,9 @@ export function LampSwitch({ explanation }: { readonly explanation: Explanation 
   const { error, runAction } = useAction()
   const path = `/deviceStates/${encodeKeyForPath(key)}`
 
-  const isLasting = setBy !== undefined
+  const isLastWriterWins = setBy !== undefined
   const ownState = entries.find(({ status }) => status === 'self')?.value
-  const selectedState = isLasting ? value : ownState
+  const selectedState = isLastWriterWins ? value : ownState
   const isOverruled = selectedState !== undefined && selectedState !== value
 
   return (

@@ -414,7 +414,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a new server does not report to its neighbours that it is still fetching',
       invariant: 19,
-      find: "seeds === 'dialling' || sources.some(isSending) ? 'fetching'",
+      find: "seeds === 'dialling' || sources.some(isAwaitingDataFrom) ? 'fetching'",
       replace: "false ? 'fetching'",
       seed: 2,
     },
@@ -430,7 +430,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a node that was suspended declares its peers dead',
       invariant: 9,
-      find: 'Math.max(0, this.#machineMs - this.#totalStalledMs - this.#dueAt - timerSlackMs)',
+      find: 'Math.max(0, this.#lastMonotonicMs - this.#totalStalledMs - this.#dueAt - timerSlackMs)',
       replace: '0',
     },
     {
@@ -442,13 +442,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a node that was suspended during a suspicion declares the peer dead as soon as it resumes',
       invariant: 9,
-      find: 'probe?.recoveredAt ?? 0',
+      find: 'probe?.reconnectGraceEndsAt ?? 0',
       replace: '0',
     },
     {
       name: 'a node with a newer heartbeat from a silent server ignores the suspicion',
       invariant: 5,
-      find: 'health.publishedHeartbeat > suspicion.heartbeat',
+      find: 'health.lastGossipedHeartbeat > suspicion.heartbeat',
       replace: 'health.heartbeat > suspicion.heartbeat',
       seed: 4,
     },

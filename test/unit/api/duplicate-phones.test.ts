@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { EntryView } from '../../../src/cluster/views.ts'
-import { findDuplicatePhonesNote } from '../../../src/api/inspection/duplicate-phones.ts'
+import { findDuplicatePhonesWarning } from '../../../src/api/inspection/duplicate-phones.ts'
 
 const entry = (name: string, key: string, value: string, counted = true): EntryView => ({
   key,
@@ -15,7 +15,7 @@ const entry = (name: string, key: string, value: string, counted = true): EntryV
 describe('the note about duplicate extensions', () => {
   test('lists a phone that is registered on two servers', () => {
     expect(
-      findDuplicatePhonesNote([
+      findDuplicatePhonesWarning([
         entry('pbx2', 'PJSIP/100', 'NOT_INUSE'),
         entry('pbx1', 'PJSIP/100', 'INUSE'),
       ]),
@@ -26,7 +26,7 @@ describe('the note about duplicate extensions', () => {
     const many = [1, 2, 3, 4, 5, 6, 7].flatMap((number) =>
       ['pbx1', 'pbx2'].map((name) => entry(name, `PJSIP/${number}`, 'BUSY')),
     )
-    expect(findDuplicatePhonesNote(many)).toContain(
+    expect(findDuplicatePhonesWarning(many)).toContain(
       'PJSIP/1, PJSIP/2, PJSIP/3, PJSIP/4, PJSIP/5 and 2 more',
     )
   })
@@ -37,7 +37,7 @@ describe('the note about duplicate extensions', () => {
     ['the device is a custom lamp, not a phone', 'Custom:door', 'INUSE', true],
   ])('is absent if %s', (_, key, value, counted) => {
     expect(
-      findDuplicatePhonesNote([
+      findDuplicatePhonesWarning([
         entry('pbx1', key, 'NOT_INUSE'),
         entry('pbx2', key, value, counted),
       ]),
@@ -50,7 +50,7 @@ describe('the note about duplicate extensions', () => {
       entry(name, 'PJSIP/100', 'NOT_INUSE'),
     ])
     expect(
-      findDuplicatePhonesNote(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }]),
+      findDuplicatePhonesWarning(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }]),
     ).toMatch(/^PJSIP\/100 can be reached/)
   })
 })

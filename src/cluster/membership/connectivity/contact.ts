@@ -32,7 +32,7 @@ export class Contact {
    */
   disconnectedAt: number
   /** Remote address of the connection that closed last, as a multiaddress without the port. */
-  host: string | undefined
+  lastRemoteHost: string | undefined
   /**
    * Number of connections opened with the member since this node last completed a sync (an exchange
    * of state) with it. A growing count means that the connections open, but do not work.
@@ -44,8 +44,8 @@ export class Contact {
    */
   attempts: DialAttempts = { nextAt: undefined, failures: 0 }
 
-  constructor(listedAt: number) {
-    this.disconnectedAt = listedAt
+  constructor(addedAt: number) {
+    this.disconnectedAt = addedAt
   }
 
   /**

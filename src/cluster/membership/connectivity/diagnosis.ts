@@ -56,7 +56,7 @@ export interface ConnectivityDiagnosisOptions {
    * Extra time after startup before this node may report that it is isolated. Used if the node had
    * peers across a WAN link before it restarted, because a saturated link can drop the first dials.
    */
-  readonly farTimeoutMs: number
+  readonly startupGraceMs: number
 }
 
 interface RecordedFailure {
@@ -74,7 +74,7 @@ export class ConnectivityDiagnosis {
   #lastPeerLiveAt: number
 
   constructor(private readonly options: ConnectivityDiagnosisOptions) {
-    this.#lastPeerLiveAt = options.clock.now() + options.farTimeoutMs
+    this.#lastPeerLiveAt = options.clock.now() + options.startupGraceMs
   }
 
   onConnectFailure(failure: ConnectFailure): void {
@@ -132,8 +132,8 @@ export class ConnectivityDiagnosis {
     // This node has no live peers, and no cause was found. That is not worth reporting if the node
     // knows other members, which may simply have stopped, or if it is still connecting to a
     // configured peer.
-    const isExplained = memberlist.others().length > 0 || dialler.seeds.isConnecting
-    return isMdnsEnabled && !isExplained ? { kind: 'unheard', isOffline } : { kind: 'none' }
+    const isAloneExpected = memberlist.others().length > 0 || dialler.seeds.isConnecting
+    return isMdnsEnabled && !isAloneExpected ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
 
   #findCauses(ownAddresses: readonly string[], now: number): IsolationCause[] {
@@ -149,8 +149,8 @@ export class ConnectivityDiagnosis {
 
     // Configured peer addresses that do not respond are normally reported. Report none of them if a
     // member has shut down cleanly, because that member's address is expected to be silent.
-    const hasGoodbye = memberlist.others().some(({ status }) => status === 'left')
-    const unanswered = (hasGoodbye ? [] : dialler.seeds.unanswered)
+    const hasMemberLeft = memberlist.others().some(({ status }) => status === 'left')
+    const unanswered = (hasMemberLeft ? [] : dialler.seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
       .map((address): IsolationCause => ({ kind: 'unanswered', address }))
 

@@ -52,7 +52,7 @@ type DiallerNetwork = Pick<Network, 'dial' | 'isArriving' | 'lookUp' | 'isRefuse
 
 export class Dialler {
   readonly seeds: Seeds
-  readonly #dials: PendingDials
+  readonly #pendingDials: PendingDials
   readonly #timer: DeadlineTimer
 
   constructor(
@@ -62,8 +62,8 @@ export class Dialler {
     private readonly events: EventSink<MembershipEvent>,
     telemetry: Telemetry,
   ) {
-    this.#dials = new PendingDials(network, clock, telemetry)
-    this.seeds = new Seeds(network, this.#dials, clock, telemetry)
+    this.#pendingDials = new PendingDials(network, clock, telemetry)
+    this.seeds = new Seeds(network, this.#pendingDials, clock, telemetry)
     this.#timer = new DeadlineTimer(clock, () => this.#tick())
   }
 
@@ -136,7 +136,7 @@ export class Dialler {
    * the connection's remote address, to detect a crash quickly.
    */
   onDisconnect(member: Member, host: string): void {
-    member.contact.host = host
+    member.contact.lastRemoteHost = host
     member.contact.recordDisconnect(this.clock.now())
 
     void this.#probePort(member, host)
@@ -172,12 +172,12 @@ export class Dialler {
 
     for (const member of unconnected) {
       const isDue = now >= this.#nextAttemptAt(member)
-      if (isDue && this.#dials.hasRoomFor('member')) void this.#dialMember(member, now)
+      if (isDue && this.#pendingDials.hasRoomFor('member')) void this.#dialMember(member, now)
     }
 
     const dueSeeds = this.seeds.all.filter(({ nextAt }) => now >= nextAt)
     for (const seed of dueSeeds.sort((a, b) => a.nextAt - b.nextAt)) {
-      if (this.#dials.hasRoomFor(seed.kind)) void this.#dialSeed(seed, now)
+      if (this.#pendingDials.hasRoomFor(seed.kind)) void this.#dialSeed(seed, now)
     }
 
     // Set the timer for the next dial or DNS lookup that is due in the future. An overdue dial
@@ -217,13 +217,13 @@ export class Dialler {
       peer: member.peer,
       responseTimeoutMs: responseTimeoutMsOf(member.health.link, attempts),
     }
-    if (dial.addresses.length === 0 || this.#dials.isInProgress(dial)) return
-    if (this.#dials.hasInboundDial(dial)) {
+    if (dial.addresses.length === 0 || this.#pendingDials.isInProgress(dial)) return
+    if (this.#pendingDials.hasInboundDial(dial)) {
       attempts.nextAt = now + secondDiallerDelayMs
       return
     }
 
-    const connectedPeer = await this.#dials.run(dial, now)
+    const connectedPeer = await this.#pendingDials.run(dial, now)
     attempts.failures = connectedPeer === undefined ? attempts.failures + 1 : 0
     this.scheduleTick()
   }
@@ -257,7 +257,7 @@ export class Dialler {
       )
     const responseTimeoutMs = responseTimeoutMsOf(membersAtAddress[0]?.health.link, seed)
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
-    if (this.#dials.isInProgress(dial)) return
+    if (this.#pendingDials.isInProgress(dial)) return
 
     // An address saved from earlier connections may belong to a listed member, which `#dialMember`
     // already dials by peer ID. If that member is not live, also dial the address without a peer
@@ -269,17 +269,17 @@ export class Dialler {
 
     const isReached = (owner: Member): boolean =>
       owner.isConnected || (owner === self && seed.peer === self.peer)
-    const connectedOwner = membersAtAddress.find(isReached)
-    if (connectedOwner !== undefined) {
-      this.#recordSeedResponse(seed, connectedOwner.peer, now)
+    const connectedMember = membersAtAddress.find(isReached)
+    if (connectedMember !== undefined) {
+      this.#recordSeedResponse(seed, connectedMember.peer, now)
       return
     }
-    if (this.#dials.hasInboundDial(dial)) {
+    if (this.#pendingDials.hasInboundDial(dial)) {
       seed.nextAt = now + secondDiallerDelayMs
       return
     }
 
-    const peer = await this.#dials.run(dial, now)
+    const peer = await this.#pendingDials.run(dial, now)
     this.scheduleTick()
     if (peer === undefined) {
       seed.failures += 1

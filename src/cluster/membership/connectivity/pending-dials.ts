@@ -140,12 +140,14 @@ export class PendingDials {
  * for the slowest supported link.
  */
 export function responseTimeoutMsOf(link: Link | undefined, { failures }: DialAttempts): number {
-  let period: number = longTimeoutEveryNthAttempt.unknown
+  let longTimeoutPeriod: number = longTimeoutEveryNthAttempt.unknown
   if (link !== undefined) {
-    period = link.isNear ? longTimeoutEveryNthAttempt.near : longTimeoutEveryNthAttempt.far
+    longTimeoutPeriod = link.isNear
+      ? longTimeoutEveryNthAttempt.near
+      : longTimeoutEveryNthAttempt.far
   }
 
-  const isLong = (failures + 1) % period === 0
+  const isLong = (failures + 1) % longTimeoutPeriod === 0
   const roundTripMs = isLong ? limits.maxRoundTripMs : (link?.roundTripMs ?? 0)
   return limits.responseTimeoutMs(Math.min(limits.maxRoundTripMs, roundTripMs))
 }

@@ -128,9 +128,11 @@ export class Seeds {
         this.clock.now() < addedAt + handshakeTimeoutMs || this.dials.expectsHandshake(address, 0)
       )
     }
-    const isNew = ({ configuredAt }: DnsName): boolean =>
+    const isWithinDnsTimeout = ({ configuredAt }: DnsName): boolean =>
       this.clock.now() < configuredAt + dnsTimeoutMs
-    return this.#unresolvedNames().some(isNew) || this.#hasConfiguredSeed(isSeedConnecting)
+    return (
+      this.#unresolvedNames().some(isWithinDnsTimeout) || this.#hasConfiguredSeed(isSeedConnecting)
+    )
   }
 
   replace(configured: readonly string[], remembered: readonly string[]): void {

@@ -18,13 +18,13 @@ export function electActiveIncarnations(
 
   const isEstablished = ({ status, wasElected, feed }: Member): boolean =>
     status !== 'unheard' && (wasElected || feed.isComplete)
-  const newest = bestPerEntity(candidates.filter(isEstablished))
+  const successorsByEntity = bestPerEntity(candidates.filter(isEstablished))
 
   // Detects the old process of a server that has restarted: it has been silent since before the new
   // process appeared. The old process's data must not be used again, even if the new process stops
   // too.
   const isSuperseded = (member: Member): boolean => {
-    const successor = newest.get(member.feed.entity) ?? member
+    const successor = successorsByEntity.get(member.feed.entity) ?? member
     if (successor === member || member === self) return false
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }

@@ -16,7 +16,7 @@ const timerSlackMs = 100
  * get a grace period to reconnect before they can be declared dead. The period is three times as
  * long as the stall, up to this limit.
  */
-const maxRecoveryMs = 2500
+const maxReconnectGraceMs = 2500
 
 /** Minimum interval between two calls of the timer's task. */
 const minTaskIntervalMs = 20
@@ -28,7 +28,7 @@ interface Stall {
    */
   readonly startedAt: number
   readonly endedAt: number
-  readonly recoveredAt: number
+  readonly reconnectGraceEndsAt: number
 }
 
 export class DetectorClock {
@@ -39,9 +39,9 @@ export class DetectorClock {
    * behind the machine's monotonic clock by this much.
    */
   #totalStalledMs = 0
-  #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, recoveredAt: 0 }
+  #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, reconnectGraceEndsAt: 0 }
   /** The reading of the machine's monotonic clock at the last call of `advance`. */
-  #machineMs = 0
+  #lastMonotonicMs = 0
   /**
    * True if the task was postponed once because the timer fired late. The task is never postponed
    * twice in a row.
@@ -49,18 +49,18 @@ export class DetectorClock {
   #isTaskDeferred = false
 
   constructor(
-    private readonly machineClock: Clock,
+    private readonly monotonicClock: Clock,
     private readonly task: () => void,
   ) {
-    this.#timer = new DeadlineTimer(machineClock, (lateMs) => this.#onTimer(lateMs))
+    this.#timer = new DeadlineTimer(monotonicClock, (lateMs) => this.#onTimer(lateMs))
   }
 
   /**
    * The end of the grace period that follows this process's most recent stall. Peers get this
    * period to reconnect before they can be declared dead. The time can be in the future.
    */
-  get recoveredAt(): number {
-    return this.#lastStall.recoveredAt
+  get reconnectGraceEndsAt(): number {
+    return this.#lastStall.reconnectGraceEndsAt
   }
 
   start(): void {
@@ -74,7 +74,7 @@ export class DetectorClock {
   }
 
   now(): number {
-    return Math.min(this.machineClock.now() - this.#totalStalledMs, this.#dueAt + timerSlackMs)
+    return Math.min(this.monotonicClock.now() - this.#totalStalledMs, this.#dueAt + timerSlackMs)
   }
 
   /**
@@ -83,15 +83,18 @@ export class DetectorClock {
    * detector handles an event.
    */
   advance(): number {
-    const previousMachineMs = this.#machineMs
-    this.#machineMs = this.machineClock.now()
-    const stallMs = Math.max(0, this.#machineMs - this.#totalStalledMs - this.#dueAt - timerSlackMs)
+    const previousMonotonicMs = this.#lastMonotonicMs
+    this.#lastMonotonicMs = this.monotonicClock.now()
+    const stallMs = Math.max(
+      0,
+      this.#lastMonotonicMs - this.#totalStalledMs - this.#dueAt - timerSlackMs,
+    )
     this.#totalStalledMs += stallMs
 
-    const now = this.#machineMs - this.#totalStalledMs
+    const now = this.#lastMonotonicMs - this.#totalStalledMs
     if (stallMs > 2 * timerSlackMs) {
-      const recoveredAt = now + Math.min(maxRecoveryMs, 3 * stallMs)
-      this.#lastStall = { startedAt: previousMachineMs, endedAt: now, recoveredAt }
+      const reconnectGraceEndsAt = now + Math.min(maxReconnectGraceMs, 3 * stallMs)
+      this.#lastStall = { startedAt: previousMonotonicMs, endedAt: now, reconnectGraceEndsAt }
     }
     return now
   }
@@ -103,15 +106,15 @@ export class DetectorClock {
    */
   earliestArrivalAt(now: number): number {
     const { startedAt, endedAt } = this.#lastStall
-    return now < endedAt + timerSlackMs ? startedAt : this.#machineMs
+    return now < endedAt + timerSlackMs ? startedAt : this.#lastMonotonicMs
   }
 
   /**
    * Converts a past time from the machine's monotonic clock to this clock, which pauses while the
    * process is stalled.
    */
-  fromMachineTime(machineTime: number, now: number): number {
-    return now - (this.#machineMs - machineTime)
+  fromMonotonicTime(monotonicTime: number, now: number): number {
+    return now - (this.#lastMonotonicMs - monotonicTime)
   }
 
   /**

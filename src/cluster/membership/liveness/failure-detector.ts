@@ -27,7 +27,7 @@ import {
   closeDeadlineOf,
   gossipDueAt,
   needsExtraPing,
-  nextOnRing,
+  pingTargetsOnRing,
   planEvidencePoll,
 } from './probing.ts'
 import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
@@ -154,11 +154,11 @@ export class FailureDetector implements VerdictContext {
     health.heartbeat = head.heartbeat
     health.heartbeatIntervalMs = head.nextMs
 
-    const isNewest = aliveAt === undefined || aliveAt > health.lastSeenAt
-    if (isNewest) this.#recordEvidence(health, now, aliveAt)
+    const isNewEvidence = aliveAt === undefined || aliveAt > health.lastSeenAt
+    if (isNewEvidence) this.#recordEvidence(health, now, aliveAt)
     else if (goodbye === undefined) return
 
-    if (!health.isConnected) health.path = this.#pathThrough(from, health)
+    if (!health.isConnected) health.path = this.#evidencePathVia(from, health)
     const isRestart = goodbye?.kind === 'restarts'
     health.restartDeadline = isRestart ? health.lastEvidenceAt + goodbye.withinMs : undefined
     if (health.status === 'unheard') {
@@ -182,7 +182,7 @@ export class FailureDetector implements VerdictContext {
   onGossip({ peer: author, heartbeat, suspects }: Head, from: string): void {
     const accuser = this.memberlist.find(author)?.health
     if (accuser === undefined) return
-    accuser.publishedHeartbeat = Math.max(accuser.publishedHeartbeat, heartbeat)
+    accuser.lastGossipedHeartbeat = Math.max(accuser.lastGossipedHeartbeat, heartbeat)
     if (accuser.link !== undefined) accuser.link.lastGossipAt = this.#detectorClock.advance()
 
     for (const suspicion of suspects) {
@@ -193,14 +193,16 @@ export class FailureDetector implements VerdictContext {
       // Another node suspects this member of being dead. Ignore that if the member has broadcast a
       // newer heartbeat than the suspecting node had seen, which can happen when the two messages
       // cross.
-      const isRefuted = health.publishedHeartbeat > suspicion.heartbeat
+      const isRefuted = health.lastGossipedHeartbeat > suspicion.heartbeat
       // Ignore the suspicion if the suspected member is on this node's LAN and the suspecting node
       // is across a WAN link. A fault of the WAN link is then more likely than a dead member.
-      const isDoubtful =
+      const isAccuserAcrossWan =
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
-      if (isRefuted || isDoubtful) continue
+      if (isRefuted || isAccuserAcrossWan) continue
 
-      if (!health.isConnected && !health.isAccused) health.path = this.#pathThrough(from, health)
+      if (!health.isConnected && !health.isAccused) {
+        health.path = this.#evidencePathVia(from, health)
+      }
       const now = this.#detectorClock.advance()
       this.#accuse(member, { accuser: author, now, suspectAt: now })
     }
@@ -216,7 +218,7 @@ export class FailureDetector implements VerdictContext {
 
     const now = this.#detectorClock.advance()
     if (path.link.isNear) path.link.pingDueAt = now + pingRing.lateFactor * this.heartbeatMs
-    this.#recordBytes(member, now)
+    this.#recordTraffic(member, now)
     this.#detectorClock.wakeBy(path.link.pingDueAt)
   }
 
@@ -228,7 +230,7 @@ export class FailureDetector implements VerdictContext {
 
     const now = this.#detectorClock.advance()
     link.onAck(roundTripMs, now)
-    this.#recordBytes(member, now)
+    this.#recordTraffic(member, now)
     this.#detectorClock.wakeBy(link.pingDueAt)
 
     // Detect a broken gossip stream on a working connection. The peer has acknowledged a ping, so
@@ -245,7 +247,7 @@ export class FailureDetector implements VerdictContext {
     const { path } = member.health
     if (path.kind !== 'connected') return
 
-    this.#recordBytes(member, this.#detectorClock.advance())
+    this.#recordTraffic(member, this.#detectorClock.advance())
     this.#detectorClock.wakeBy(path.link.pingDueAt)
   }
 
@@ -255,7 +257,9 @@ export class FailureDetector implements VerdictContext {
    */
   onData(member: Member): void {
     const { link } = member.health
-    if (link !== undefined && !link.isNear) this.#recordBytes(member, this.#detectorClock.advance())
+    if (link !== undefined && !link.isNear) {
+      this.#recordTraffic(member, this.#detectorClock.advance())
+    }
   }
 
   /**
@@ -297,11 +301,11 @@ export class FailureDetector implements VerdictContext {
     // pending liveness check (probe) of the member, so that the member gets a full timeout to
     // reconnect. This cannot keep a dead member listed as live forever, because a connection closes
     // only once.
-    const { recoveredAt } = this.#detectorClock
-    if (now < recoveredAt) health.probe = undefined
+    const { reconnectGraceEndsAt } = this.#detectorClock
+    if (now < reconnectGraceEndsAt) health.probe = undefined
 
     const accuser = this.memberlist.self.peer
-    this.#accuse(member, { accuser, now, suspectAt: Math.max(now, recoveredAt) })
+    this.#accuse(member, { accuser, now, suspectAt: Math.max(now, reconnectGraceEndsAt) })
   }
 
   /**
@@ -343,14 +347,14 @@ export class FailureDetector implements VerdictContext {
     )
   }
 
-  #pathThrough(neighbour: string, health: Health): EvidencePath {
+  #evidencePathVia(neighbour: string, health: Health): EvidencePath {
     if (neighbour === health.peer) return { kind: 'disconnected' }
 
     const relay = this.memberlist.find(neighbour)?.health
     return relay === undefined ? { kind: 'unknown' } : { kind: 'relayed', relay }
   }
 
-  #recordBytes(member: Member, now: number): void {
+  #recordTraffic(member: Member, now: number): void {
     const { health } = member
     if (health.path.kind === 'connected') health.path.link.onData(now)
     if (!isLive(health) || health.restartDeadline !== undefined) return
@@ -366,15 +370,15 @@ export class FailureDetector implements VerdictContext {
    */
   #recordEvidence(health: Health, now: number, aliveAt?: number): void {
     const evidenceAt =
-      aliveAt === undefined ? now : this.#detectorClock.fromMachineTime(aliveAt, now)
+      aliveAt === undefined ? now : this.#detectorClock.fromMonotonicTime(aliveAt, now)
     health.lastEvidenceAt = Math.max(health.lastEvidenceAt, evidenceAt)
     health.lastSeenAt = Math.max(
       health.lastSeenAt,
       aliveAt ?? this.#detectorClock.earliestArrivalAt(now),
     )
 
-    const isAnswered = health.probe !== undefined && health.lastSeenAt >= health.probe.openedAt
-    if (isAnswered) health.probe = undefined
+    const isProbeAnswered = health.probe !== undefined && health.lastSeenAt >= health.probe.openedAt
+    if (isProbeAnswered) health.probe = undefined
   }
 
   #openProbe(health: Health, now: number, suspectAt: number): Probe {
@@ -383,7 +387,7 @@ export class FailureDetector implements VerdictContext {
       suspectAt,
       accusers: new Set(),
       isRefused: false,
-      recoveredAt: undefined,
+      reconnectGraceEndsAt: undefined,
     }
     health.probe.suspectAt = Math.min(health.probe.suspectAt, suspectAt)
     return health.probe
@@ -406,8 +410,10 @@ export class FailureDetector implements VerdictContext {
 
   #updateVerdict(member: Member, now: number): void {
     const { health } = member
-    const { recoveredAt } = this.#detectorClock
-    if (health.probe !== undefined && now < recoveredAt) health.probe.recoveredAt ??= recoveredAt
+    const { reconnectGraceEndsAt } = this.#detectorClock
+    if (health.probe !== undefined && now < reconnectGraceEndsAt) {
+      health.probe.reconnectGraceEndsAt ??= reconnectGraceEndsAt
+    }
 
     const verdict = verdictOf(health, this, now)
     this.#setVerdict(member, verdict)
@@ -437,7 +443,9 @@ export class FailureDetector implements VerdictContext {
     if (isPingRound) this.#nextPingRoundAt = now + pingRing.intervalFactor * this.heartbeatMs
     this.#refreshSlowestLinkTimeout()
 
-    const ringNeighbours = isPingRound ? nextOnRing(this.memberlist.self.peer, this.others()) : []
+    const ringNeighbours = isPingRound
+      ? pingTargetsOnRing(this.memberlist.self.peer, this.others())
+      : []
     const peersToPoll = new Set<string | undefined>()
     for (const member of this.memberlist.others()) {
       this.#watchConnection(member, now, {

@@ -41,7 +41,7 @@ export interface Probe {
    * to reconnect. The member is not declared dead for silence before then, because this process may
    * have missed its return. Later stalls do not extend the period.
    */
-  recoveredAt: number | undefined
+  reconnectGraceEndsAt: number | undefined
 }
 
 /**
@@ -96,7 +96,7 @@ export class Health {
    * Sequence number of the member's newest heartbeat that was broadcast by gossip. Heartbeats
    * fetched in a sync do not count, because other nodes may not have seen them.
    */
-  publishedHeartbeat = 0
+  lastGossipedHeartbeat = 0
   /** The heartbeat interval that the member has announced. */
   heartbeatIntervalMs = 0
 
@@ -127,10 +127,10 @@ export class Health {
 
   constructor(
     readonly peer: string,
-    listedAt: number,
+    addedAt: number,
   ) {
-    this.statusChangedAt = listedAt
-    this.firstSeenAt = listedAt
+    this.statusChangedAt = addedAt
+    this.firstSeenAt = addedAt
   }
 
   get status(): HealthStatus {

@@ -18,7 +18,7 @@ const farPingIntervalMs = 2000
  * `roundTripMs`. A few slow pings are not enough, because load and packet loss cause those too. One
  * very fast ping turns the link back into a LAN link.
  */
-const slowAckThreshold = { roundTripMs: 500, durationMs: 3000 }
+const wanLinkThreshold = { roundTripMs: 500, durationMs: 3000 }
 
 /** The link's round-trip time is the maximum of this many recent measurements. */
 const maxSamples = 3
@@ -46,7 +46,7 @@ export class Link {
   onOpen(handshakeMs: number, now: number): void {
     const roundTripMs = handshakeMs / handshakeRoundTrips
     this.isNear =
-      roundTripMs < (this.isNear ? slowAckThreshold.roundTripMs : limits.nearRoundTripMs)
+      roundTripMs < (this.isNear ? wanLinkThreshold.roundTripMs : limits.nearRoundTripMs)
     this.#addSample(roundTripMs)
 
     this.#openedAt = now
@@ -65,9 +65,9 @@ export class Link {
   }
 
   onAck(roundTripMs: number, now: number): void {
-    const isSlow = roundTripMs >= slowAckThreshold.roundTripMs
+    const isSlow = roundTripMs >= wanLinkThreshold.roundTripMs
     this.#slowSince = isSlow ? Math.min(this.#slowSince, now) : never
-    const staysNear = this.isNear && now < this.#slowSince + slowAckThreshold.durationMs
+    const staysNear = this.isNear && now < this.#slowSince + wanLinkThreshold.durationMs
     this.isNear = roundTripMs < limits.nearRoundTripMs || staysNear
 
     // A quickly acknowledged ping shows that the link is not congested now. Discard the earlier

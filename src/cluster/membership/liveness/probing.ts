@@ -10,7 +10,7 @@ import { pingRing, type Timeouts } from './timeouts.ts'
  * Returns the members that this node pings regularly. The alive, connected members on the LAN form
  * a ring ordered by peer ID, and each node pings the next two.
  */
-export function nextOnRing(self: string, others: readonly Health[]): Health[] {
+export function pingTargetsOnRing(self: string, others: readonly Health[]): Health[] {
   const nearMembers = others
     .filter(
       ({ path, status }) => path.kind === 'connected' && path.link.isNear && status === 'alive',

@@ -65,7 +65,10 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
 
   const silenceDeadline = lastEvidenceAt + timeouts.suspectAfterMs
   const suspectAt = Math.min(silenceDeadline, probe?.suspectAt ?? silenceDeadline)
-  const earliestDeadAt = Math.max(lastEvidenceAt + timeouts.minDeadAfterMs, probe?.recoveredAt ?? 0)
+  const earliestDeadAt = Math.max(
+    lastEvidenceAt + timeouts.minDeadAfterMs,
+    probe?.reconnectGraceEndsAt ?? 0,
+  )
   return { suspectAt, deadAt: Math.max(suspectAt + timeouts.refuteTimeoutMs, earliestDeadAt) }
 }
 
@@ -77,8 +80,8 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
 function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): boolean {
   if (probe?.isRefused !== true || isConnected) return false
 
-  const hasWitness = probe.accusers.size > 1
-  return hasWitness || !context.others().some((other) => other.isConnected && isLive(other))
+  const hasSecondAccuser = probe.accusers.size > 1
+  return hasSecondAccuser || !context.others().some((other) => other.isConnected && isLive(other))
 }
 
 /**
@@ -138,8 +141,8 @@ function wasSilentBeforeRelayRestart(
   suspectAt: number,
 ): boolean {
   const wasAccused = isAccused && probe !== undefined && probe.openedAt < relay.lastSeenAt
-  const hadNoEvidence = relay.lastSyncStartedAt >= suspectAt
-  return wasAccused || hadNoEvidence
+  const relayHadNoNewerHeartbeat = relay.lastSyncStartedAt >= suspectAt
+  return wasAccused || relayHadNoNewerHeartbeat
 }
 
 /**

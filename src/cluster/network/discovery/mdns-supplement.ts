@@ -61,7 +61,7 @@ export interface MdnsSupplementOptions {
    * Whether the user restricted the node to specific interfaces. If so, packets from other networks
    * are ignored.
    */
-  readonly isInterfaceChosen: boolean
+  readonly isLimitedToInterfaces: boolean
   /**
    * Called when a node of this cluster is found. `isOnLink` is true if its packet cannot have
    * crossed a router.
@@ -212,14 +212,16 @@ export class MdnsSupplement {
   }
 
   #onPacket(data: Buffer, sender: string, isOnLink: boolean): void {
-    const { serviceTag, isInterfaceChosen, onPeer, onOtherCluster } = this.options
+    const { serviceTag, isLimitedToInterfaces, onPeer, onOtherCluster } = this.options
     const packet = decodePacket(data)
     if (packet === undefined) return
 
     // If the user chose specific interfaces, ignore packets from other networks. Linux delivers
     // such packets when another program, such as Avahi, has joined the mDNS group on another
     // interface.
-    if (isInterfaceChosen && !this.#interfaces.some((iface) => isOnNetworkOf(iface, sender))) return
+    if (isLimitedToInterfaces && !this.#interfaces.some((iface) => isOnNetworkOf(iface, sender))) {
+      return
+    }
 
     const { peer, addresses, cluster } = packet
     if (packet.serviceTag !== serviceTag) {

@@ -54,9 +54,9 @@ export class ExpiryClock {
    */
   update(): boolean {
     const bases = this.#measureBases()
-    const hasMoved = (name: keyof ClockBases): boolean =>
+    const hasJumped = (name: keyof ClockBases): boolean =>
       Math.abs(bases[name] - this.#bases[name]) > clockStepThresholdMs
-    if (!hasMoved('local') && !hasMoved('earliest') && !hasMoved('latest')) return false
+    if (!hasJumped('local') && !hasJumped('earliest') && !hasJumped('latest')) return false
 
     this.#bases = bases
     return true

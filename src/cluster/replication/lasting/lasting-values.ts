@@ -247,7 +247,7 @@ export class LastingValues {
       this.#commit({ channel, key }, this.#ownFeed.entity)
       yield
     }
-    this.#persistRanges(channel)
+    this.#persistSupersededRanges(channel)
     return hasChanged
   }
 
@@ -324,7 +324,7 @@ export class LastingValues {
     const hasChanged = this.openChannel(channel)?.add(key, version) ?? false
     // Persist the list of obsolete write IDs even if the key did not change. A write that loses to
     // a newer one leaves the key as it is, but adds its own ID to that list.
-    this.#persistRanges(channel)
+    this.#persistSupersededRanges(channel)
     return hasChanged
   }
 
@@ -334,11 +334,15 @@ export class LastingValues {
    * Completes a change to a key's stored value: persists the change, updates the cluster state, and
    * resets the key's expiry timer.
    */
-  #commit(key: ChannelKey, by: EntityId, ownEntry = this.#ownFeed.get(key.channel, key.key)): void {
+  #commit(
+    key: ChannelKey,
+    changedBy: EntityId,
+    ownEntry = this.#ownFeed.get(key.channel, key.key),
+  ): void {
     if (this.#isStopped) return
     this.#supersedeLosingOwnEntry(key, ownEntry)
     this.#persistVersions(key, ownEntry)
-    this.#updateClusterState(key, by)
+    this.#updateClusterState(key, changedBy)
   }
 
   /**
@@ -375,14 +379,14 @@ export class LastingValues {
     store.persistVersions(channel, key, isOnlyOwn ? [] : versions)
   }
 
-  #persistRanges(channel: string): void {
+  #persistSupersededRanges(channel: string): void {
     const { states, store } = this.deps
     const merges = this.#registers.get(channel)?.drainRangeMerges() ?? []
     const isChannelPersistent = (states.get(channel)?.channel.persistent ?? false) !== false
     if (isChannelPersistent) for (const merge of merges) store.persistRangeMerge(channel, merge)
   }
 
-  #updateClusterState({ channel, key }: ChannelKey, by?: EntityId): void {
+  #updateClusterState({ channel, key }: ChannelKey, changedBy?: EntityId): void {
     if (this.#isStopped) return
     this.#setExpiryTimer({ channel, key })
 
@@ -394,7 +398,7 @@ export class LastingValues {
       value: deepCopy(visibleValue.value),
       time: visibleValue.time,
     }
-    const cause = by ?? this.#versionsOf({ channel, key })[0]?.entity ?? this.#ownFeed.entity
+    const cause = changedBy ?? this.#versionsOf({ channel, key })[0]?.entity ?? this.#ownFeed.entity
     state.setLastingWinner(key, entry, cause)
 
     if (visibleValue === undefined || visibleValue.isBound) {

@@ -162,7 +162,7 @@ export class SyncClient {
     const { detector, dialler, diffPolicy, events } = this.deps
     if (!isSynced(member)) events.emit({ type: 'clock-moved' })
 
-    member.sync.isAhead = false
+    member.sync.mayHaveNewLastingValues = false
     member.sync.stage = header.stage ?? 'joined'
     detector.onSynced(member, elapsedMs)
     dialler.onSynced(member)
@@ -205,7 +205,7 @@ export class SyncClient {
     const updates: Uint8Array[] = []
 
     for await (const rawPart of this.#send(sync, SyncRequest.encode(request))) {
-      if (member !== undefined) member.sync.lastPartAt = clock.now()
+      if (member !== undefined) member.sync.lastResponsePartAt = clock.now()
       if (header === undefined) {
         header = SyncResponse.decode(rawPart)
         lastingPartsLeft = header.lastingParts ?? 0
@@ -224,7 +224,9 @@ export class SyncClient {
       await events.runToCompletion(lastingExchange.merge(part, mergedChanges))
     }
 
-    if (mergedChanges.some((change) => !this.#isInLiveFeed(change))) this.#syncOtherNeighbours(peer)
+    if (mergedChanges.some((change) => !this.#isFromLiveAuthor(change))) {
+      this.#syncOtherNeighbours(peer)
+    }
     if (header === undefined) throw new LampfieldError('peer-unreachable', 'its response is empty')
     return header
   }
@@ -240,13 +242,13 @@ export class SyncClient {
 
     // List how many updates this node has from each member. For a member that is ignored for
     // exceeding the entry limit, claim to have all updates, so that the responder sends none.
-    const copies = others.map(({ peer, feed }) => ({
+    const feedLengths = others.map(({ peer, feed }) => ({
       peer,
       length: feed.isIgnored ? feed.announced.length : feed.length,
     }))
     return {
       heartbeat: gossip.signHead(),
-      versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...copies],
+      versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...feedLengths],
       lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
       // Ask a far (WAN) neighbour to compress its response, because the link may be slow. Also ask
       // for compression in periodic syncs on a LAN, because such a response repeats any updates
@@ -264,15 +266,15 @@ export class SyncClient {
   #handleHeader(member: OtherMember, header: SyncResponse, requestedAt: number): void {
     const { memberlist, detector, digestExchange } = this.deps
     if (member.sync.stage !== 'joined' && this.#indicatesMissingValues(header)) {
-      member.sync.isAhead = true
+      member.sync.mayHaveNewLastingValues = true
     }
     this.#measureRoundTripAndClock(member, header, requestedAt)
     if (header.groups !== undefined) digestExchange.markMerkleCapable(member)
     this.#recoverFromRollback(header)
 
     for (const peer of header.left ?? []) {
-      const left = memberlist.find(peer)
-      if (left !== undefined) detector.onLeft(left, 'said-goodbye')
+      const departedMember = memberlist.find(peer)
+      if (departedMember !== undefined) detector.onLeft(departedMember, 'said-goodbye')
     }
   }
 
@@ -357,7 +359,7 @@ export class SyncClient {
    * Whether a value received in a sync was written by a process that is still alive. Gossip
    * delivers such a value to the other nodes anyway, so this node need not pass it on.
    */
-  #isInLiveFeed(change: MergedChange): boolean {
+  #isFromLiveAuthor(change: MergedChange): boolean {
     if (change.kind === 'range') return false
 
     const { version } = change

@@ -65,7 +65,7 @@ export class Drain {
    * How many bytes gossip had sent at the last call of `wait`, and the estimated time by which they
    * reach the members that have no direct connection to this node.
    */
-  #lastWait = { bytes: 0, until: Number.NEGATIVE_INFINITY }
+  #relayProgress = { bytes: 0, until: Number.NEGATIVE_INFINITY }
 
   constructor(private readonly deps: DrainDependencies) {}
 
@@ -117,7 +117,7 @@ export class Drain {
   #canSkipWait(): boolean {
     const { memberlist, detector, gossip } = this.deps
     const hasFewChanges = memberlist.self.feed.pendingChangeCount < negligibleBacklog.changes
-    const hasFewBytes = gossip.wanBytes - this.#lastWait.bytes < negligibleBacklog.bytes
+    const hasFewBytes = gossip.wanBytes - this.#relayProgress.bytes < negligibleBacklog.bytes
     return hasFewChanges && hasFewBytes && detector.farMembers().length === 0
   }
 
@@ -159,13 +159,14 @@ export class Drain {
     const { detector, gossip, clock } = this.deps
     const now = clock.now()
     const bytes = gossip.wanBytes
-    const deliveredAt = this.#lastWait.until + (bytes - this.#lastWait.bytes) / relayedBytesPerMs
+    const deliveredAt =
+      this.#relayProgress.until + (bytes - this.#relayProgress.bytes) / relayedBytesPerMs
 
     const isRelayed = ({ status, isConnected }: Member): boolean =>
       status === 'alive' && !isConnected
     const mustWait = deliveredAt > now && detector.farMembers().some(isRelayed)
     const waitMs = mustWait ? Math.min(deliveredAt - now, drainTimeoutMs) : 0
-    this.#lastWait = { bytes, until: now + waitMs }
+    this.#relayProgress = { bytes, until: now + waitMs }
     if (mustWait) await sleep(clock, waitMs, signal)
   }
 }

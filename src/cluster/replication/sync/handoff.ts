@@ -176,9 +176,11 @@ export class Handoff {
     const { memberlist, seeds, syncClient } = this.deps
     if (syncClient.firstSyncAt !== undefined) return memberlist.others().some(isLive)
 
-    const isDialled = ({ status, contact }: Member): boolean =>
+    const isBeingDialled = ({ status, contact }: Member): boolean =>
       status === 'unheard' && contact.attempts.failures === 0
-    return seeds.shouldDelayStartup([memberlist.self.peer]) || memberlist.others().some(isDialled)
+    return (
+      seeds.shouldDelayStartup([memberlist.self.peer]) || memberlist.others().some(isBeingDialled)
+    )
   }
 
   async #requestAck({ peer }: Member): Promise<void> {

@@ -98,15 +98,15 @@ export class SyncScheduler {
     const { memberlist, clock } = this.deps
     if (!isConnected) return
     if (viewDigest === memberlist.viewDigest) {
-      sync.viewDiffersSince = undefined
+      sync.membershipDiffersSince = undefined
       return
     }
 
     const now = clock.now()
-    sync.viewDiffersSince ??= now
-    if (now < sync.viewDiffersSince + memberlist.minHeartbeatMs / 2) return
+    sync.membershipDiffersSince ??= now
+    if (now < sync.membershipDiffersSince + memberlist.minHeartbeatMs / 2) return
 
-    sync.viewDiffersSince = undefined
+    sync.membershipDiffersSince = undefined
     this.request('members differ', peer)
   }
 
@@ -175,7 +175,7 @@ export class SyncScheduler {
     return [...this.#runningSince].some(([otherPeer, startedAt]) => {
       const member = memberlist.find(otherPeer)
       const link = member?.health.link
-      const progressAt = Math.max(startedAt, member?.sync.lastPartAt ?? startedAt)
+      const progressAt = Math.max(startedAt, member?.sync.lastResponsePartAt ?? startedAt)
       // A queued sync waits until the running sync ends or stalls. Use the short (LAN) stall
       // timeout unless both syncs are with far (WAN) peers. A sync with a LAN peer must not be held
       // up for long by a WAN sync, which can take minutes.

@@ -48,7 +48,7 @@ export async function readOwnMailboxes(client: ApiClient): Promise<OwnMailbox[]>
  * is left alone if another server has reported newer counts for it. Returns a note for the user if
  * the node does not start.
  */
-export async function withdrawMailboxes(
+export async function deleteOwnMailboxes(
   client: ApiClient,
   mailboxes: readonly OwnMailbox[],
 ): Promise<string[]> {

@@ -4,7 +4,7 @@
  * Asterisk does not persist states that it receives from the node, so each switch would otherwise
  * revert to the state that was last set on this server.
  */
-import { nightSwitch } from '../../../asterisk/astdb/keys.ts'
+import { dayNightSwitchFormat } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import { DeviceFilter } from '../../../asterisk/state/device-context.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
@@ -64,7 +64,7 @@ export async function storeSwitchesInAsterisk(
  * routed.
  */
 async function readNightSwitches(): Promise<DeviceState[]> {
-  const { keyPrefix, lampPrefix, modes } = nightSwitch
+  const { keyPrefix, lampPrefix, modes } = dayNightSwitchFormat
   const listing = await runAsteriskCommand('database show DAYNIGHT')
 
   return [...modes].flatMap(([state, mode]) => {

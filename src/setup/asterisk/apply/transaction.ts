@@ -57,7 +57,7 @@ export class SetupTransaction {
    * flow.
    */
   async connect(): Promise<Problems> {
-    const { pbx, settings, modules, findings } = this.plan
+    const { pbx, settings, modulesToLoad, findings } = this.plan
     const logTail = await LogTail.open(pbx)
 
     return this.#commitOrRollBack(async () => {
@@ -74,7 +74,7 @@ export class SetupTransaction {
         settings.name,
         settings.sipListen.host,
         'pjsip.conf',
-        ...modules,
+        ...modulesToLoad,
       ])
       return [
         ...problems,
@@ -135,9 +135,9 @@ export class SetupTransaction {
   }
 
   async #applyToAsterisk(): Promise<void> {
-    const { draft, modules } = this.plan
+    const { draft, modulesToLoad } = this.plan
     draft.apply()
-    for (const module of modules) await runAsteriskCommand(`module load ${module}`)
+    for (const module of modulesToLoad) await runAsteriskCommand(`module load ${module}`)
     await reloadAsterisk(this.plan)
   }
 

@@ -62,11 +62,11 @@ export function checkPerServerHints(
   filter: DeviceFilter,
   confFile: string,
 ): string[] {
-  const mixesServers = (device: string): boolean =>
+  const isSharedBothWays = (device: string): boolean =>
     filter.allowsInbound(device) && filter.allowsOutbound(device) && !filter.isSharedSwitch(device)
-  const mixedHints = hints.flatMap(({ extension, context, hint }) =>
+  const affectedHints = hints.flatMap(({ extension, context, hint }) =>
     parseHint(hint)
-      .devices.filter(mixesServers)
+      .devices.filter(isSharedBothWays)
       .flatMap((device) => {
         const devicePattern = perServerDevicePatterns.find((candidate) => candidate.test(device))
         return devicePattern === undefined
@@ -74,14 +74,16 @@ export function checkPerServerHints(
           : { devicePattern, name: `${extension}@${context} (${device})` }
       }),
   )
-  if (mixedHints.length === 0) return []
+  if (affectedHints.length === 0) return []
 
-  const names = mixedHints.slice(0, maxHintsListed).map(({ name }) => name)
+  const names = affectedHints.slice(0, maxHintsListed).map(({ name }) => name)
   const moreSuffix =
-    mixedHints.length > maxHintsListed ? ` and ${mixedHints.length - maxHintsListed} more` : ''
+    affectedHints.length > maxHintsListed
+      ? ` and ${affectedHints.length - maxHintsListed} more`
+      : ''
   const patterns = new Set([
     filter.settings.devicesLocal,
-    ...mixedHints.map(({ devicePattern }) => devicePattern),
+    ...affectedHints.map(({ devicePattern }) => devicePattern),
   ])
   const suggestedRegex = [...patterns].flatMap((pattern) => pattern?.source ?? []).join('|')
   return [

@@ -7,7 +7,7 @@ import { isTrue, formatLocation, findVariable, type Section } from '../inspect/a
 import { isCorosyncActive } from '../inspect/corosync.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
-import { findOldPublications } from '../inspect/publications.ts'
+import { findDirectPublications } from '../inspect/publications.ts'
 import { translateFilters, type TranslatedFilter } from './publication-filters.ts'
 
 const disableStepReference = 'see "Move each server" in the migration guide, step 1'
@@ -42,7 +42,7 @@ async function checkCorosync(pbx: Pbx): Promise<string[]> {
 }
 
 function checkPublications(pbx: Pbx, nodeConf: NodeConf): string[] {
-  const publications = findOldPublications(pbx, nodeConf.settings.name)
+  const publications = findDirectPublications(pbx, nodeConf.settings.name)
   const sections = [...publications.inbound, ...publications.outbound]
   if (sections.length === 0) return []
 

@@ -42,7 +42,7 @@ function checkMode(nodeConf: NodeConf): string[] {
 }
 
 function checkClusterKey(nodeConf: NodeConf): string[] {
-  const needsNewPassword = nodeConf.sharesCallTargets && !nodeConf.isGenerated('password_file')
+  const needsNewPassword = nodeConf.sharesCallForwarding && !nodeConf.isGenerated('password_file')
   if (!needsNewPassword || nodeConf.keyFile !== undefined) return []
   return [
     `${nodeConf.manualSourceOf('follow')}: call forwarding sends calls to any number, so it needs a cluster ` +
@@ -64,9 +64,9 @@ function checkEntityId(pbx: Pbx): string[] {
  * identified by its IP address, and would otherwise be matched to the anonymous endpoint.
  */
 function checkIdentifierOrder(pbx: Pbx): string[] {
-  const { identifiers, endpoints } = pbx.running
-  const anonymousIndex = identifiers.indexOf('anonymous')
-  const isBeforeIp = anonymousIndex >= 0 && anonymousIndex < identifiers.indexOf('ip')
+  const { endpointIdentifierOrder, endpoints } = pbx.running
+  const anonymousIndex = endpointIdentifierOrder.indexOf('anonymous')
+  const isBeforeIp = anonymousIndex >= 0 && anonymousIndex < endpointIdentifierOrder.indexOf('ip')
   if (!isBeforeIp || !endpoints.some((name) => /^anonymous(@|$)/.test(name))) return []
 
   const [globalSection] = sectionsOfType(pbx.readConf('pjsip.conf'), 'global')
@@ -74,7 +74,9 @@ function checkIdentifierOrder(pbx: Pbx): string[] {
     globalSection && findVariable(globalSection, 'endpoint_identifier_order')?.location
   const locationPhrase =
     location === undefined ? 'into its global pjsip settings' : `at ${formatLocation(location)}`
-  const order = identifiers.filter((name) => name !== 'ip').toSpliced(anonymousIndex, 0, 'ip')
+  const order = endpointIdentifierOrder
+    .filter((name) => name !== 'ip')
+    .toSpliced(anonymousIndex, 0, 'ip')
   return [
     'Asterisk identifies the node as the endpoint anonymous: ' +
       `write "endpoint_identifier_order=${order.join(',')}" ${locationPhrase}, and restart Asterisk.`,

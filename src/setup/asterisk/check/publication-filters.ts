@@ -6,7 +6,7 @@
  */
 import { decodeText } from '../../../user-io/text-file.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'
-import { publicationEvents, type OldPublications } from '../inspect/publications.ts'
+import { publicationEvents, type DirectPublications } from '../inspect/publications.ts'
 
 export interface TranslatedFilter {
   /** Name of the setting in the [asterisk] section of lampfield.conf, such as `devices_in`. */
@@ -32,7 +32,7 @@ const stateKinds = [
   { kind: 'mailboxes', option: 'mailbox_state' },
 ] as const
 
-export function translateFilters(publications: OldPublications): TranslatedFilter[] {
+export function translateFilters(publications: DirectPublications): TranslatedFilter[] {
   const { inbound, outbound, isComplete } = publications
 
   return stateKinds.flatMap(({ kind, option }) => {
@@ -64,7 +64,7 @@ function readFilter(section: Section, option: string): string {
 function mergeFilters(
   setting: string,
   filters: readonly string[],
-  { isComplete }: Pick<OldPublications, 'isComplete'>,
+  { isComplete }: Pick<DirectPublications, 'isComplete'>,
 ): TranslatedFilter {
   const distinct = [...new Set(filters)]
   const differsByPeer = distinct.length > 1

@@ -12,7 +12,7 @@ import type { Pbx } from './pbx.ts'
 const maxSearchBytes = 1_000_000
 const maxExcerpts = 3
 /** `logger show channels` truncates the path of a log file to this length. */
-const maxListedPathBytes = 35
+const truncatedLogPathLength = 35
 
 /** Searches what Asterisk has written to its log files since a given point. */
 export class LogTail {
@@ -49,7 +49,7 @@ async function findLogFiles(pbx: Pbx): Promise<string[]> {
   const channels = await runAsteriskCommand('logger show channels')
   const paths = (channels.match(/^\/.{34}(?= File)/gm) ?? []).map((path) => path.trimEnd())
   return paths.flatMap((path) =>
-    path.length < maxListedPathBytes
+    path.length < truncatedLogPathLength
       ? [path]
       : configuredFiles.filter((file) => file.startsWith(path)),
   )

@@ -52,7 +52,7 @@ export class NodeConf {
    * Whether the servers share a phone feature that redirects calls to another number, such as call
    * forwarding. The shared features are configured with the setting named `follow`.
    */
-  get sharesCallTargets(): boolean {
+  get sharesCallForwarding(): boolean {
     return findFeaturesByName(this.settings.follow).some(({ hasCallTarget }) => hasCallTarget)
   }
 

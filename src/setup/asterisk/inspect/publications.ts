@@ -6,7 +6,7 @@ import { sectionsOfType, findVariable, type Section } from './asterisk-conf.ts'
 import type { Pbx } from './pbx.ts'
 import { isOnlyInFile } from './sorcery.ts'
 
-export interface OldPublications {
+export interface DirectPublications {
   /**
    * The `asterisk-publication` sections, which define the states that Asterisk accepts from its
    * peers.
@@ -31,7 +31,7 @@ export const publicationEvents = {
  * sections for the Lampfield node are left out. They are recognised by name (`ownName`) rather than
  * by being in the generated file, because an administrator may have written them by hand.
  */
-export function findOldPublications(pbx: Pbx, ownName: string): OldPublications {
+export function findDirectPublications(pbx: Pbx, ownName: string): DirectPublications {
   const conf = pbx.readConf('pjsip.conf')
   const publications = sectionsOfType(conf, 'asterisk-publication')
   const isOwn = ({ name }: Section): boolean => name === ownName

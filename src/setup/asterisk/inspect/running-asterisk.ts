@@ -4,7 +4,7 @@ import type { Address } from '../../../asterisk/settings.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 /** Asterisk's console truncates endpoint names to this length in its listings. */
-const maxListedNameBytes = 51
+const truncatedEndpointNameLength = 51
 
 export interface Transport extends Address {
   readonly name: string
@@ -41,12 +41,12 @@ export interface RunningAsterisk {
    * `listedNameOf`).
    */
   readonly endpoints: readonly string[]
-  readonly identifies: readonly IdentifySection[]
+  readonly identifySections: readonly IdentifySection[]
   /**
    * The methods by which Asterisk matches a request to an endpoint, in the order it tries them,
    * such as `ip`, `username` and `anonymous`.
    */
-  readonly identifiers: readonly string[]
+  readonly endpointIdentifierOrder: readonly string[]
 }
 
 /**
@@ -62,11 +62,11 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
 
   // Wait for Asterisk to finish booting, because until then only some of its modules are loaded.
   await runAsteriskCommand('core waitfullybooted')
-  const [modules, transports, endpoints, identifies, identifiers] = await Promise.all([
+  const [modules, transports, endpoints, identifySections, identifiers] = await Promise.all([
     readTable('module show', /^(\S+\.so) .* \d+ +Running\b/gm),
     readTransports(),
     readTable('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,50})/gm),
-    readIdentifies(),
+    readIdentifySections(),
     readTable('pjsip show identifiers', /^(\w+) *$/gm),
   ])
 
@@ -80,8 +80,8 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
     modules: new Set(modules.flat()),
     transports,
     endpoints: endpoints.flat().map((name) => name.trim()),
-    identifies,
-    identifiers: identifiers.flat(),
+    identifySections,
+    endpointIdentifierOrder: identifiers.flat(),
   }
 }
 
@@ -98,10 +98,11 @@ export async function hasEndpoint(name: string): Promise<boolean> {
  * truncated.
  */
 export const listedNameOf = (endpoint: string): string =>
-  endpoint.split('/')[0]!.slice(0, maxListedNameBytes).trim()
+  endpoint.split('/')[0]!.slice(0, truncatedEndpointNameLength).trim()
 
 /** Whether a name from a console listing may have been truncated. */
-export const isTruncated = (listed: string): boolean => listed.length === maxListedNameBytes
+export const isTruncated = (listed: string): boolean =>
+  listed.length === truncatedEndpointNameLength
 
 /**
  * Extracts the major version from strings such as `16.28.0~dfsg`, `certified/18.9-cert4` and
@@ -128,7 +129,7 @@ async function readTransports(): Promise<Transport[]> {
   }))
 }
 
-async function readIdentifies(): Promise<IdentifySection[]> {
+async function readIdentifySections(): Promise<IdentifySection[]> {
   const rowPattern = /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm
   const rows = await readTable('pjsip show identifies', rowPattern)
   return rows.map(([name = '', endpoint = '', matches = '']) => ({

@@ -61,7 +61,7 @@ export async function planAddresses(
 }
 
 /** Whether this is the dedicated transport that the setup adds for the node. */
-export const isOwnTransport = ({ name }: Transport, settings: AsteriskSettings): boolean =>
+export const isGeneratedTransport = ({ name }: Transport, settings: AsteriskSettings): boolean =>
   name.startsWith(`${settings.name}-udp-`)
 
 class AddressPlanner {
@@ -93,13 +93,13 @@ class AddressPlanner {
   async findUsableTransports(): Promise<Transport[]> {
     const { settings } = this.nodeConf
     const usable = this.#runningTransports.filter(
-      (transport) => !isOwnTransport(transport, settings),
+      (transport) => !isGeneratedTransport(transport, settings),
     )
 
     for (const transport of this.#configuredTransports) {
       const { name, port, location } = transport
       const isRunning = this.#runningTransports.some((candidate) => candidate.name === name)
-      if (isRunning || isOwnTransport(transport, settings)) continue
+      if (isRunning || isGeneratedTransport(transport, settings)) continue
 
       const portState = await probePort(transport)
       if (portState === 'unavailable') continue
@@ -171,7 +171,7 @@ class AddressPlanner {
 
     const { settings } = this.nodeConf
     const existing = this.#runningTransports.find((transport) =>
-      isOwnTransport(transport, settings),
+      isGeneratedTransport(transport, settings),
     )
     const { host, port } = existing ?? (await this.#findFreePort('127.0.0.1'))
     // Put the port in the transport's name: a transport stays bound to its port until Asterisk
@@ -195,7 +195,7 @@ bind=${host}:${port}
 
   async #isFree(address: Address): Promise<boolean> {
     const isReserved = this.#reservedAddresses.some(
-      (other) => other.port === address.port && coversHost(other, address),
+      (other) => other.port === address.port && listensOnHost(other, address),
     )
     if (isReserved) return false
     return formatAddress(address) === this.boundAddress || (await probePort(address)) !== 'in-use'
@@ -213,7 +213,7 @@ const isUdp = ({ protocol }: Transport): boolean => protocol === 'udp'
  * second address. That is the case if the hosts are equal, or if the socket is bound to a wildcard
  * such as `0.0.0.0`.
  */
-const coversHost = (socket: Address, { host }: Address): boolean =>
+const listensOnHost = (socket: Address, { host }: Address): boolean =>
   [host, '::', ...(isIPv6(host) ? [] : ['0.0.0.0'])].includes(socket.host)
 
 /**
@@ -235,7 +235,7 @@ function findConfiguredTransport(
   transports: readonly Transport[],
   { asterisk }: AsteriskSettings,
 ): Transport | undefined {
-  const matching = transports.filter((transport) => coversHost(transport, asterisk))
+  const matching = transports.filter((transport) => listensOnHost(transport, asterisk))
   return matching.find(({ port }) => port === asterisk.port) ?? matching[0]
 }
 

@@ -77,12 +77,12 @@ function planIdentifyExclusions(editor: ConfigEditor, { name, sipListen }: Aster
   const host = `${sipListen.host}/32`
   const exclusion = `match=!${host}`
   const sections = sectionsOfType(pbx.readConf('pjsip.conf'), 'identify')
-  const conflictingIdentifies = pbx.running.identifies.filter(
+  const conflictingIdentifySections = pbx.running.identifySections.filter(
     ({ endpoint, matches }) => endpoint !== name && matchesNetworkList(matches, sipListen),
   )
 
   const toEdit: Section[] = []
-  for (const identify of conflictingIdentifies) {
+  for (const identify of conflictingIdentifySections) {
     const section = sections.find((candidate) => candidate.name === identify.name)
     // Check whether the `identify` section lists the node's exact IP address rather than a
     // surrounding network. If so, a trunk really uses that address, and the setup must not exclude

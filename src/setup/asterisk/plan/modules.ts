@@ -34,7 +34,7 @@ const requiredModules = [
  * Extra modules that are needed to share do-not-disturb and call forwarding (the `follow` setting).
  * The generated dialplan uses them to read and write Asterisk's database.
  */
-const followModules = [
+const userFeatureModules = [
   'res_pjsip_messaging.so',
   'func_cut.so',
   'func_db.so',
@@ -70,7 +70,11 @@ function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
   // would accept requests without asking for the password.
   const authenticationModules =
     credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
-  return [...requiredModules, ...authenticationModules, ...(follow.length > 0 ? followModules : [])]
+  return [
+    ...requiredModules,
+    ...authenticationModules,
+    ...(follow.length > 0 ? userFeatureModules : []),
+  ]
 }
 
 /**

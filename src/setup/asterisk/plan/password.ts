@@ -25,7 +25,7 @@ export function planPassword(draft: Draft, nodeConf: NodeConf): PasswordPlan {
   const nodeSettings = [['password_file', file]] as const
   if (nodeConf.isGenerated('password_file')) return { credentials, nodeSettings }
 
-  const isNeeded = nodeConf.sharesCallTargets && credentials === undefined
+  const isNeeded = nodeConf.sharesCallForwarding && credentials === undefined
   if (!isNeeded || nodeConf.keyFile === undefined) return { credentials, nodeSettings: [] }
 
   const password = randomBytes(18).toString('hex')

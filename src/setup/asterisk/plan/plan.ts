@@ -30,7 +30,7 @@ export interface SetupPlan {
   /** The node's Asterisk settings once the plan is applied. */
   readonly settings: AsteriskSettings
   /** The required modules that Asterisk has not loaded yet. */
-  readonly modules: readonly string[]
+  readonly modulesToLoad: readonly string[]
   /**
    * Whether the setup must ask the administrator if the servers share their voicemail storage. The
    * answer is needed if Asterisk polls its mailboxes and `mailbox_storage` is not set yet.
@@ -66,7 +66,7 @@ export async function planSetup(
     settings.devicesLocal = new RegExp(freepbxDevicesLocal, 'i')
   }
 
-  const modules = planModules(editor, settings)
+  const modulesToLoad = planModules(editor, settings)
   planPjsip(editor, settings, transport)
   planAdmission(editor, settings)
   const dialplanSettings = await planDialplan(editor, settings)
@@ -86,7 +86,7 @@ export async function planSetup(
   ])
 
   findings.blockers.push(...checkNextStart(pbx, pjsipBefore), ...draft.blockers)
-  return { pbx, draft, findings, settings, modules, isStorageUnknown }
+  return { pbx, draft, findings, settings, modulesToLoad, isStorageUnknown }
 }
 
 /** Plans `--undo`, which reverts everything that the setup has written on this server. */
@@ -99,7 +99,14 @@ export function planUndo(running: RunningAsterisk, nodeConf: NodeConf): SetupPla
   planPasswordRemoval(draft, nodeConf)
 
   findings.blockers.push(...draft.blockers)
-  return { pbx, draft, findings, settings: nodeConf.settings, modules: [], isStorageUnknown: false }
+  return {
+    pbx,
+    draft,
+    findings,
+    settings: nodeConf.settings,
+    modulesToLoad: [],
+    isStorageUnknown: false,
+  }
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   isTruncated,
   listedNameOf,
 } from '../inspect/running-asterisk.ts'
-import { isOwnTransport } from '../plan/addresses.ts'
+import { isGeneratedTransport } from '../plan/addresses.ts'
 import type { SetupPlan } from '../plan/plan.ts'
 
 /** Maximum number of missing objects named in one message. */
@@ -20,16 +20,16 @@ const maxNamesShown = 5
  * Returns a message if Asterisk lacks an expected module, endpoint or transport after the reload.
  */
 export async function verifyLoaded(plan: SetupPlan): Promise<string[]> {
-  const { pbx, settings, modules } = plan
+  const { pbx, settings, modulesToLoad } = plan
   const before = pbx.running
   const after = await inspectAsterisk()
 
-  const failedModule = modules.find((module) => !after.modules.has(module))
+  const failedModule = modulesToLoad.find((module) => !after.modules.has(module))
   if (failedModule !== undefined) return [`Asterisk cannot load ${failedModule}.`]
 
   const endpoints = await findMissingEndpoints(plan, new Set(after.endpoints))
   const transports = before.transports
-    .filter((transport) => !isOwnTransport(transport, settings))
+    .filter((transport) => !isGeneratedTransport(transport, settings))
     .filter((transport) => !after.transports.some(({ name }) => name === transport.name))
 
   const missing = [

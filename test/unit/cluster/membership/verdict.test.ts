@@ -23,7 +23,7 @@ const probe = (accusers: string[], overrides: Partial<Probe> = {}): Probe => ({
   suspectAt: 100,
   accusers: new Set(accusers),
   isRefused: false,
-  recoveredAt: undefined,
+  reconnectGraceEndsAt: undefined,
   ...overrides,
 })
 
@@ -75,7 +75,7 @@ describe('the verdict on a member', () => {
   })
 
   test('row 4: the time to refute lasts until this node has recovered from a stall', () => {
-    const accused = member({ probe: probe(['self'], { recoveredAt: 4000 }) })
+    const accused = member({ probe: probe(['self'], { reconnectGraceEndsAt: 4000 }) })
     expect(verdict(accused, 2000)).toEqual(suspect('may-refute', 4000))
   })
 
