@@ -155,7 +155,7 @@ export const settingDefinitions = {
       'NUMBER',
       '250000',
       (text) => parseWholeNumber(text, 1, 10_000_000),
-      'The maximum number of states in the cluster, which guards against running out of memory. Above 90 % of this limit, servers over their share cannot add keys, and an alarm is raised.',
+      'The maximum number of entries in the cluster, which guards against running out of memory. Above 90 % of this limit, servers over their share cannot add keys, and an alarm is raised.',
     ),
     logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'The log level.'),
     logFormat: singleSetting(
