@@ -1,7 +1,7 @@
 /**
- * The setup tags each line that it adds or disables in the administrator's configuration files with
- * a comment. This module defines those comments, which let `--undo` find and revert the edits
- * without a separate record.
+ * The comments with which the setup tags the settings that it adds or disables in the
+ * administrator's configuration files. The tags let `--undo` find and revert the edits without a
+ * separate record. Include lines have no tag, and are recognised by the file name instead.
  */
 
 const signature = 'by "lampfield asterisk setup"'
@@ -11,7 +11,7 @@ export const createdFileMarker: string = `; This file was made ${signature}`
 
 const commentPrefix = `; Switched off ${signature}: `
 
-/** Header of a file that the setup generates in full, such as pjsip_lampfield.conf. */
+/** Header of a file that the setup generates in full, such as extensions_lampfield.conf. */
 export const generatedHeader: string = `; Written ${signature}. "lampfield asterisk setup --undo" removes it.\n\n`
 
 export const markLine = (line: string): string => `${line} ; ${signature}`
@@ -21,8 +21,9 @@ export const isMarked = (line: string): boolean => line.trimEnd().endsWith(`; ${
 export const commentOutLine = (line: string): string => commentPrefix + line
 
 /**
- * Reverts the setup's edits, and returns the file's original lines. Returns undefined if the file
- * should be deleted, because the setup created it and nobody has added to it.
+ * Reverts the edits that the setup has tagged with a comment, and returns the resulting lines.
+ * Returns undefined if the file should be deleted, because the setup created it and nobody has
+ * added to it.
  */
 export function revertMarkedLines(lines: readonly string[]): string[] | undefined {
   const originalLines = lines

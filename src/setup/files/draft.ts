@@ -40,9 +40,9 @@ export class Draft {
 
   constructor(
     /**
-     * Existing files that serve as a model for permissions. A new file copies the owner and mode of
-     * the first template in the same directory, so that the new file is exactly as accessible as
-     * Asterisk's other files.
+     * Existing files that serve as a model for permissions. A new file that holds no secret copies
+     * the owner and mode of the first template in the same directory, so that the new file is as
+     * accessible as Asterisk's other files.
      */
     private readonly templateFiles: readonly string[] = [],
   ) {}

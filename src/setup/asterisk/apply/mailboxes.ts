@@ -1,7 +1,7 @@
 /**
  * Deletes this server's voicemail counts from the cluster after `asterisk setup --undo`. Otherwise
  * the other servers would go on showing counts that are never updated again. A deletion cannot be
- * rolled back, so this step runs only after the rest of `--undo` has succeeded.
+ * rolled back, so this step runs only after `--undo` has committed its file changes.
  */
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { EntryView } from '../../../api/schemas.ts'

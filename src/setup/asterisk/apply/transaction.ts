@@ -111,8 +111,7 @@ export class SetupTransaction {
 
   async #controlNode(verb: UnitVerb): Promise<void> {
     // Assume that systemd manages the node before running `systemctl`. If `controlUnit` then
-    // throws, the systemd unit exists but has failed, and the rollback needs to know that it must
-    // use systemd too.
+    // throws, the command has reached systemd, so the rollback must use systemd too.
     this.#nodeManager = 'systemd'
     if (await controlUnit(verb)) return
 

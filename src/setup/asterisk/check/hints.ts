@@ -53,9 +53,9 @@ export function checkHintSpelling(
 }
 
 /**
- * Returns a note that lists the hints which would wrongly show another server's state. For example,
- * each server may have its own parking slot 71, and a call parked on one server would light the
- * slot's lamp on all servers.
+ * Returns a note that lists the hints which may unintentionally show another server's state. For
+ * example, each server may have its own parking slot 71, and a call parked on one server would
+ * light the slot's lamp on all servers.
  */
 export function checkPerServerHints(
   hints: readonly DialplanHint[],

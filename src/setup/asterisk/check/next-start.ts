@@ -19,8 +19,9 @@ import { isOnlyInFile, sorceryObjectTypes } from '../inspect/sorcery.ts'
 const maxNamesShown = 5
 
 /**
- * Returns the problems that would break Asterisk's next start, each of which blocks the setup.
- * `before` is pjsip.conf as it is on disk, without the planned changes.
+ * Returns the problems that would make Asterisk lack PJSIP objects after the setup's reload or its
+ * next start. Each problem blocks the setup. `before` is pjsip.conf as it is on disk, without the
+ * planned changes.
  */
 export function checkNextStart(pbx: Pbx, before: AsteriskConf): string[] {
   const mappings = variablesIn(pbx.readConf('extconfig.conf'), 'settings')

@@ -20,8 +20,9 @@ export const checkPrerequisites = (pbx: Pbx, nodeConf: NodeConf): string[] => [
 ]
 
 /**
- * Returns a message for each PJSIP object type that Asterisk does not read from pjsip.conf. The
- * setup cannot fix this itself, because a change to sorcery.conf needs a restart of Asterisk.
+ * Returns a message for each of the given PJSIP object types that Asterisk does not read from
+ * pjsip.conf. The setup cannot fix this itself, because a change to sorcery.conf needs a restart of
+ * Asterisk.
  */
 export function checkSorcery(pbx: Pbx, types: readonly SorceryObjectType[]): string[] {
   return types

@@ -13,7 +13,7 @@ export interface TranslatedFilter {
   readonly setting: string
   /**
    * The setting's value: a regular expression for device or mailbox names, escaped for
-   * lampfield.conf. Undefined if the setting is not needed.
+   * lampfield.conf. Undefined if all states should pass.
    */
   readonly pattern: string | undefined
   /**

@@ -61,8 +61,9 @@ export class Pbx {
   }
 
   /**
-   * Whether the setup can edit this file without the edit being overwritten later. On every "Apply
-   * Config", FreePBX regenerates its configuration files, except those with `custom` in their name.
+   * Whether the setup can edit this file without the edit being overwritten later. FreePBX
+   * regenerates most configuration files on every "Apply Config", so on FreePBX only files with
+   * `custom` in their name are considered safe.
    */
   isEditable(file: string): boolean {
     return !this.isFreepbx || basename(file).includes('custom')

@@ -30,8 +30,8 @@ const firstFallbackPort = 5770
 export interface TransportPlan {
   /**
    * Name of the PJSIP transport through which Asterisk must send states to the node. Omitted if the
-   * administrator has configured just one suitable transport, because Asterisk then cannot pick a
-   * wrong one.
+   * administrator's transport is the only suitable one, because Asterisk then cannot pick a wrong
+   * one.
    */
   readonly transport?: string
   /**
@@ -160,7 +160,7 @@ class AddressPlanner {
   async #addTransport(): Promise<AsteriskAddressPlan> {
     // On FreePBX, refuse to add a UDP transport for the node, and ask the administrator to enable
     // UDP in FreePBX instead. Asterisk calls phones through the first UDP transport in its files.
-    // On FreePBX the node's transport would stay first, even after UDP is enabled.
+    // That would be the node's transport, even if UDP were enabled in FreePBX later.
     if (this.editor.pbx.isFreepbx) {
       this.#addBlocker(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +

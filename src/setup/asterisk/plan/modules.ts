@@ -79,8 +79,8 @@ function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
 
 /**
  * Prevents side effects when the setup loads PJSIP on a server that has not used it so far. The
- * setup is blocked if loading PJSIP would activate leftover sections in its configuration files.
- * PJSIP's WebSocket module is disabled if it would take phones away from chan_sip.
+ * setup is blocked if loading PJSIP would activate a leftover transport, registration or wizard
+ * section. PJSIP's WebSocket module is disabled if it would take phones away from chan_sip.
  */
 function planFirstPjsipLoad(editor: ConfigEditor): void {
   const { pbx, findings } = editor

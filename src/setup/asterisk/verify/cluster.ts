@@ -23,8 +23,8 @@ export interface ClusterReport {
 }
 
 /**
- * Waits until the node's states match those of the other servers, and returns a report on the
- * cluster. Gives up if the node raises an alarm or the timeout expires.
+ * Waits until the node has found at least one other server and their states match, and returns a
+ * report on the cluster. Stops waiting if there is an alarm or the timeout expires.
  */
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
