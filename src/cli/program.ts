@@ -55,7 +55,7 @@ const settingFlags = Object.fromEntries(
     ]),
 )
 
-/** The commands that talk to a running node. They are also available in the console. */
+/** The commands that query or change the state of a running node. The console accepts them too. */
 const nodeQueryCommands: readonly Command[] = [
   statusCommand,
   ...memberCommands,

@@ -8,8 +8,8 @@ import { isBug } from '../cluster/telemetry.ts'
 import { LampfieldError } from '../model/error.ts'
 
 /**
- * If the start failed because of another user's file in the data directory, returns an error that
- * recommends `chown`. Returns any other error unchanged.
+ * If the start failed because the data directory is unusable, and that directory contains another
+ * user's file, returns an error that recommends `chown`. Returns any other error unchanged.
  */
 export function addOwnershipRemedy(error: unknown, directory: string): unknown {
   const isUnusable = error instanceof LampfieldError && error.code === 'data-directory-unusable'

@@ -1,7 +1,7 @@
 /**
  * Estimates how long a planned restart of this node will take. The other servers retain this node's
- * device states for that long, so that the busy lamps (BLF) on phones do not go off during the
- * restart.
+ * device states for up to that long, so that the busy lamps (BLF) on phones do not go off during
+ * the restart.
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'
@@ -45,7 +45,7 @@ export class RestartTimer {
   }
 
   /**
-   * Resolves to true if this process was started by a planned restart. Call this before
+   * Resolves to true if a planned restart began less than `maxRestartMs` ago. Call this before
    * `finishRestart`, which deletes the file that records the restart.
    */
   async isPlanned(): Promise<boolean> {
@@ -54,7 +54,7 @@ export class RestartTimer {
 
   /**
    * Call this once the node is running, to record how long the start or restart took. Resolves to
-   * true after a planned restart, in which case the other servers are waiting for this node.
+   * true after a planned restart, in which case the other servers may be waiting for this node.
    */
   async finishRestart(): Promise<boolean> {
     const elapsedMs = await this.#file.consume(elapsedMsIfRecent)
@@ -64,8 +64,8 @@ export class RestartTimer {
 }
 
 /**
- * Returns the time since a restart began. Returns undefined if `startedAt` is in the future, or so
- * long ago that the other servers have stopped waiting for this node.
+ * Returns the time since a restart began. Returns undefined if `startedAt` is in the future, or at
+ * least `maxRestartMs` ago, when no other server can still be waiting for this node.
  */
 function elapsedMsIfRecent(startedAt: number): number | undefined {
   const elapsedMs = Date.now() - startedAt

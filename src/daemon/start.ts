@@ -80,7 +80,7 @@ function isDaemonRunning(dataDirectory: string): Promise<boolean> {
 function handleSignals(terminal: Terminal, reload: () => void): AbortSignal {
   const stopController = new AbortController()
   const stop = (signal: NodeJS.Signals): void => {
-    // A second signal, such as a second Ctrl-C, exits immediately without a graceful stop.
+    // A second stop signal, such as a second Ctrl-C, exits immediately without a graceful stop.
     if (stopController.signal.aborted) process.exit(1)
     stopController.abort(signal)
   }

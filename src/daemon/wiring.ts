@@ -94,7 +94,10 @@ function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): 
   return roles.filter(({ publish, subscribe }) => publish || subscribe)
 }
 
-/** Returns the URL at which other machines can reach the web UI, or undefined if they cannot. */
+/**
+ * Returns the URL at which other machines can reach the web UI. Returns undefined if the web UI is
+ * off or on loopback, or if the node has no IPv4 address besides loopback.
+ */
 export function externalWebUiUrl(
   url: string | undefined,
   addresses: readonly string[],

@@ -15,7 +15,10 @@ export interface TextFile {
    * Windows-1252, which also covers Latin-1.
    */
   readonly nonUtf8Lines: ReadonlySet<number>
-  /** Whether the file is valid UTF-8 but was decoded in another encoding at the user's request. */
+  /**
+   * Whether the file is valid UTF-8 with non-ASCII characters, but was decoded in another encoding
+   * at the user's request.
+   */
   readonly overridesUtf8?: boolean
 }
 
@@ -84,8 +87,7 @@ function unreadableFileError(description: string, cause: unknown): LampfieldErro
 
 /**
  * Reads a file that contains a secret, and throws if the file is accessible to all users. Access
- * for the file's group is allowed, because secrets that are mounted into containers need group
- * access.
+ * for the file's group is allowed, because a secret that is mounted into a container may need it.
  */
 export function readSecretFile(path: string, description: string): TextFile {
   const file = readTextFile(path, `${description} ${path}`)

@@ -22,8 +22,8 @@ const thickSeparator = '='.repeat(61)
 const thinSeparator = `=== ${'-'.repeat(57)}`
 
 /**
- * Formats a titled list inside `===` borders, exactly as Asterisk's old clustering module `res_ais`
- * did. Administrators may have scripts that parse this layout.
+ * Formats a titled list inside `===` borders, in the layout of Asterisk's old clustering module
+ * `res_ais`. Administrators may have scripts that parse this layout.
  */
 const formatBanner = (title: string, sections: readonly (readonly string[])[]): string[] => [
   '',
@@ -253,7 +253,7 @@ function splitWords(line: string): string[] {
 
 /**
  * A console that accepts Asterisk-style commands, as well as the regular `lampfield` commands that
- * query a node.
+ * query or change a node's state.
  */
 export class AsteriskStyleConsole {
   constructor(

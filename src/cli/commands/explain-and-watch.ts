@@ -37,9 +37,9 @@ export const explainAndWatchCommands: readonly Command[] = [
     ],
     async request({ client, args: [name], options: { channel: chosenChannel, since } }) {
       const channel = chosenChannel ?? (await guessChannel(name, client))
-      // Normalise the device or mailbox name that the user typed. The callback `() => true`
-      // preserves the letter case of a device name, because only the node knows which devices exist
-      // and can correct the case.
+      // Normalise a mailbox name that the user typed. The callback `() => true` leaves a device
+      // name unchanged, because only the node knows which devices exist and can correct the
+      // spelling.
       const key = findBuiltInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined

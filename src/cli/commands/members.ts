@@ -97,8 +97,7 @@ export const memberCommands: readonly Command[] = [
  * printed as a mere note, because the cluster may really consist of one server.
  */
 function formatAlarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
-  // Pick out the "no other server has been seen" alarms, which are printed as mere notes. Releases
-  // up to 0.5 send no `alarmDetails`, so for those nodes the list is empty.
+  // Releases up to 0.5 send no `alarmDetails`, so none of their alarms is printed as a note.
   const notes = alarmDetails
     .filter(({ kind }) => kind === 'unheard')
     .map(({ sentence }) => sentence)

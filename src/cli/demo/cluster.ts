@@ -21,8 +21,8 @@ export const demoDevice = 'Custom:lamp'
 export const demoValueKey = 'desk/100'
 
 /**
- * How long a demo step may take. Nodes normally start within two seconds and declare a silent peer
- * dead after four, so the rest is a margin for slow machines.
+ * How long the demo waits for the servers to show a step's result. Nodes normally start within two
+ * seconds and declare a silent peer dead after four, so the rest is a margin for slow machines.
  */
 const stepTimeoutMs = 60_000
 /**
@@ -163,7 +163,7 @@ async function fetchServerView(server: DemoServer): Promise<ServerView> {
 
 /**
  * Whether the servers have converged. Within each side of a network partition, all servers must
- * show the same device state and shared value, and see only that side's servers as alive.
+ * show the same device state and shared value, and see exactly that side's servers as alive.
  */
 function eachSideAgrees(views: readonly ServerView[]): boolean {
   return views.every(({ server, state, value, liveNames }) => {

@@ -7,7 +7,7 @@ const separatorPattern = /:(?=\s|$)/g
 const listingEndPattern = /^\s*(\d+)\s+results\s+found/i
 
 /**
- * Formats values exactly as Asterisk's `database show` does, because administrators' scripts parse
+ * Formats values in the layout of Asterisk's `database show`, because administrators' scripts parse
  * this output.
  */
 export function formatAsteriskListing(values: readonly DatabaseValue[]): string[] {

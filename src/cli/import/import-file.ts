@@ -133,9 +133,8 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
  * Returns a hint for a file that failed to import but looks like a CSV phone book. The hint lists
  * the file's columns and the command that imports phone books.
  *
- * The hint is given if the CSV header is among the lines that the failed import did not recognise.
- * Later rows do not matter, because a cell such as `Tel/Fax: 030` can make a row look like
- * `database show` output.
+ * Only the CSV header has to be among the lines that the failed import did not recognise. Later
+ * rows may have been mistaken for `database show` output, because of a cell such as `Tel/Fax: 030`.
  */
 function formatColumnsHint(text: string, unrecognisedLineCount: number, command: string): string[] {
   const record = findLikelyHeader(text)

@@ -145,7 +145,7 @@ function settingValueOf(settings: Settings, { section, name }: NamedSetting): un
 
 /**
  * Returns the data directory, which is the only setting that a client of the daemon needs. If that
- * setting is invalid, throws an error that lists every error in the configuration.
+ * setting is invalid, throws an error that lists the errors of the whole configuration.
  */
 export function readDataDirectory(flags: Flags, env: NodeJS.ProcessEnv): string {
   const entries = readEntries(resolveConfigFile(flags, env), [], [])

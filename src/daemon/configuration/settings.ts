@@ -43,8 +43,8 @@ export interface RawValue {
 }
 
 /**
- * Parses one setting value, or throws an `invalid-argument` error. Relative paths are resolved
- * against `directory`.
+ * Parses one setting value, or throws a `LampfieldError`. Relative paths are resolved against
+ * `directory`.
  */
 type ValueParser<Value> = (text: string, directory: string) => Value
 
