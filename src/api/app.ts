@@ -28,9 +28,9 @@ import { addWhereRoutes } from './routes/where.ts'
 import type { Problem } from './schemas.ts'
 
 /**
- * Size limit for the headers and for the body of a request, except for bulk imports. The limit is
- * ample, because a key such as a device name has at most 512 bytes, or three times as many when
- * fully percent-encoded.
+ * Size limit for the headers and for the body of a request. Only the body of a bulk import may be
+ * larger. The limit is ample, because a key such as a device name has at most 512 bytes, or three
+ * times as many when fully percent-encoded.
  */
 export const maxRequestBytes = 16 * 1024
 const maxEncodedNameLength = 3 * 512

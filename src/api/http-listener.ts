@@ -64,8 +64,8 @@ export class HttpListener {
   }
 
   /**
-   * Starts listening on an address. Rejects with a `LampfieldError` that has `errorCode` if the
-   * address cannot be used.
+   * Starts listening on an address. If the address cannot be used, rejects with a `LampfieldError`
+   * whose code is `errorCode`.
    */
   static async open(
     handleRequest: RequestListener,

@@ -333,8 +333,9 @@ export const ChangeEvent = titledObject('ChangeEvent', {
 export type ChangeEvent = Static<typeof ChangeEvent>
 
 /**
- * Sent when the value that one server reports for a key changes. `value` is null if the server
- * removed its value, or if that value no longer counts, for example because the server died.
+ * Sent when the value that one server reports for a key changes. After a reconnection, an unchanged
+ * value may be sent again. `value` is null if the server removed its value, or if that value no
+ * longer counts, for example because the server died.
  */
 export const EntryEvent = titledObject('EntryEvent', {
   type: Type.Literal('entry'),

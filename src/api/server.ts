@@ -73,8 +73,8 @@ export class ApiServer {
 
   /**
    * Starts serving. The local Unix socket (control socket) opens last, because scripts assume that
-   * startup is complete once that socket responds. On failure, rejects with a `LampfieldError` and
-   * leaves nothing listening.
+   * startup is complete once that socket responds. If that socket cannot be opened, rejects and
+   * leaves nothing listening. A failure to serve over TCP is only reported.
    */
   async start(http?: HttpOptions): Promise<void> {
     const { dataDirectory, counts, log } = this.options

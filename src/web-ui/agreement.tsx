@@ -88,8 +88,8 @@ function summarizeCheck(
   const agreeingCount = members.filter(({ verdict }) => verdict === 'agrees').length + 1
 
   if (agreed && agreeingCount === total) return { tone: 'good', text: `${total} servers agree` }
-  // The servers that were compared agree, but some were skipped. The check skips a server that has
-  // left, is restarting, or can be reached only through another server.
+  // The servers that were compared agree, but some were skipped. The check skips a server that is
+  // restarting, leaves during the check, or can be reached only through another server.
   if (agreed) return { tone: 'good', text: `No difference, ${total - agreeingCount} not compared` }
   if (members.some(({ verdict }) => verdict === 'differs')) {
     return { tone: 'bad', text: 'Servers differ' }

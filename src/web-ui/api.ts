@@ -54,7 +54,7 @@ export async function fetchJson<TData>(path: string, options?: RequestOptions): 
   return (await response.json()) as TData
 }
 
-/** The result of a request. Both fields are absent until the request completes. */
+/** The result of a request. Both fields are absent while there is no result to show yet. */
 export interface QueryResult<TData> {
   readonly data?: TData
   readonly error?: string

@@ -47,7 +47,10 @@ export interface ClusterOverview {
   readonly connection: 'connecting' | 'live' | 'lost' | 'refused'
   /** When the last response or event arrived from the daemon, in milliseconds since the epoch. */
   readonly lastSeenAt: number
-  /** Whether the user may make changes. False when logged in with the read-only token. */
+  /**
+   * Whether the user may make changes. False with the read-only token, and until the daemon first
+   * responds.
+   */
   readonly canWrite: boolean
 }
 
@@ -93,9 +96,9 @@ export class DaemonConnection {
     const timer = setInterval(pollIfVisible, pollIntervalMs)
     document.addEventListener('visibilitychange', pollIfVisible)
 
-    // Open the event stream right away. Later reconnects first check with a poll that the access
-    // token is still valid. That is unnecessary here, because the user has just logged in to load
-    // the web UI.
+    // Open the event stream right away. A reconnect waits until a poll has shown that the access
+    // token is still valid, but the first connection need not, because the browser has just loaded
+    // the web UI with that token.
     if (!document.hidden) this.#stream.open({ withPastEvents: true })
     void this.#poll()
     return () => {

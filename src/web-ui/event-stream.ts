@@ -7,9 +7,9 @@ import { apiBaseUrl } from './api.ts'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
 
 /**
- * Time for which the daemon collects events before sending them, so that a burst causes at most ten
- * screen updates per second. Users could not follow faster updates, and larger batches are cheaper
- * for the daemon.
+ * Minimum interval between two batches of events from the daemon, so that a burst causes at most
+ * ten screen updates per second. Users could not follow faster updates, and larger batches are
+ * cheaper for the daemon.
  */
 const gatherMs = 100
 /**

@@ -20,9 +20,9 @@ export const rowHeights: Readonly<Record<ViewSettings['density'], number>> = {
 }
 const normalLampWidth = 176
 /**
- * Sizes for computing the width of a device's tile in the dense (compact) view. `mark` is the pixel
- * width of the state icon, and `character` is that of one character. Labels are cut off after
- * `maxCharacters`.
+ * Sizes for computing the minimum width of a device's tile in the dense (compact) view. A tile has
+ * `mark` pixels for the state icon, plus `character` pixels for each character of the longest label
+ * in its group, counting at most `maxCharacters`.
  */
 const denseLampMetrics = { mark: 30, character: 8.5, maxCharacters: 12 }
 

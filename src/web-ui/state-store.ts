@@ -59,8 +59,8 @@ export class StateStore {
   }
 
   /**
-   * Returns the state to show on a device's lamp: its current state, or else the last known state
-   * from a dead server.
+   * Returns the state to show on a device's lamp: its current state, or else its last known state
+   * if its server is dead or the state was only just removed.
    */
   lampStateOf(device: string): KeyState | undefined {
     return (
@@ -88,9 +88,9 @@ export class StateStore {
 
   /**
    * Updates the grey lamps, which show last known device states, after the member list has been
-   * polled. The first argument holds the device states of each dead server. The second holds the
-   * devices whose state was removed before the poll began. Those devices now disappear, unless a
-   * dead server reported them.
+   * polled. `lastKnown` holds the device states of each dead server. `recentlyRemovedLamps` holds
+   * the devices whose state was removed before the poll began. Those devices now disappear, unless
+   * a dead server reported them.
    */
   updateLastKnownLamps(
     lastKnown: ReadonlyMap<string, LampStates>,

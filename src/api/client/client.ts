@@ -184,8 +184,9 @@ export class ApiClient {
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
     this.#request('/entries', { query: { server, pattern } })
   /**
-   * Makes all nodes remove a server from their member lists. The server must be dead or have left
-   * the cluster. Returns false if there is no such server.
+   * Makes all nodes remove a server from their member lists, and deletes the mailboxes that only it
+   * reported. The server must be dead or have left the cluster. Returns false if there is no such
+   * server.
    */
   forget = (server: string): Promise<boolean> =>
     this.#requestWithLongTimeout(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
@@ -434,10 +435,9 @@ export class ApiClient {
       outgoing.on('response', (response) => {
         incoming = response
         const { statusCode, headers } = response
-        // Check that the response comes from the daemon rather than from a proxy, by looking for
-        // the API version header. The daemon's 403 responses (for a read-only token, for example)
-        // are sent before that header is added. Recognise them by their content type, since their
-        // body explains why access was denied.
+        // Check the API version header, to reject responses from a proxy or an incompatible daemon.
+        // The daemon's 403 responses (for a read-only token, for example) lack that header. Accept
+        // them by their content type, because their body explains why access was denied.
         const isFromDaemon =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&

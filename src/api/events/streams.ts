@@ -43,11 +43,11 @@ export interface StreamRequest {
    */
   readonly lastEventId: string | undefined
   /**
-   * Batching window: events within this time are sent together. The first event after a quiet
-   * period is sent immediately.
+   * Pause after each batch of events. Events that occur during the pause are sent together in the
+   * next batch. The first event after a quiet period is sent immediately.
    */
   readonly gatherMs: number
-  /** Number of past events to replay at the start of the stream. */
+  /** Maximum number of past events to replay at the start of the stream. */
   readonly past: number
   /**
    * An ID that all tabs of one browser share, so that the number of streams per browser can be

@@ -46,8 +46,8 @@ export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
     // Warn about a lit feature lamp, such as do-not-disturb, only if the user's phone is on another
-    // server. Even then the lamp is not stale if the `follow` setting has synced the feature,
-    // because that lights the lamp on all of the user's servers.
+    // server. Skip it if the feature is on in the shared database: the `follow` setting then lights
+    // the lamp on all of the user's servers on purpose.
     if (remotePhone === undefined || isFeatureSharedByFollow(node, `${family}/${number}`)) return []
 
     // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)

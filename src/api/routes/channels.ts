@@ -19,9 +19,9 @@ import {
 } from './route.ts'
 
 /**
- * Returns whether a channel (a kind of state) should appear in API responses. Every node has the
- * `shared_db` channel, a key-value database, but that channel is hidden while it is empty. Scripts
- * then see no unexpected channel on clusters that don't use the database.
+ * Returns whether a channel (a kind of state) should appear in the API's lists of channels. Every
+ * node has the `shared_db` channel, a key-value database, but that channel is hidden while it is
+ * empty. Scripts then see no unexpected channel on clusters that don't use the database.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
   const isAlwaysOpen = findBuiltInChannel(channel)?.isAsteriskEvent === false

@@ -16,8 +16,9 @@ import { untilJoined } from './waits.ts'
 
 /**
  * Size limits for an import into the shared database. `values` equals the default of the
- * `entries_max` setting, and `megabytes` limits the input file. `lines` and `requestBytes` allow
- * for JSON, in which a value needs up to five lines, and about 50 bytes more than in CSV.
+ * `entries_max` setting. `megabytes` and `lines` limit the input file, and `requestBytes` limits
+ * the HTTP request. `lines` and `requestBytes` allow for JSON, in which a value needs up to five
+ * lines, and about 50 bytes more than in CSV.
  */
 export const importLimits = {
   values: 250_000,
@@ -188,9 +189,9 @@ export class BulkWriter {
 
   #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node } = this
-    // Check that the import stays within the cluster's limit on entries. An entry is one server's
-    // value for one key, so the import adds an entry for every key that this server has not set
-    // yet.
+    // Check that the import keeps the cluster below 90% of its limit on entries. An entry is one
+    // server's value for one key, so the import adds an entry for every key that this server has
+    // not set yet.
     const liveMembers = node
       .members()
       .filter(({ status }) => status !== 'dead' && status !== 'left')

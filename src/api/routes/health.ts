@@ -1,6 +1,7 @@
 /**
  * Health checks for process supervisors and load balancers. `/healthz` succeeds whenever the daemon
- * responds, and `/readyz` once the node has finished its initial sync with the other servers.
+ * responds. `/readyz` succeeds from the end of the node's initial sync until the node begins to
+ * stop.
  */
 import { Type } from 'typebox'
 import { LampfieldError } from '../../model/error.ts'

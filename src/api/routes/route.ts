@@ -56,8 +56,8 @@ export interface DaemonContext {
    */
   readonly counts?: () => Readonly<Record<string, number>>
   /**
-   * Returns the status of the SIP bridge to Asterisk as plain data. Undefined if the daemon has no
-   * bridge.
+   * Returns the status of the SIP bridge to Asterisk as plain data. The function is absent if the
+   * daemon has no bridge.
    */
   readonly asterisk?: (() => { readonly problems: readonly string[] }) | undefined
 }

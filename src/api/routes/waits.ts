@@ -27,6 +27,10 @@ export function untilJoined(node: Node, clientSignal: AbortSignal): Promise<void
   return waitFor(node, clientSignal, () => node.hasJoined())
 }
 
+/**
+ * Waits until the node can serve reads. That can be before it has joined its cluster, if it is only
+ * waiting for a server at another site and has restored its values from disk.
+ */
 export function untilReadable(node: Node, clientSignal: AbortSignal): Promise<void> {
   return waitFor(node, clientSignal, () => node.readiness.isReadable)
 }

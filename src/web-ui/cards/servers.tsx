@@ -8,7 +8,7 @@ import { ServerMap } from './server-map.tsx'
 
 interface ServerActions {
   readonly canWrite: boolean
-  /** Called when the user clicks a server's name, to show only that server's lamps. */
+  /** Called when the user clicks a server's name, to search for that name and so show its lamps. */
   readonly onChoose: (name: string) => void
   readonly onForget: (member: Member) => void
 }
