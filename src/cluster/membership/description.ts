@@ -38,7 +38,7 @@ export interface Description {
   readonly facts?: MemberMetadata
   /** Peer IDs of decommissioned servers. Every node removes these from its memberlist. */
   readonly forgets?: readonly string[]
-  /** The heartbeat interval of the node, which should be equal on all nodes. */
+  /** The node's `heartbeatMs` setting, which should be equal on all nodes. */
   readonly heartbeatMs?: number
   /**
    * Name of the node's site (a group of nodes on one LAN). Set only in a cluster with WAN links.

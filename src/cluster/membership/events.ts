@@ -10,8 +10,8 @@ export type MembershipEvent =
    */
   | { readonly type: 'accused'; readonly member: Member }
   /**
-   * The connection to a peer is dead in at least one direction. It must be closed, so that the next
-   * dial can replace it.
+   * The connection to a peer has gone silent, or no longer delivers gossip. It must be closed, so
+   * that the next dial can replace it.
    */
   | {
       readonly type: 'connection-dead'

@@ -127,7 +127,7 @@ export class Connector {
    * Finds out why the remote side closed a connection during the handshake, by opening a test
    * connection and sending nothing. A Lampfield node waits for the first bytes, so if the test
    * connection stays open, the cause was a different cluster key. If the test connection is closed
-   * too, no Lampfield node is behind the port.
+   * too, either no node is behind the port, or the node there does not admit this host.
    */
   async #diagnoseHandshakeClose(
     address: string,

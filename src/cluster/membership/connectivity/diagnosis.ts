@@ -16,8 +16,9 @@ import type { Dialler } from './dialler.ts'
 const isolationDelayMs = 6000
 
 /**
- * A failure to connect to a host is no longer reported if it has not recurred for this long. Dials
- * are retried more often than this, so a persistent failure keeps being reported.
+ * A failure to connect to a host, or to sync with a member, is no longer reported if it has not
+ * recurred for this long. Dials are retried more often than this, so a persistent failure keeps
+ * being reported.
  */
 const failureExpiryMs = 60_000
 
@@ -90,7 +91,8 @@ export class ConnectivityDiagnosis {
   }
 
   /**
-   * Records whether any peer is live, and discards expired failures. Call this once per heartbeat.
+   * Records whether any peer is live. While this node is isolated, also discards expired failures.
+   * Call this once per heartbeat.
    */
   tick(): void {
     const { memberlist, clock } = this.options

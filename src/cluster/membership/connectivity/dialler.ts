@@ -29,7 +29,7 @@ const secondDiallerDelayMs = 400
 
 /**
  * How long a member still counts as discovered after mDNS last found it. A node without connections
- * announces itself at least every 10 s, so this tolerates one lost packet.
+ * announces itself every 5 s, so this tolerates a few lost packets.
  */
 const discoveryExpiryMs = 25_000
 
@@ -92,7 +92,7 @@ export class Dialler {
   }
 
   /**
-   * Schedules a pass that starts all dials that are due. Call this whenever a member may have new
+   * Schedules a pass that starts the dials that are due. Call this whenever a member may have new
    * addresses.
    */
   scheduleTick(): void {

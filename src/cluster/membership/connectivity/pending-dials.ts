@@ -11,8 +11,8 @@ export const retryDelayMs = { min: 1000, max: 30_000 } as const
 
 /**
  * Most dial attempts have a short timeout, but every Nth attempt waits long enough for the slowest
- * supported link. N depends on where the target is: unknown, across a WAN (far), or on the LAN
- * (near).
+ * supported link. N depends on where the target was when it was last connected: across a WAN (far),
+ * on the LAN (near), or unknown.
  */
 export const longTimeoutEveryNthAttempt = { unknown: 2, far: 4, near: 8 } as const
 

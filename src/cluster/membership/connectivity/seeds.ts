@@ -102,11 +102,11 @@ export class Seeds {
 
   /**
    * Returns whether startup should keep waiting for a server from the `peers` option. Startup waits
-   * while the first dial is in progress, and then until the server appears in `neighbours`, the
-   * list of connected peers.
+   * while the first dial is in progress. Once the server has responded, startup waits a limited
+   * time for it to appear in `neighbours`, the list of connected peers.
    *
-   * Unlike `isConnecting`, the result soon becomes false for a dead address, a frozen node or an
-   * unresponsive name server.
+   * The result soon becomes false for a dead address, a frozen node or an unresponsive name server.
+   * The `isConnecting` getter stays true for longer.
    */
   shouldDelayStartup(neighbours: readonly string[]): boolean {
     const isSeedConnecting = ({
@@ -235,9 +235,9 @@ export class Seeds {
   }
 
   /**
-   * Returns whether a bootstrap address can be reported as not responding. To rule out a link that
-   * is merely slow, a dial with the long timeout must have failed, and no handshake may be in
-   * progress.
+   * Returns whether a bootstrap address can be reported as not responding: two dials in a row have
+   * failed, and no handshake is in progress. For a server that was never connected, the second dial
+   * has the long timeout, which rules out a link that is merely slow.
    */
   #isUnanswered({ address, failures }: Seed): boolean {
     return failures >= longTimeoutEveryNthAttempt.unknown && !this.dials.isInHandshake(address)

@@ -10,8 +10,9 @@ import { minOverlapMs } from './conflicts.ts'
 
 /**
  * Returns the other server of this node's failover pair, or undefined if there is none. A running
- * node with the same entity ID is preferred. Otherwise, the result is `knownPartner`, the partner
- * that was saved earlier.
+ * node with the same entity ID is the partner if one of the two is a standby, or if this node
+ * already has a partner. Otherwise, the result is `knownPartner`, the partner that was saved
+ * earlier.
  */
 export function partnerOf(
   self: Member,
@@ -24,7 +25,7 @@ export function partnerOf(
 
   // After a restart, this server's previous process is still listed with the same entity ID, and
   // must not be mistaken for a failover partner. So require a sign of life from well after the
-  // current process started, which only a real partner can give.
+  // current process started, which the previous process cannot give.
   const runsConcurrently = ({ status, health }: Member): boolean =>
     status === 'alive' && health.lastSeenAt > self.health.firstSeenAt + minOverlapMs
   const isIntendedPair = (candidate: Member): boolean =>

@@ -81,9 +81,9 @@ function ownLinkTimeoutMs(live: readonly Member[]): number {
 }
 
 /**
- * Returns the failure-detection timeout that a member has published for its slowest WAN link. If
- * the member has gone silent and its data is no longer in use, as after its server has restarted,
- * returns 0 because its links are gone.
+ * Returns the failure-detection timeout that a member has published for its slowest WAN link.
+ * Returns 0 for a silent member whose data is no longer in use, such as the old process of a
+ * restarted server, because its links are gone.
  */
 function reportedLinkTimeoutMs({ feed, status, description }: Member): number {
   const hasLinks = feed.isActive || status === 'alive'

@@ -139,8 +139,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Returns how long a link has received no bytes, excluding any time for which this process was
-   * stalled.
+   * Returns how long the connection to a member has been silent, excluding any time for which this
+   * process was stalled.
    */
   silenceMsOf(link: Link): number {
     return this.#detectorClock.now() - link.lastDataAt
@@ -263,9 +263,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that a connected peer has responded to a sync that started `startedAgoMs` ago. A
-   * suspect member whose heartbeats arrive through this peer is declared dead only after such a
-   * sync, so any such member is checked again now.
+   * Records that a connected peer has responded to a sync that started `startedAgoMs` ago. If a
+   * suspect member's heartbeats arrive through this peer, the detector waits a limited time for
+   * such a sync before declaring the member dead, so the member is checked again now.
    */
   onSynced({ health }: Member, startedAgoMs: number): void {
     health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs

@@ -19,8 +19,8 @@ export type EvidencePath =
 
 /**
  * A pending check of whether a member is still alive. The check begins when this node pings the
- * member, loses the connection to the member, or learns that another node suspects the member. Any
- * sign of life from `openedAt` or later ends the check.
+ * member, or when this node or another one starts to suspect the member. Any sign of life from
+ * `openedAt` or later ends the check.
  */
 export interface Probe {
   /**

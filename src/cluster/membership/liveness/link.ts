@@ -25,13 +25,19 @@ const maxSamples = 3
 
 export class Link {
   isNear = false
-  /** When bytes of any kind last arrived on this link. */
+  /**
+   * When data last arrived from the member. On a WAN link, any bytes count. On a LAN link, only the
+   * member's own messages, pings and acknowledgements count.
+   */
   lastDataAt = 0
   /**
    * When the member's last gossip message arrived. Heartbeats received in syncs do not update this.
    */
   lastGossipAt = 0
-  /** When the oldest unacknowledged ping was sent, or Infinity if there is none. */
+  /**
+   * When the oldest unacknowledged ping was sent, or Infinity if there is none. On a LAN link, any
+   * message from the member counts as an acknowledgement.
+   */
   oldestUnackedPingAt: number = never
   pingDueAt: number = never
   #openedAt = 0

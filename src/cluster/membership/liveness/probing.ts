@@ -93,8 +93,8 @@ export function planEvidencePoll(
   const nextAt = now < dueAt ? dueAt : now + timeouts.pollIntervalMs
 
   // Requests for overdue heartbeats are rate-limited, but the first request after the member's
-  // failure timeout is exempt. The member is not declared dead until a peer has been asked for a
-  // newer heartbeat, so waiting would delay that decision.
+  // failure timeout is exempt. The failure detector may be waiting for the response before it
+  // declares the member dead, so a late request would delay that decision.
   const isFirstAfterDeadline = now >= deadAt && lastPolledAt < deadAt
   if (now < dueAt && !isFirstAfterDeadline) return { peers: [], nextAt }
 

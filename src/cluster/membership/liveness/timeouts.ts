@@ -136,8 +136,8 @@ function nearTimeouts(
  * and dead after all of it.
  *
  * A silent connection is not replaced for at least 12.75 s. TCP doubles its retransmission delay,
- * so a 5 s outage on a link with 2 s of latency can silence a healthy connection for 12.5 s. That
- * still leaves time for a new handshake after a 10 s outage.
+ * so a 5 s outage on a link with 2 s of latency can silence a healthy connection for 12.5 s. After
+ * a 10 s outage, a replacement at 12.75 s can still finish its handshake in time.
  */
 function farTimeouts(member: TimeoutInputs, heartbeatMs: number, linkTimeoutMs: number): Timeouts {
   const near = nearTimeouts(member, heartbeatMs)

@@ -73,9 +73,9 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
 }
 
 /**
- * Returns whether a member has certainly crashed. The member's port must refuse connections, but a
- * firewall or a planned restart can cause that too. So a second node must also suspect the member,
- * unless this node has no connected peer that could confirm the crash.
+ * Returns whether a member can be assumed to have crashed. The member's port must refuse
+ * connections, but a firewall or a planned restart can cause that too. So a second node must also
+ * suspect the member, unless this node has no connected peer that could confirm the crash.
  */
 function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): boolean {
   if (probe?.isRefused !== true || isConnected) return false

@@ -30,8 +30,8 @@ const tickIntervalMs = 1000
  */
 const initialAnnouncementTicks = 2
 /**
- * Interval between periodic mDNS announcements, in ticks of one second. A new server must receive
- * an announcement before it concludes that it is alone, so the interval is short.
+ * Interval between periodic mDNS announcements, in ticks of one second. A new server should receive
+ * an announcement before it reports that it is isolated, which it does after 6 s.
  */
 const announcementIntervalTicks = 5
 /**
