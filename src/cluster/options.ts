@@ -54,9 +54,9 @@ export interface NodeOptions {
    */
   readonly cluster?: string
   /**
-   * The permanent ID of this server: six bytes, such as `01:23:45:67:89:ab`. Default: the ID saved
-   * in the data directory or, on the first start, an ID derived from this machine and that
-   * directory.
+   * The permanent ID of this server: six bytes, such as `01:23:45:67:89:ab`. Default: derived from
+   * this machine and the data directory, and saved there. With no data directory, new at each
+   * start.
    */
   readonly entityId?: string
   /** The display name of this node. Default: the host name. */

@@ -1,7 +1,6 @@
 /**
- * The engine's counters and rate-limited debug log. All failures are reported here: an expected
- * failure is logged at debug level with its cause, and a bug is logged as an error with its stack
- * trace.
+ * The engine's counters and rate-limited debug log. An expected failure is logged at debug level
+ * with its cause, and a bug is logged as an error with its stack trace.
  */
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../model/error.ts'

@@ -3,8 +3,8 @@ import type { ChannelRole, SummaryOf, ValueOf } from '../model/channel.ts'
 import type { EntityId } from '../model/entity-id.ts'
 
 /**
- * The status of a member as seen by this node, whose own status is `self`. The entries of `alive`
- * and `suspect` members contribute to the cluster state.
+ * The status of a member as seen by this node, whose own status is `self`. The entries of a
+ * `suspect` member still count towards the cluster state.
  */
 export type MemberStatus = 'self' | 'alive' | 'suspect' | 'dead' | 'left'
 
@@ -64,7 +64,7 @@ export interface MemberView {
 
 /** One of this node's channels, as returned by `Node.channels`. */
 export interface ChannelView extends ChannelRole {
-  /** The number of keys that have a value. */
+  /** The number of keys that have a value, or 0 if this node does not subscribe. */
   readonly keys: number
   /**
    * The number of lasting values (which outlive their writer) stored on this node. Absent if the
@@ -150,8 +150,8 @@ export interface CheckedMember {
 /** The result of `Node.check`, which compares this node's state with the other members' states. */
 export interface CheckReport {
   /**
-   * True if this node has joined, all compared members agree, and there are no alarms. Members that
-   * have left, are restarting, or are reachable only indirectly are not compared.
+   * True if this node has joined, all members are reachable and agree, and there are no alarms.
+   * Members that have left, are restarting, or are reachable only indirectly are ignored.
    */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]

@@ -65,8 +65,9 @@ export function assertArgumentType(
 }
 
 /**
- * Returns a copy of an options object without its null and undefined properties. Throws
- * `invalid-argument` if an option has the wrong type, and emits a warning for an unknown option.
+ * Returns a copy of an options object with only the known options that are neither null nor
+ * undefined. Throws `invalid-argument` if an option has the wrong type, and emits a warning for an
+ * unknown option.
  */
 export function validateOptions<Options extends object>(
   functionName: string,

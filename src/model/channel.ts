@@ -43,8 +43,8 @@ export interface Channel<Value, Summary = Value> {
    */
   readonly reducer: Reducer<Value, Summary> | ((key: string) => Reducer<Value, Summary>)
   /**
-   * Whether a node saves its own entries to disk and publishes them again after a restart. Pass a
-   * function to decide per key. Requires the `dataDirectory` option. Default: `false`.
+   * Whether a node saves its own entries, and all lasting values, to disk and restores them after a
+   * restart. Pass a function to decide per key. Requires `dataDirectory`. Default: `false`.
    */
   readonly persistent?: boolean | ((key: string) => boolean)
   /**
@@ -322,7 +322,10 @@ export function requireReducer(channel: AnyChannel, key: string): Reducer<unknow
   )
 }
 
-/** Returns whether a node saves its own entry for this key to disk. */
+/**
+ * Returns whether a node saves this key to disk: its own entry and, for a lasting
+ * (last-writer-wins) key, the newest value from any node.
+ */
 export const isPersistent = ({ persistent }: AnyChannel, key: string): boolean =>
   optionAppliesTo(persistent, key)
 

@@ -2,8 +2,8 @@
  * Validation, glob matching and shell quoting for the names of devices, mailboxes and other keys.
  */
 /**
- * The maximum length of a key. Names that Asterisk generates have at most 79 bytes, but names that
- * arrive over SIP can be longer.
+ * The maximum length of a key, in bytes. Names that Asterisk generates have at most 79 bytes, but
+ * names that arrive over SIP can be longer.
  */
 export const maxNameBytes = 512
 

@@ -32,8 +32,8 @@ export const isNonEmpty = <Value>(entries: readonly Entry<Value>[]): entries is 
  */
 export interface Reducer<Value, Summary = Value> {
   /**
-   * The display name of the reducer. `Node.check` reports nodes that use a differently named
-   * reducer for the same channel.
+   * The display name of the reducer. Unless the channel sets `rule`, `Node.check` reports nodes
+   * whose reducer has another name.
    */
   readonly name: string
   /** Computes the cluster state of a key from its entries. */

@@ -74,7 +74,7 @@ export class RejectedValues {
   /**
    * Applies the reducer to a key's entries, or returns undefined if there are no entries. If the
    * reducer throws, each entry is tried alone. The entries that cause an exception are rejected,
-   * and the remaining entries are reduced again.
+   * and the remaining entries are reduced again. If that throws too, all entries are rejected.
    */
   reduce(key: string, entries: readonly Entry[]): unknown {
     if (this.#rejectedByReducer.size > 0) this.#rejectedByReducer.delete(key)

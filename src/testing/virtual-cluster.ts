@@ -126,6 +126,9 @@ export class VirtualCluster {
   /**
    * Advances virtual time until all running nodes see each other as alive. Resolves with the
    * elapsed milliseconds, or `undefined` if that takes longer than `limitMs`.
+   *
+   * A node that was crashed with `kill` still has the status `running`, so start its server again
+   * before calling this method.
    */
   async settle(limitMs = 10_000): Promise<number | undefined> {
     const areSettled = (): boolean => {

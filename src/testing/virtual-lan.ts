@@ -159,7 +159,7 @@ export class VirtualLan {
 
   /**
    * The fraction of packets that are lost, from 0 to 1. Lost gossip (broadcast) messages are
-   * dropped, while all other traffic is retransmitted and arrives late.
+   * dropped. Requests and pings arrive late on a LAN, and are unaffected on a WAN link.
    */
   get loss(): number {
     return this.#packetLossRate
@@ -210,8 +210,8 @@ export class VirtualLan {
   /**
    * @internal Delivers a message between two nodes on the same LAN, in order and after a small
    * random delay. Passing `onLost` makes delivery reliable, as with TCP: the message is
-   * retransmitted despite packet loss and partitions, and `onLost` is called if the connection
-   * closes first.
+   * retransmitted despite packet loss and partitions. `onLost` is called if the connection closes
+   * while a partition is blocking the message.
    */
   deliver(
     from: NetworkEndpoint,

@@ -11,7 +11,10 @@ import type { EntityId } from '../entity-id.ts'
  */
 export const maxTtlMs: number = 24 * 86_400_000
 
-/** The unique ID of one write: who wrote it, and that writer's serial number for it. */
+/**
+ * The ID of one write: who wrote it, and that writer's serial number for it. The ID of a value is
+ * unique within its channel. Deletions need no unique ID, and share the serial number 0.
+ */
 export interface Dot {
   /**
    * Identifies the node that made the write, and changes with every restart. Starts with the
