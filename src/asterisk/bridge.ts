@@ -81,7 +81,10 @@ export interface BridgeStatus {
   readonly entity: EntityId | null
   /** Number of devices for which the local Asterisk reports a state. */
   readonly devices: number
-  /** Number of device states that the node has set in Asterisk and has not cleared yet. */
+  /**
+   * Number of device states that the node has set in Asterisk and has yet to clear. Switches that
+   * all servers share, such as night mode, are not counted.
+   */
   readonly devicesTold: number
   /** Number of queued or in-flight states that Asterisk has not accepted yet. */
   readonly waiting: number
@@ -174,9 +177,9 @@ export class Bridge {
   }
 
   /**
-   * Stops the bridge. First clears the device states that the node has set in Asterisk, so that no
-   * BLF lamp stays on. With `returns` (a planned restart) the states are left in place, and the
-   * next start clears any stale ones.
+   * Stops the bridge. First clears the device states that the node has set in Asterisk (except
+   * shared switches such as night mode), so that no stale BLF lamp stays on. With `returns` (a
+   * planned restart) the states are left in place, and the next start clears any stale ones.
    */
   async stop({ returns = false, withdrawMs = 10_000 }: BridgeStopOptions = {}): Promise<void> {
     this.#symptomsAtStop = this.#collectSymptoms()

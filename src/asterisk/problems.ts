@@ -82,7 +82,8 @@ export class ProblemTracker {
 
   /**
    * Returns the current problems as symptoms for the monitor. Duplicate messages are listed once,
-   * because the device link and the mailbox link usually have the same problem.
+   * because the device link and the mailbox link usually have the same problem. On the standby of a
+   * failover pair, an Asterisk that does not respond is normal, and is left out.
    */
   symptoms(): Symptom[] {
     const byMessage = new Map<string, Symptom>()
@@ -114,8 +115,8 @@ export class ProblemTracker {
 }
 
 /**
- * Yields a symptom for each other server whose Asterisk is down. A server in a failover pair is
- * skipped if Asterisk may be running on the other server of the pair.
+ * Yields a symptom for each other server whose node is up but whose Asterisk is down. This server's
+ * own failover partner is skipped, and so is a server whose partner may be running Asterisk.
  */
 export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
   const otherServers = node

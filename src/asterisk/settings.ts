@@ -18,7 +18,8 @@ export interface AsteriskSettings {
   /** Base name of the sections that Lampfield generates for pjsip.conf. */
   readonly name: string
   /**
-   * SIP digest credentials. Needed only if the node's endpoint in Asterisk has an `auth` section.
+   * SIP digest credentials with which the node authenticates to Asterisk. If set, the generated
+   * endpoint gets an `auth` section. Call forwarding is not replicated without them.
    */
   readonly credentials?: Credentials
   /**

@@ -37,7 +37,7 @@ export const offValue = ''
 
 /**
  * Characters allowed in a replicated AstDB value. None of them has a special meaning in a dialplan
- * expression or argument list.
+ * argument list, or inside the quoted strings of a dialplan expression.
  */
 export const safeCharacters = '0-9a-zA-Z+*#'
 const safeValuePattern = new RegExp(`^[${safeCharacters}]{0,40}$`)

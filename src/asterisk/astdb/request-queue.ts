@@ -1,7 +1,7 @@
 /**
- * Sends AstDB requests one at a time, because Asterisk may run the dialplan for concurrent messages
- * out of order. Each key is queued at most once. Nothing is sent until the node has caught up with
- * Asterisk's reports (the link is `in step`).
+ * Sends the requests that may write to AstDB one at a time, because Asterisk may run the dialplan
+ * for concurrent messages out of order. Each key is queued at most once. Nothing is sent until the
+ * node has caught up with Asterisk's reports (the link is `in step`).
  *
  * ```text
  * idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
@@ -17,8 +17,9 @@ export interface AstDbRequest {
   /** Whether the request is sent ahead of all non-urgent requests. */
   readonly isUrgent: boolean
   /**
-   * Builds the request from the current values, sends it, and calls `done` on completion. If the
-   * request is no longer needed, sends nothing and returns undefined.
+   * Sends the request, and calls `done` on completion. The value to write is chosen now, because it
+   * may have changed while the request was queued. If the request is no longer needed, sends
+   * nothing and returns undefined.
    */
   send(done: () => void): RequestAttempt | undefined
 }

@@ -64,8 +64,8 @@ export interface UserKeyReconcilerOptions {
 
 export class UserKeyReconciler {
   /**
-   * Whether the BLF lamp of each AstDB key is on. A key has no entry if Asterisk never reported its
-   * lamp, for example because a filter in pjsip.conf hides it.
+   * Whether the BLF lamp of each AstDB key is on. A key has no entry if Asterisk has not reported
+   * its lamp since Asterisk started, for example because a filter in pjsip.conf hides it.
    */
   readonly #isLampOnByKey = new Map<string, boolean>()
   /** Why each queued read or write of AstDB was requested, by key. The default is `comparison`. */

@@ -113,8 +113,8 @@ export class AsteriskConnection {
 
   /**
    * Handles a PUBLISH request from Asterisk. Error responses are avoided where possible, because
-   * Asterisk never resends a state that the node has refused. The SIP-If-Match header is not
-   * verified, since each request carries a complete state.
+   * Asterisk discards a state that the node refuses. The SIP-If-Match header is not verified, since
+   * each request carries a complete state.
    */
   #onPublish(request: SipRequest): SipReply {
     const expires = headerOf(request, 'expires') ?? String(defaultExpiresSeconds)

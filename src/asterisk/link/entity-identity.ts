@@ -53,7 +53,8 @@ export class EntityIdentity {
   /**
    * Returns the entity ID to use when sending a server's states to Asterisk. This is normally the
    * server's ID. In Docker, however, Asterisk's ID can differ from this node's and equal another
-   * node's. The two IDs are then swapped, so that Asterisk treats only this node's states as local.
+   * node's. This node's ID and Asterisk's are therefore swapped, so that Asterisk treats only this
+   * node's states as local.
    */
   translateForAsterisk(entity: EntityId): EntityId {
     const { node } = this.options

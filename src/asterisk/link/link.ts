@@ -38,7 +38,7 @@ import {
  * The state of a link to Asterisk.
  *
  * - `absent`: Asterisk does not respond.
- * - `refused`: Asterisk responds, but rejects this node's requests.
+ * - `refused`: Asterisk rejects this node's requests, or its entity ID conflicts with the node's.
  * - `starting`: Asterisk has just started, and is reporting the values it loaded from disk.
  * - `catching up`: Asterisk is reporting what this node missed, followed by all current values.
  * - `in step`: Asterisk reports each value at the moment it is set.
@@ -47,8 +47,9 @@ export type LinkState = (typeof linkStates)[number]
 export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
 
 /**
- * Delay before reconnecting after Asterisk rejected the node's first request (the handshake). The
- * usual cause is missing configuration, which the user may load into Asterisk at any time.
+ * Delay before reconnecting after Asterisk rejected the node's first request (the handshake) or a
+ * marker. The usual cause is missing configuration, which the user may load into Asterisk at any
+ * time.
  */
 export const handshakeRetryDelayMs = 5000
 /**
@@ -285,8 +286,9 @@ export class Link {
   // The methods below send handshakes and liveness probes to Asterisk.
 
   /**
-   * Sends a request to test whether Asterisk is still responding. If Asterisk rejects the request,
-   * for example after restarting with a different configuration, the link reconnects from scratch.
+   * Tests whether Asterisk is still responding, normally with an empty PUBLISH. If Asterisk rejects
+   * that PUBLISH, for example after restarting with a different configuration, the link reconnects
+   * from scratch. With a SIP password, most probes are pings instead, which any response satisfies.
    */
   probe(): void {
     if (this.#state === 'refused' || this.#controlPublication.isBusy) return

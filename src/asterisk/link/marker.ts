@@ -18,8 +18,9 @@ const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfiel
 /**
  * When to stop waiting for Asterisk to report back a marker (dummy state), which a filter in
  * pjsip.conf may have dropped. The node gives up once Asterisk has been responsive but quiet for
- * `durationMs`. Quiet means at most `maxReports` reports, and none for a new device or mailbox. The
- * duration exceeds Asterisk's longest retransmission interval (timer T2 of RFC 3261).
+ * `durationMs`. Quiet means at most `maxReports` reports and, while the node is catching up, none
+ * for a new device or mailbox. The duration exceeds Asterisk's longest retransmission interval
+ * (timer T2 of RFC 3261).
  */
 const quietPeriod = { durationMs: 6000, maxReports: 300 }
 

@@ -110,8 +110,8 @@ ${authConf}`
 
 /**
  * Returns the `match` value by which Asterisk recognises the node's requests. It normally includes
- * the port, because other local programs may send from the same IP address. A loopback address
- * other than 127.0.0.1 is dedicated to the node, and needs no port.
+ * the port, because other local programs may send from the same IP address. An address in
+ * 127.0.0.0/8 other than 127.0.0.1 is assumed to be dedicated to the node, and needs no port.
  */
 const identifyMatchOf = ({ sipListen }: AsteriskSettings): string =>
   sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1'

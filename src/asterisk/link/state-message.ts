@@ -92,8 +92,8 @@ const parseMessageCount = (value: unknown): number =>
 
 /**
  * An entity ID for states that Asterisk should accept without reporting them back. Asterisk reports
- * only states that carry its own ID, which is normally a MAC address. This ID is a multicast
- * address, which no network interface has.
+ * only states that carry its own ID, which is normally a MAC address. The value below is a
+ * multicast address, which no network interface has.
  */
 export const unreportedEntityId: EntityId = '03:00:00:00:00:00'
 

@@ -13,7 +13,10 @@ import { eventPackages, type EventPackage } from './state-message.ts'
 
 /** How long Asterisk may be silent before the node sends it a probe. */
 const probeAfterSilenceMs = 1000
-/** How long Asterisk may be silent before it is declared down, if Asterisk's UDP port is closed. */
+/**
+ * How long Asterisk may be silent before it is declared down, if its UDP port is closed or it has
+ * never responded.
+ */
 const closedPortTimeoutMs = 3000
 /**
  * How long Asterisk may be silent before it is declared down even though its port is open. The

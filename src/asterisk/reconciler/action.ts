@@ -48,8 +48,8 @@ export function decideAction<Value extends string>(inputs: ActionInputs<Value>):
   const { canSeed = false, clearsLamp = false } = inputs
 
   if (desired === undefined) {
-    // No server has a value for this key, so publish Asterisk's value as the initial one (table row
-    // 1).
+    // No server has a value for this key. Publish Asterisk's value as the initial one, if the
+    // caller allows that and the node has joined the cluster (table row 1).
     if (observed !== undefined && canSeed && hasJoined) return { kind: 'seed', value: observed }
     // The cluster has no value, so there is nothing to send to Asterisk (table row 2).
     return { kind: 'leave' }

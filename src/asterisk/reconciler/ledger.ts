@@ -2,7 +2,7 @@
  * The ledger records what the node knows about each device, mailbox or AstDB key in the local
  * Asterisk: the value that Asterisk last reported, and the values that the node has sent but
  * Asterisk has not acknowledged. The records are persisted in a journal, so they survive a restart
- * of the node.
+ * of the node, unless `isPersistent` excludes the key.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Journal } from '../storage/journal.ts'

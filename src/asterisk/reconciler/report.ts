@@ -25,7 +25,10 @@ export interface Report {
    * read the old value. Only set for AstDB keys.
    */
   readonly notBeforeMs?: number | undefined
-  /** Whether Asterisk read the value from voicemail storage that other servers also modify. */
+  /**
+   * Whether to assume that Asterisk read the value from voicemail storage that other servers also
+   * modify.
+   */
   readonly isFromSharedStorage?: boolean
 }
 

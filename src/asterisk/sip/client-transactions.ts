@@ -11,8 +11,8 @@ import { formatSip, headerOf, type SipRequest, type SipResponse } from './messag
 /** Delay before the first retransmission of a SIP request. */
 const timerT1Ms = 500
 /**
- * Delay between the second and later retransmissions of a SIP request. RFC 3261 backs off to 4 s,
- * but a shorter delay is fine because Asterisk normally runs on the same machine.
+ * Delay before the second retransmission of a SIP request, and before each later one. RFC 3261
+ * backs off to 4 s, but a shorter delay is fine because Asterisk normally runs on the same machine.
  */
 const timerT2Ms = 1000
 

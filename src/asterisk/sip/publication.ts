@@ -141,8 +141,8 @@ export class Publication {
 
   /**
    * Stores the response's authentication challenge, if it has one, and returns whether to retry the
-   * request with credentials. Returns false if Asterisk has just rejected the first answer to its
-   * previous challenge, which means that the credentials are wrong.
+   * request with credentials. If Asterisk rejects the very first use of a nonce without calling the
+   * nonce stale, the credentials are wrong, and there is no retry.
    */
   #acceptChallenge(response: SipResponse): boolean {
     const header = challengeOf(response)

@@ -138,8 +138,9 @@ export class LocalDevices {
   }
 
   /**
-   * Called when Asterisk goes down. Stops publishing the device states that came from Asterisk,
-   * because they are no longer valid. States that programs set through the node remain published.
+   * Called when Asterisk goes down or refuses this node. Stops publishing the device states that
+   * came from Asterisk, because the node can no longer keep them up to date. States that programs
+   * set through the node remain published, and so do shared switches such as night mode.
    */
   onAsteriskLost(): void {
     for (const device of this.#ownership.copiedStates.keys()) {

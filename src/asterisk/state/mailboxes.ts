@@ -113,8 +113,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Called when Asterisk goes down. Drops the reports that are still waiting to be processed. The
-   * published counts stay in the cluster, because the voicemail messages still exist.
+   * Called when Asterisk goes down or refuses this node. Drops the reports that are still waiting
+   * to be processed. The published counts stay in the cluster, because the voicemail messages still
+   * exist.
    */
   onAsteriskLost(): void {
     this.#storageDetector.discardAll()
@@ -193,8 +194,8 @@ export class MailboxReconciler implements Reconciler {
 
   /**
    * Returns the record of a mailbox's previous count, to compare a new report from Asterisk with. A
-   * mailbox that is new, or was deleted from the cluster, is treated as empty. If no count was
-   * saved, as after an upgrade from an older release, the count that this node publishes is used.
+   * mailbox that is new, or was deleted from the cluster, is treated as empty. Older releases saved
+   * no records, so after an upgrade the count that this node publishes is used instead.
    */
   #effectiveRecordOf(mailbox: string): KeyRecord {
     const record = this.#ledger.get(mailbox)
@@ -227,9 +228,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Sends the cluster's count for a mailbox to Asterisk, if Asterisk has a different count. Pass
-   * `isReplaced` if the cluster had a count that has just been changed or removed. Without it, the
-   * MWI lamp is not turned off until the node has joined the cluster.
+   * Sends the cluster's count for a mailbox to Asterisk, unless Asterisk is known to have that
+   * count. Pass `isReplaced` if the cluster had a count that has just been changed or removed.
+   * Without that flag, the MWI lamp is not turned off until the node has joined the cluster.
    */
   #reconcile(mailbox: string, { isReplaced = false } = {}): void {
     const { settings, link } = this.options
@@ -276,9 +277,9 @@ export class MailboxReconciler implements Reconciler {
     const { link, settings } = this.options
     if (!link.isInStep) return
 
-    // If all servers share one voicemail storage, the local Asterisk would count the same messages
-    // as the server that reported last. Record the cluster's count as if the local Asterisk had
-    // reported it.
+    // With `mailbox_storage = shared`, all servers read the same messages, so the local Asterisk
+    // would arrive at the same count as the server that reported last. Record the cluster's count
+    // as if the local Asterisk had reported it.
     const previous = this.#ledger.get(mailbox).observed
     const isShared = settings.mailboxStorage === 'shared'
     const observed = isShared ? (this.#clusterValue(mailbox) ?? previous) : previous
