@@ -1,8 +1,8 @@
 /**
- * Enforces the cluster-wide limit on entries (`entries_max`). When the cluster is full, each node
- * refuses new keys from its own application, so that existing entries are never lost. A member can
- * still exceed the limit if it is configured with a higher limit or runs release 0.2. As a last
- * resort, the other nodes then ignore all of that member's entries.
+ * Enforces the cluster-wide limit on entries (`entries_max`). When the cluster is nearly full, each
+ * node that has used up its share refuses new keys from its own application, so that no existing
+ * entry is lost. A member can still exceed the limit if it is configured with a higher limit or
+ * runs release 0.2. As a last resort, the other nodes then ignore all of that member's entries.
  *
  * Lasting values stay after the server that wrote them has gone, so the limit also applies to the
  * number of keys in the cluster state.
@@ -16,15 +16,15 @@ import type { LastingValues } from './lasting/lasting-values.ts'
 
 /**
  * Once the cluster holds this fraction of the entry limit, servers that have used up their equal
- * share of it can no longer add keys.
+ * share of that fraction can no longer add keys.
  */
 export const fullRatio = 0.9
 
 /**
- * When the members together publish more than this multiple of the entry limit, this node ignores
- * the largest members. The factor leaves room for a healthy cluster, which can exceed the limit in
- * two ways: servers below their share may still add keys, and each side of a network partition may
- * fill up separately.
+ * When the other members together publish more than this multiple of the entry limit, this node
+ * ignores the largest members. The factor leaves room for a healthy cluster, which can exceed the
+ * limit in two ways: servers below their share may still add keys, and each side of a network
+ * partition may fill up separately.
  */
 const overdraftFactor = 2
 
@@ -47,16 +47,16 @@ export class EntryLimit {
   }
 
   /**
-   * Whether the cluster is well below its entry limit, even counting the entries of dead members.
-   * This cheap test lets most writes skip the exact check in `fullMembers`.
+   * Whether the cluster holds less than `fullRatio` of its entry limit, even counting the entries
+   * of dead members. This cheap test lets most writes skip the exact check in `fullMembers`.
    */
   get isFarFromFull(): boolean {
     return totalEntriesOf(this.deps.memberlist.all()) < fullRatio * this.maxEntries
   }
 
   /**
-   * Returns the live members that cannot add keys, because the cluster is close to its entry limit
-   * and those members have used up their equal share of the limit.
+   * Returns the live members that cannot add keys, because the cluster has reached `fullRatio` of
+   * its entry limit and those members have used up their equal share of that amount.
    */
   fullMembers(): Member[] {
     const storedMembers = this.deps.memberlist.live().filter(({ feed }) => !feed.isIgnored)

@@ -23,8 +23,8 @@ export type SyncTrigger =
   | 'lasting values differ'
   /**
    * A sync in the opposite direction. A sync only transfers data to the requesting node, so when a
-   * peer's request shows that the two nodes' values differ, this node requests a sync too. A return
-   * sync never triggers another return sync.
+   * peer runs a Merkle diff against this node and their values differ, this node requests a sync
+   * too. A return sync never triggers another return sync.
    */
   | 'return'
   | 'check'
@@ -45,7 +45,7 @@ export type ReplicationEvent =
   | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
   /**
    * Expiry times must be checked again, because they depend on the neighbours' wall clocks. Emitted
-   * when a neighbour's clock has jumped, and after the first sync with a neighbour.
+   * when a neighbour's clock has jumped, and after the first sync on each new connection.
    */
   | { readonly type: 'clock-moved' }
   /**

@@ -60,8 +60,8 @@ export interface GossipDependencies {
 
 export class Gossip {
   /**
-   * A running estimate of the bytes that this node's messages have put on a WAN link. `Drain` uses
-   * it to slow down bulk writes.
+   * A running estimate of the bytes that this node's messages take on a WAN link. They are counted
+   * even if there is no such link. `Drain` uses the count to slow down bulk writes.
    */
   wanBytes = 0
   readonly #ownFeed: OwnFeed
@@ -209,8 +209,9 @@ export class Gossip {
   }
 
   /**
-   * Publishes a message, leaving out its updates if they are too large for gossip. Every message
-   * also serves as a heartbeat, so this restarts the heartbeat timer.
+   * Publishes a message, leaving out its updates if they are too large for gossip or if a bulk
+   * write has reached `maxBacklogBytes`. Every message also serves as a heartbeat, so this restarts
+   * the heartbeat timer.
    */
   #publish(message: Message): void {
     const { memberlist, detector, network, clock } = this.deps

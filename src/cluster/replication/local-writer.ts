@@ -1,7 +1,7 @@
 /**
- * The local write path. `LocalWriter` gives each entry of this node a timestamp and write metadata,
- * and publishes and persists the entry. It removes the entry again when the entry's time to live
- * runs out or its `AbortSignal` fires.
+ * The local write path. `LocalWriter` gives each entry of this node a timestamp, adds write
+ * metadata if the entry is lasting, and publishes and persists the entry. It removes the entry
+ * again when the entry's time to live runs out or its `AbortSignal` fires.
  */
 import { isLasting, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
@@ -266,8 +266,8 @@ export class LocalWriter {
       if (winner.isBound && this.#dotGenerator.isEarlierIncarnation(winner.writer)) {
         this.#deleteWinningValue(channel, key)
       }
-      // Keep publishing this node's entry while the value is visible. Also keep the entry if the
-      // value was set with an `AbortSignal`, because the abort handler needs the entry. In any
+      // Keep publishing this node's entry while the key has a visible value. Also keep the entry if
+      // the value was set with an `AbortSignal`, because the abort handler needs the entry. In any
       // other case the value has expired, and the entry is removed below. `LastingValues` keeps a
       // copy of the value.
       if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return

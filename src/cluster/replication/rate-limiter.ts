@@ -3,7 +3,9 @@
  * time on every node in the cluster.
  */
 
-/** The average interval between two messages under sustained load. */
+/**
+ * The average interval between two messages under sustained load, if each message has one change.
+ */
 const averageIntervalMs = 10
 
 /**

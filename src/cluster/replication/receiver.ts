@@ -95,9 +95,10 @@ export class Receiver {
     const isRepeated = isRelayed && head.heartbeat === health.heartbeat
     if (!isNew && !isRepeated) return
 
-    // Ignore a heartbeat that is lower than one that a third node has relayed for the same member.
-    // The member may have been restored from a snapshot. Accepting the heartbeat would make this
-    // node start using the relayed entries, which may no longer be true.
+    // While a member's entries are not in use, ignore a heartbeat that is lower than one that a
+    // third node has relayed for that member. The member may have been restored from a snapshot.
+    // Accepting the heartbeat would make this node start using the relayed entries, which may no
+    // longer be true.
     if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
     if (isRelayed && isLiveNeighbour(member)) return
 

@@ -40,7 +40,10 @@ import {
 } from './compat-0.5.ts'
 import { ExpiryClock } from './expiry-clock.ts'
 
-/** How many tombstones (deleted or expired keys) a channel keeps. Older ones are forgotten. */
+/**
+ * How many tombstones (deleted or expired keys) a channel keeps by default. Older ones are
+ * forgotten.
+ */
 export const defaultMaxTombstones = 10_000
 
 /**
@@ -209,9 +212,9 @@ export class LastingValues {
   mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
-    // Skip entries that may not be lasting, since only values that outlive their author are stored
-    // here. Without the channel's definition, the only sign of a lasting entry is that it carries
-    // write metadata.
+    // In a channel that this node has not opened, write metadata is the only sign that an entry is
+    // lasting (outlives its author). Skip entries without it, because only lasting values are
+    // stored here.
     if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
     // An entry with a time to live (TTL) expires at most one TTL from now. That upper bound is
@@ -235,8 +238,9 @@ export class LastingValues {
   }
 
   /**
-   * Marks a range of write IDs (dots) as obsolete, and removes the values and tombstones with those
-   * IDs. Yields after each affected key, and returns whether any key was affected.
+   * Marks a range of write IDs (dots) as obsolete, and removes the values with those IDs. A range
+   * of the special `tombstoneWriter` holds timestamps instead, and removes the tombstones up to its
+   * end. Yields after each affected key, and returns whether any key was affected.
    */
   *supersedeRange(channel: string, range: DotRange): Generator<void, boolean> {
     const registers = this.#isStopped ? undefined : this.openChannel(channel)

@@ -1,6 +1,6 @@
 /**
- * Determines whether a neighbour has received all the values that this node had when it began to
- * stop, so that no value is lost.
+ * Determines whether a neighbour has received all the lasting values (which outlive their author)
+ * that this node had when it began to stop, so that none is lost.
  *
  * While other nodes keep writing, the Merkle trees of two nodes are rarely equal at the same
  * moment. This node therefore records the checksums that each group (subtree) has had since the

@@ -250,7 +250,8 @@ export class SyncClient {
       heartbeat: gossip.signHead(),
       versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...feedLengths],
       lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
-      // Ask a far (WAN) neighbour to compress its response, because the link may be slow. Also ask
+      // Ask for compression unless the neighbour has been measured as near (on the LAN), because
+      // the link may be slow. At the first sync, the pings may not have settled that yet. Also ask
       // for compression in periodic syncs on a LAN, because such a response repeats any updates
       // that are still queued on a busy link.
       deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
@@ -394,9 +395,9 @@ export const hasCaughtUp = (header: SyncResponse, ownFeed: OwnFeed): boolean =>
   !ownFeed.hasChanges && feedLengthIn(header, ownFeed.peer) >= ownFeed.length
 
 /**
- * Whether a sync should ask the responder for evidence that a member is alive. That is the case if
- * the member is suspected of being down, has never been heard from, or has no direct connection to
- * this node and is late with its heartbeat.
+ * Whether this node wants evidence that a member is alive, although it does not consider the member
+ * dead. That is the case if the member is suspected of being down, has never been heard from, or
+ * has no direct connection to this node and is late with its heartbeat.
  */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {
   if (status === 'alive') {

@@ -32,14 +32,15 @@ const exemptionMs = 60_000
 const pollIntervalMs = { near: 2, far: 40 }
 
 /**
- * A backlog below both of these sizes causes no noticeable delay on a LAN, so `wait` returns
- * immediately unless some member is across a WAN link.
+ * `wait` returns immediately if fewer `changes` are pending, fewer `bytes` were gossiped since the
+ * last wait, and no member is across a WAN link. So small a backlog causes no noticeable delay on a
+ * LAN.
  */
 const negligibleBacklog = { changes: 100, bytes: 16 * 1024 }
 
 /**
- * The bandwidth assumed for a member that is reachable only through another node, and so cannot be
- * asked for its progress: three quarters of 512 kbit/s.
+ * The bandwidth assumed for a far (WAN) member that is reachable only through another node, and so
+ * cannot be asked for its progress: three quarters of 512 kbit/s.
  */
 const relayedBytesPerMs = 48
 
@@ -74,8 +75,9 @@ export class Drain {
   }
 
   /**
-   * Waits until the other nodes have caught up with this node's changes, but at most
-   * `drainTimeoutMs`. Neighbours that recently ran into that timeout are not waited for.
+   * Waits until no link has a long queue of this node's changes, but at most `drainTimeoutMs`. A
+   * LAN neighbour may still be one batch behind. Neighbours that recently ran into the timeout are
+   * not waited for.
    */
   async wait(): Promise<void> {
     const { memberlist, gossip, clock } = this.deps

@@ -2,7 +2,8 @@
  * Before this node stops, hands its lasting values (which must outlive their author) over to other
  * nodes. Publishing a value does not guarantee that another node has it: gossip announces a large
  * batch without sending the contents, and a receiver that has missed one update skips the following
- * updates. This node therefore keeps running until its peers acknowledge the values.
+ * updates. This node therefore keeps running until its peers acknowledge the values, or the handoff
+ * times out.
  */
 import { setMaxListeners } from 'node:events'
 import {
@@ -86,8 +87,8 @@ export class Handoff {
 
   /**
    * How many writes a stopping node should warn about, because they must outlive the node and no
-   * other node has acknowledged them. The count is 0 for the last node of a cluster, which has no
-   * peer to hand the writes to.
+   * other node has acknowledged them. The count is normally 0 for the last node of a cluster, which
+   * has no peer to hand the writes to.
    */
   get strandedWriteCount(): number {
     const { memberlist, seeds, acks, readiness, settings } = this.deps

@@ -85,8 +85,8 @@ interface WireVersion {
   readonly stamp: unknown
   /**
    * For a value with a time to live, the milliseconds left until the value has certainly expired.
-   * If the sender does not know the value's age, `isLoose` is true and `remainingMs` is only an
-   * estimate.
+   * If the sender does not know the value's age, `isLoose` is true and `remainingMs` is the time
+   * until the sender hides the value as expired, which depends on the wall clocks.
    */
   readonly end: readonly [remainingMs: unknown, isLoose: unknown] | undefined
 }

@@ -4,16 +4,17 @@
  *
  * Writes that are still in flight also make checksums differ. A diff would send those writes again,
  * in both directions and along with all other values in the same leaves, just when the link is
- * busiest. A background sync therefore runs a diff only if some differing group (subtree) meets one
- * of these conditions:
+ * busiest. While the membership is stable, a routine sync (a periodic one, for example) therefore
+ * runs a diff only if some differing group (subtree) meets one of these conditions:
  *
  * - The group has not changed on this node recently.
- * - The group has differed in the same way in several samples (checksum comparisons).
+ * - The XOR of the two nodes' checksums of the group was the same in most samples (checksum
+ *   comparisons), and at least twice.
  * - The group has differed in `maxSamples` samples in a row. Heavy write traffic can hide a real
  *   difference from the first two tests.
  *
- * The diff then covers every differing group, because `MerkleTree.delta` assumes that the omitted
- * groups are equal.
+ * The diff then covers every differing group of the channel, because `MerkleTree.delta` assumes
+ * that the omitted groups are equal.
  */
 import { ChecksumDifferences } from '../../../model/crdt/checksum-differences.ts'
 import type { Clock } from '../../environment.ts'
@@ -32,15 +33,15 @@ const minSampleIntervalMs = 3000
 /**
  * If a checksum differs from a neighbour's in this many comparisons in a row, the difference is
  * treated as real, and no longer blamed on writes in flight. With one comparison per periodic sync,
- * that takes a minute.
+ * that takes a minute at the default heartbeat interval.
  */
 const maxSamples = 12
 
 const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat', 'clocks differ'])
 
 /**
- * Whether a sync with this trigger is background work. No caller is waiting for such a sync, so it
- * may postpone the expensive comparison of Merkle trees.
+ * Whether a sync with this trigger is part of normal operation. No caller is waiting for the values
+ * of such a sync, so it may postpone the expensive comparison of Merkle trees.
  */
 export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
@@ -111,8 +112,8 @@ export class MerkleDiffPolicy {
   }
 
   /**
-   * Records a failed sync. Unless the failed sync was background work, its Merkle diff is still
-   * needed, so the next sync with that peer must not postpone the diff.
+   * Records a failed sync. Unless the failed sync was routine (see `isRoutine`), its Merkle diff is
+   * still needed, so the next sync with that peer must not postpone the diff.
    */
   onFailed(peer: string, trigger: SyncTrigger): void {
     const member = this.memberlist.find(peer)

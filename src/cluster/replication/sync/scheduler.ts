@@ -45,7 +45,9 @@ export class SyncScheduler {
 
   constructor(private readonly deps: SyncSchedulerDependencies) {}
 
-  /** Whether any sync is running or queued, so that missing updates may still arrive. */
+  /**
+   * Whether the scheduler has a sync running or queued, so that missing updates may still arrive.
+   */
   get isSyncing(): boolean {
     return this.#pendingTriggers.size + this.#runningSince.size > 0
   }
@@ -78,7 +80,7 @@ export class SyncScheduler {
   }
 
   /**
-   * Requests a sync with the next neighbour in round-robin order, after half of the shortest
+   * Requests a sync with the next neighbour in round-robin order, after half of the configured
    * heartbeat interval. Another call restarts the delay.
    */
   requestSoon(trigger: SyncTrigger): void {
@@ -165,10 +167,10 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#runningSince.has(peer)) return true
 
-    // Let a sync skip the queue if the failure detector is waiting for it. Before declaring an
-    // indirectly connected member dead, the detector waits for a sync with the neighbour that
-    // relays the member's messages. Queueing behind a sync on a saturated link could keep a dead
-    // member's states visible for many seconds.
+    // Let a sync with a far (WAN) peer skip the queue if the failure detector is waiting for it.
+    // Before declaring an indirectly connected member dead, the detector waits for a sync with the
+    // neighbour that relays the member's messages. Queueing behind a sync on a saturated link could
+    // keep a dead member's states visible for many seconds.
     const { memberlist, detector } = this.deps
     if (this.#isFar(peer) && detector.isRelaySyncAwaited(peer)) return false
 

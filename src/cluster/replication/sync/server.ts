@@ -149,7 +149,7 @@ export class SyncServer {
     const { memberlist } = this.deps
     // The requester lists the members whose heartbeats it has missed, and wants evidence that those
     // members are alive. Releases before 0.5 send no `overdue` list and cannot use such evidence,
-    // so they get none.
+    // so they get no extra messages for it.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedPeersIn(request)
 
     // Always send at least one message from this node's own feed (update log), even without new
