@@ -49,10 +49,11 @@ type CopyState =
    */
   | { readonly kind: 'receiving'; readonly length: number }
   /**
-   * The copy does not match the hash that the feed's author signed, and must be fetched again. This
-   * can happen when the author's machine is restored from a snapshot, which forks the feed.
-   * `minHeartbeat` is the author's message counter at the time of the mismatch. Messages with a
-   * lower counter are rejected, because they may belong to the abandoned fork.
+   * The copy does not match the hash that the feed's author signed, or has received a malformed
+   * update, and must be fetched again. A mismatch can happen when the author's machine is restored
+   * from a snapshot, which forks the feed. `minHeartbeat` is the last heartbeat number that the
+   * author had announced by then. Messages with a lower number are rejected, because they may
+   * belong to the abandoned fork.
    */
   | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
@@ -70,16 +71,16 @@ interface Segments {
 export class FeedCopy extends Feed {
   entryCount = 0
   /**
-   * Whether this node discards the updates of this feed (another node's update log), because that
-   * node has published more entries than this node's limit allows.
+   * Whether this node discards the updates of this feed, because storing the author's entries would
+   * exceed this node's entry limit.
    *
    * Invariant: an ignored copy stores no updates and no signed `head`, and does not contribute to
    * the cluster state.
    */
   isIgnored = false
   /**
-   * The length and hash of the feed (update log) according to the latest accepted heartbeat of its
-   * author. This copy is incomplete until it has caught up with them.
+   * The length and hash of the feed according to the latest accepted heartbeat of its author. This
+   * copy is incomplete until it has caught up with them.
    */
   announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
   /**
@@ -137,10 +138,11 @@ export class FeedCopy extends Feed {
 
   /**
    * Appends a message's updates to this copy, provided that they follow the stored updates without
-   * a gap, and that the result matches the hash that the author signed.
+   * a gap, and that the result matches the hash that the author signed. If the copy is corrupt or
+   * too far behind, a sync message with the author's whole log replaces it.
    *
-   * The generator works in short steps, because one message can contain the author's whole log. It
-   * yields the changed keys in the order of their updates.
+   * The generator works in short steps, because a whole log can be long. It yields the changed keys
+   * in the order of their updates.
    */
   *receive({ first, updates, ...head }: Message, via: DeliveryPath): Steps<ApplyResult> {
     const state = this.#state

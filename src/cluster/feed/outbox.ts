@@ -4,7 +4,7 @@ import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 /**
  * The backlog size above which intermediate values are skipped. Normally, readers see every value
  * of a key that changes quickly. They see only the latest value if the send queue has had more
- * overwrites than this, or if one sync delivers more updates than this.
+ * overwrites than this since it was last empty, or if one sync delivers more updates than this.
  */
 export const maxBacklog = 64
 

@@ -1,6 +1,6 @@
 /**
  * The rules that detect the library's alarms. Each rule inspects the node and yields the symptoms
- * of one kind of problem.
+ * that it finds.
  */
 import { formatCondition } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'

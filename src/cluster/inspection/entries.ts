@@ -20,8 +20,9 @@ type ExpiryView = Pick<EntryView, 'expiresAt'>
 export interface EntryFilter {
   readonly matches: (key: string) => boolean
   /**
-   * Lists only the entries of the server with this name or entity ID. By default, the entries of
-   * all active servers are listed.
+   * Lists only the entries of the server with this name or entity ID. By default, the list covers
+   * all servers whose entries count towards the cluster state, and the values that have outlived
+   * their author.
    */
   readonly server?: string | undefined
 }

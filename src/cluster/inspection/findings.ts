@@ -15,8 +15,8 @@ export type Finding =
   | { readonly kind: 'no-answer'; readonly error: string }
   | { readonly kind: 'inactive-there'; readonly server: string }
   /**
-   * The other server ignores this node's entries, because their number exceeds that server's entry
-   * limit.
+   * The other server ignores this node's entries, because storing them would exceed that server's
+   * entry limit.
    */
   | { readonly kind: 'over-limit' }
   | { readonly kind: 'inactive-here'; readonly server: string }

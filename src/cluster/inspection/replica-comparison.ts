@@ -72,9 +72,11 @@ export class ReplicaComparison {
 
   /**
    * Compares a channel's Merkle tree with the other node's tree, as one of several samples. Returns
-   * true if writes in flight can explain all differences. That requires each differing subtree
-   * (group) to have changed locally since the first sample, and to differ in a way that varies
-   * between samples.
+   * true if writes in flight can explain all differences.
+   *
+   * A subtree (group) that has differed in every sample is a real difference if it has not changed
+   * locally since the first sample. It is also one if the XOR of the two nodes' checksums was the
+   * same in most samples, because a write that reaches both nodes leaves that XOR unchanged.
    */
   #compareTree(
     channel: string,

@@ -64,8 +64,9 @@ export class StateComparison {
 
   /**
    * Creates the query that asks the other node for checksums of its state, one per slot (hash
-   * bucket of keys). With `withValues`, the query also requests the values in the slots that have
-   * differed so far. Listing values is expensive, because both nodes must scan all their keys.
+   * bucket of keys). With `withValues`, the query also requests the values in up to `maxQuerySlots`
+   * slots per channel that have differed so far. Listing values is expensive, because both nodes
+   * must scan all their keys.
    */
   createQuery({ withValues }: { readonly withValues: boolean }): StateQuery {
     return [...this.states.keys()].map((channel) => {
@@ -98,8 +99,8 @@ export class StateComparison {
 
   /**
    * Finds long values that may differ between the two nodes although they look equal, because the
-   * state query truncates them. A truncated value is reported if the checksum of its slot (hash
-   * bucket of keys) keeps differing in the same way.
+   * state query truncates them. A truncated value is reported if its key has not changed locally,
+   * and the two nodes' checksums for its slot have had the same XOR in most samples.
    */
   #differingLongValues({ channel, values }: StateQueryResult[number]): Finding[] {
     const isSuspect = (key: string): boolean =>

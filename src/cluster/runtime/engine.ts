@@ -206,9 +206,10 @@ export class Engine {
   }
 
   /**
-   * Deletes the values that the application set with an `AbortSignal`, which must end when this
-   * node stops and would otherwise stay in the cluster. Before a planned restart, the deletion is
-   * left to the next process, so that the application can set the values again without a gap.
+   * Deletes the lasting values that the application set with an `AbortSignal`. They must end when
+   * this node stops, and would otherwise stay in the cluster. Before a planned restart of a node
+   * that keeps its entity ID, the deletion is left to the next process, so that the application can
+   * set the values again without a gap.
    */
   #deleteBoundValues(returnMs: number): void {
     const { memberlist, localWriter } = this.components
@@ -549,7 +550,7 @@ const goodbyeOf = (returnMs: number): Goodbye =>
 /**
  * Derives an entity ID (the server's permanent ID) for a node that has none configured or stored.
  * With a data directory, the ID depends on the directory's path and the machine's network
- * interfaces. Without a data directory, the ID changes at each start.
+ * interfaces. Without a data directory, it depends on the peer ID, which is new at each start.
  */
 function deriveInitialEntityId({ dataDirectory }: Settings, peer: string): EntityId {
   if (dataDirectory === undefined) return deriveEntityId(peer)

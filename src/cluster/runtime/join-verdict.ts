@@ -104,8 +104,8 @@ export function findJoinBlocker<TSource extends JoinSource>(
 
 /**
  * Returns the progress that a joining node reports to a neighbour: `fetching` if the joining node
- * still expects data from some server, and otherwise `searching`. The inputs must exclude that
- * neighbour, or the two nodes could wait for each other.
+ * is dialling a configured peer or still expects data from some server, and otherwise `searching`.
+ * The inputs must exclude that neighbour, or the two nodes could wait for each other.
  */
 export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
   const isAwaitingDataFrom = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>

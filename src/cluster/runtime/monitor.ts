@@ -75,8 +75,9 @@ export class Monitor {
   }
 
   /**
-   * The number of active alarms that the library itself raises, as opposed to the daemon.
-   * Informational notes, such as "no other server was discovered", are not counted.
+   * The number of active alarms whose kind belongs to the public `Alarm` type. That excludes
+   * `server-dead`, `joining` and the daemon's alarms. Informational notes, such as "no other server
+   * was discovered", are not counted either.
    */
   get alarmCount(): number {
     const active = [...this.#activeConditions.values()]
@@ -186,9 +187,9 @@ export class Monitor {
   }
 
   /**
-   * Logs the start or end of a condition, such as an alarm. If the condition is logged as a
-   * warning, the observers are notified too. The "Resolved" line repeats the original message, so
-   * that a reader can match the two lines.
+   * Logs the start of a condition. An alarm, or the `unheard` note, is logged as a warning.
+   * For those, the end is logged too, and the observers are notified of both. The "Resolved" line
+   * repeats the original message, so that a reader can match the two lines.
    */
   #logAndNotify(condition: Condition, phase: AlarmPhase): void {
     const { log } = this.deps.settings

@@ -256,9 +256,9 @@ export class Readiness {
   #membersToAwait(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
     const stalled = diagnosis.stalledMembers()
-    // Do not wait for a member that is down for a planned restart, once this node has synced with
-    // someone. The member cannot send its own data, so if that sync did not deliver the data,
-    // nothing will.
+    // Do not wait for a member that is down for a planned restart, if a sync has completed and this
+    // node still lacks the member's description. The member cannot send its own data, so if that
+    // sync did not deliver the data, nothing will.
     const isRestartingWithoutFeed = (member: Member): boolean =>
       member.health.restartDeadline !== undefined &&
       !isDescribed(member) &&
@@ -277,8 +277,9 @@ export class Readiness {
 }
 
 /**
- * Describes a member as an input for the join decision. `completeEntities` are the IDs of the
- * servers whose entries this node has fully received and is using.
+ * Collects what `findJoinBlocker` needs to know about a member, to decide whether this node is
+ * ready. `completeEntities` are the IDs of the servers whose entries this node has fully received
+ * and is using.
  */
 function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
