@@ -29,9 +29,14 @@ export interface ClusterReport {
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
   await pollUntil(async () => {
+    // An unfinished initial sync fails the check too, but does not explain anything yet. The alarm
+    // that names the cause, such as a firewall, comes a few seconds later.
+    const { conditions = [] } = await client.node()
+    const isJoining = conditions.some(({ kind }) => kind === 'joining')
+
     report = await readClusterReport(client)
     const { otherMembers, check } = report
-    return check.alarms.length > 0 || (otherMembers.length > 0 && check.agreed)
+    return (check.alarms.length > 0 && !isJoining) || (otherMembers.length > 0 && check.agreed)
   }, discoveryTimeoutMs)
   return report
 }
