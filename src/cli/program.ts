@@ -128,13 +128,12 @@ export const commands: readonly Command[] = sortForHelp([
     help: 'Prints a script that completes commands and device names in bash, zsh or fish.',
     examples: ['completion bash > /etc/bash_completion.d/lampfield'],
     async run({ args: [shell], terminal }) {
-      const script = completionScripts[shell]
-      if (script === undefined) {
+      if (!Object.hasOwn(completionScripts, shell)) {
         throw invalidArgument(
           `"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`,
         )
       }
-      terminal.stdout.write(`${script}\n`)
+      terminal.stdout.write(`${completionScripts[shell]}\n`)
     },
   }),
   command({

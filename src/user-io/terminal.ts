@@ -38,7 +38,8 @@ const colourByState: Readonly<Record<string, Colour>> = {
 /**
  * Returns the colour for a status word, such as `INUSE` or `alive`, or undefined if it has none.
  */
-export const colourOf = (word: string): Colour | undefined => colourByState[word]
+export const colourOf = (word: string): Colour | undefined =>
+  Object.hasOwn(colourByState, word) ? colourByState[word] : undefined
 
 /**
  * Colours `text` if the output is a terminal. By default, a status word such as `INUSE` gets its

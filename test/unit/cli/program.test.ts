@@ -1,8 +1,10 @@
 import { execFileSync } from 'node:child_process'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { PassThrough } from 'node:stream'
 import { describe, expect, test, vi } from 'vitest'
 import { commands } from '../../../src/cli/program.ts'
+import { colourize } from '../../../src/user-io/terminal.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { cli } from '../../support/cli.ts'
 
@@ -99,6 +101,13 @@ describe('--help', () => {
 })
 
 describe('the command line', () => {
+  test('does not mistake the name of an object property for a shell or a colour', async () => {
+    expect(await cli(['completion', 'constructor'])).toMatchObject({ code: 2, out: '' })
+
+    const terminal = Object.assign(new PassThrough(), { isTTY: true })
+    expect(colourize(terminal, 'constructor')).toBe('constructor')
+  })
+
   test('prints one line and exits with 2 for a usage error', async () => {
     expect(await cli(['get'])).toEqual({
       code: 2,
