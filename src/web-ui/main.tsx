@@ -60,7 +60,7 @@ function App(): JSX.Element {
   return (
     <div class={`page ${connection}`}>
       <header>
-        <img src="icon.svg" alt="" width="30" height="30" />
+        <img src="page/icon.svg" alt="" width="30" height="30" />
         <h1>
           Lampfield{' '}
           <small>
