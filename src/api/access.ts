@@ -1,6 +1,7 @@
 /**
- * Authenticates and authorises HTTP requests that arrive over TCP. Requests on the control socket
- * skip these checks, because the socket's file permissions protect it.
+ * Authenticates and authorises the HTTP requests that reach the daemon over TCP. Requests on the
+ * daemon's local Unix socket (the control socket) skip these checks, because file permissions
+ * protect that socket.
  */
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
@@ -16,9 +17,9 @@ import { loopbackPattern, type AccessLevel, type Tokens } from './token.ts'
 export function authorise(request: IncomingMessage, tokens: Tokens): AccessLevel | Problem {
   const { headers, method, url = '' } = request
 
-  // Without a token, accept only loopback host names, to guard against DNS rebinding. A malicious
-  // site can make its own domain resolve to this machine, but the browser still sends that domain
-  // in the `Host` header.
+  // If no access token is configured, accept only loopback host names, to guard against DNS
+  // rebinding. A malicious site can make its own domain resolve to this machine, but the browser
+  // still sends that domain in the `Host` header.
   const hostName = (headers.host ?? '').replace(/:\d+$/, '')
   if (tokens.size === 0 && !loopbackPattern.test(hostName)) {
     return createProblem(

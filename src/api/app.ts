@@ -1,6 +1,6 @@
 /**
- * Assembles the Fastify application: the API routes, their OpenAPI description, error handling and
- * the static files of the web UI.
+ * Assembles the Fastify application behind the daemon's HTTP server: the API routes, their OpenAPI
+ * description, error handling and the static files of the web UI.
  */
 import { readFile } from 'node:fs/promises'
 import { STATUS_CODES, type IncomingMessage } from 'node:http'

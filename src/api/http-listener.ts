@@ -1,6 +1,7 @@
 /**
- * An HTTP server for one address. It enforces connection limits and timeouts, and tracks requests
- * in progress so that they can be awaited or aborted.
+ * Wraps a Node.js HTTP server that listens on one address: the daemon's Unix socket or its TCP
+ * port. The wrapper enforces connection limits and timeouts, and tracks requests in progress so
+ * that they can be awaited or aborted, for example at shutdown.
  */
 import { once } from 'node:events'
 import {
@@ -50,10 +51,10 @@ export class HttpListener {
     this.#server.maxConnections = maxConnections
     this.#server.timeout = idleTimeoutMs
     this.#server.on('request', (request, response) => {
-      // Track each response from the moment it has a socket until it closes. With HTTP pipelining,
-      // a response only gets the socket after the earlier responses have finished. If the
-      // connection closes before that, the response never emits `close`, and would be tracked
-      // forever.
+      // Track each response until it closes, so that a shutdown can wait for it. A pipelined
+      // response has no socket until the earlier responses have finished, and never emits `close`
+      // if the connection closes first. To avoid tracking such a response forever, start only once
+      // it has a socket.
       if (response.socket === null) {
         response.once('socket', () => this.#pendingResponses.add(response))
       } else this.#pendingResponses.add(response)

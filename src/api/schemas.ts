@@ -1,6 +1,6 @@
 /**
- * Schemas for the JSON requests and responses of the HTTP API. Each declaration provides the
- * TypeScript type, the request validation and the OpenAPI description.
+ * Schemas and types for the JSON that the daemon's HTTP API sends and receives. The TypeScript
+ * types, the request validation and the OpenAPI description are derived from these schemas.
  *
  * Fields that also exist in Asterisk's REST interface use its spelling (`old_messages`). A required
  * field whose value is unknown is sent as null.
@@ -378,9 +378,9 @@ export type EventType = StreamedEvent['type']
 export const eventTypes: readonly EventType[] = ['change', 'entry', 'member', 'alarm']
 
 /**
- * One chunk of a snapshot of all current values in a channel, such as `device_state`. A snapshot is
- * sent on request at the start of a stream, and after a `reset` event. `more` is true if another
- * chunk of the channel follows.
+ * One chunk of a snapshot of all current values in a state channel, such as `device_state`. A
+ * snapshot is sent on request at the start of an event stream, and after a `reset` event. `more` is
+ * true if another chunk of the same channel follows.
  */
 export interface SnapshotEvent {
   readonly type: 'snapshot'

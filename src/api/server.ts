@@ -136,8 +136,8 @@ export class ApiServer {
       )
       return
     }
-    // Close the old listener first, because the two addresses may overlap (0.0.0.0 and 127.0.0.1 on
-    // the same port, for example).
+    // When the HTTP address changes, close the old listener before opening the new one, because the
+    // two addresses may overlap (0.0.0.0 and 127.0.0.1 on the same port, for example).
     if (previousServer !== undefined) await previousServer.listener.close()
     this.#tcpServer = undefined
     try {
@@ -152,8 +152,8 @@ export class ApiServer {
   }
 
   /**
-   * Shuts down gracefully: lets requests finish until the deadline, closes the event streams, and
-   * removes the control socket.
+   * Shuts down the HTTP server gracefully: lets requests finish until `deadline` is aborted, closes
+   * the event streams, and removes the control socket.
    */
   async stop(deadline: AbortSignal = AbortSignal.abort()): Promise<void> {
     const listeners = [this.#socketListener, this.#tcpServer?.listener].filter(

@@ -1,6 +1,6 @@
 /**
- * The header button that shows whether all servers agree on the state, using the same comparison as
- * `lampfield check`. Clicking it opens the details.
+ * The button in the web UI's header that shows whether all servers have the same states, using the
+ * same comparison as `lampfield check`. Clicking it opens the details.
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'

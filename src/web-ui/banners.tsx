@@ -1,6 +1,6 @@
 /**
- * Warning banners for anything that could make the displayed states unreliable, such as a lost
- * connection, dead servers or alarms.
+ * The web UI's warning banners. They report a lost connection to the daemon, a changed access
+ * token, dead servers, alarms and lesser problems, and a cluster that has no key.
  */
 import type { JSX } from 'preact'
 import { formatConditions, type Condition } from '../model/condition.ts'

@@ -1,6 +1,6 @@
 /**
- * Wrappers for local storage and the console. Storage errors are logged and ignored, because a
- * browser may deny access to its storage.
+ * The web UI's wrappers for the browser's local storage and console. Storage errors are logged and
+ * ignored, because a browser may deny access to its storage.
  */
 
 export function readLocalStorage(name: string): string | undefined {

@@ -1,6 +1,6 @@
 /**
- * Keeps the web UI up to date with its daemon. Changes arrive over an event stream, and data for
- * which there are no events is polled.
+ * Keeps the web UI up to date with the daemon that serves it. State changes arrive as server-sent
+ * events, while other data, such as the node's status and the member list, is polled.
  */
 import type {
   DatabaseValue,
@@ -96,8 +96,8 @@ export class DaemonConnection {
     const timer = setInterval(pollIfVisible, pollIntervalMs)
     document.addEventListener('visibilitychange', pollIfVisible)
 
-    // Open the event stream right away. A reconnect waits until a poll has shown that the access
-    // token is still valid, but the first connection need not, because the browser has just loaded
+    // Open the event stream without waiting for the first status poll. Reconnects do wait for a
+    // poll, to confirm that the access token is still valid, but here the browser has just loaded
     // the web UI with that token.
     if (!document.hidden) this.#stream.open({ withPastEvents: true })
     void this.#poll()

@@ -1,6 +1,6 @@
 /**
- * Receives the daemon's server-sent events. After a reconnect, the stream resumes from the last
- * event received.
+ * Receives the daemon's server-sent events in the web UI. The first connection starts with a
+ * snapshot of the cluster state, and a reconnect normally resumes after the last event received.
  */
 import type { EndEvent, ResetEvent, SnapshotEvent, StreamedEvent } from '../api/schemas.ts'
 import { apiBaseUrl } from './api.ts'
@@ -70,10 +70,10 @@ export class EventStream {
       hasOpened = true
       this.handlers.onStatus('live')
     })
-    // On an error, close the `EventSource`, because the browser's automatic reconnect could open a
-    // password dialog. The next status poll reconnects instead. Report a lost connection only if
-    // the stream never opened, since the daemon also closes healthy streams to make room for other
-    // tabs.
+    // After an error, the browser would reconnect the event stream by itself, which could open a
+    // password dialog. Close the stream instead, and let the next status poll reopen it. Report a
+    // lost connection only if the stream never opened, because the daemon also closes healthy
+    // streams to make room for other tabs.
     source.addEventListener('error', () => {
       this.close()
       if (!hasOpened) this.handlers.onStatus('lost')

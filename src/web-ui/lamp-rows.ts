@@ -1,6 +1,6 @@
 /**
- * Lays out the lamps (one tile per device) in groups and rows with known positions, so that only
- * the visible rows need to be rendered.
+ * Lays out the web UI's grid of lamps (one tile per device) in groups and rows with known
+ * positions, so that only the visible rows need to be rendered.
  */
 import type { LiveCluster } from './live-cluster.ts'
 import type { SearchFilter } from './search.ts'

@@ -1,4 +1,7 @@
-/** The Preact hook that gives components a live view of the cluster. */
+/**
+ * The Preact hook that gives the web UI's components a live view of the cluster's servers and
+ * states.
+ */
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
 import type { Member } from '../api/schemas.ts'
 import { DaemonConnection, type ClusterOverview } from './connection.ts'

@@ -1,6 +1,7 @@
 /**
- * Maintains the list of recent events that the "Live feed" card shows, newest first. When a server
- * dies or leaves, the list shows one line for that, and omits the resulting flood of state changes.
+ * Maintains the list of recent events that the web UI's "Live feed" card shows, newest first. When
+ * a server dies or leaves, the list shows one line for that, and omits the resulting flood of
+ * device state changes.
  */
 import type { MemberEvent, StreamedEvent } from '../api/schemas.ts'
 

@@ -1,6 +1,7 @@
 /**
- * The web UI's in-memory copy of the cluster state, plus the last known device states of dead
- * servers. The store sends no requests itself: connection.ts fills it.
+ * The web UI's in-memory copy of the cluster's device states, mailboxes and shared values, plus the
+ * last known device states of dead servers. The store sends no requests itself: connection.ts fills
+ * it.
  */
 import type { BuiltInChannelName } from '../model/built-in-channels.ts'
 import type { BuiltInValues } from '../model/channel.ts'
@@ -34,7 +35,10 @@ export class StateStore {
    * devices therefore stay visible until the member list has been polled again.
    */
   readonly #recentlyRemovedLamps = new Map<string, KeyState>()
-  /** Cache of each channel's sorted keys, invalidated when a key is added or removed. */
+  /**
+   * Cache of the sorted keys of each state channel, such as `device_state`. A channel's list is
+   * invalidated when a key is added or removed.
+   */
   readonly #sortedKeys = new Map<string, readonly string[]>()
 
   stateOf<Name extends BuiltInChannelName>(
@@ -46,7 +50,7 @@ export class StateStore {
     >
   }
 
-  /** Returns the keys of a channel with their states, sorted by key. */
+  /** Returns the keys and values of a state channel, such as `mwi` (mailboxes), sorted by key. */
   sortedEntries<Name extends BuiltInChannelName>(
     channel: Name,
   ): (KeyState<BuiltInValues[Name]> & { readonly key: string })[] {

@@ -1,6 +1,6 @@
 /**
- * The user's search, filter and layout settings. They are stored in the URL, so that a view can be
- * bookmarked or opened on a wall display.
+ * The web UI's search, filter and layout settings. They are stored in the URL, so that a view can
+ * be bookmarked or opened on a wall display.
  */
 import { useState } from 'preact/hooks'
 

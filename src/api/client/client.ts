@@ -65,9 +65,9 @@ const responseTimeoutMs = 5000
  */
 const clusterRequestTimeoutMs = 65_000
 /**
- * `roundTrips` measures latency by making a series of test changes. Its timeout grows by this much
- * per change, because the daemon first times a sync with the other servers, and then waits up to
- * two seconds for them to acknowledge the change.
+ * `roundTrips` measures latency by making a series of test changes, and its timeout grows by this
+ * much per change. For each change, the daemon first times a sync with the other servers, and then
+ * waits up to two seconds for them to acknowledge the change.
  */
 const timeoutPerTestChangeMs = 5000
 /**
@@ -360,8 +360,9 @@ export class ApiClient {
         if ('done' in lastReport) onProgress?.(lastReport)
       }
     } catch (error) {
-      // The connection broke while we were reading progress reports. Don't fail yet, because the
-      // last report may show that the operation had already finished.
+      // The connection broke while we were reading the progress reports of a bulk import or
+      // deletion. Don't fail yet, because the last report may show that the operation had already
+      // finished.
       cause = error
     }
     if (lastReport !== undefined && 'detail' in lastReport) throw problemToError(lastReport)
@@ -435,9 +436,10 @@ export class ApiClient {
       outgoing.on('response', (response) => {
         incoming = response
         const { statusCode, headers } = response
-        // Check the API version header, to reject responses from a proxy or an incompatible daemon.
-        // The daemon's 403 responses (for a read-only token, for example) lack that header. Accept
-        // them by their content type, because their body explains why access was denied.
+        // Accept only responses from a compatible daemon, not from a proxy or another API version.
+        // Such a response normally has our API version header. The exception is the daemon's 403
+        // (for a read-only token, for example), which we recognise by its content type, so that the
+        // user sees why access was denied.
         const isFromDaemon =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&

@@ -1,4 +1,7 @@
-/** Encodes keys for use in API paths. Shared by the CLI's client and the web UI. */
+/**
+ * Encodes keys, such as device names, for use in the URL paths of the HTTP API. Shared by the CLI's
+ * client and the web UI.
+ */
 
 /**
  * Percent-encodes a key for a URL path. Slashes are normally left alone, because Apache responds to

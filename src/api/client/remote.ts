@@ -1,6 +1,6 @@
 /**
- * Sends API requests to a daemon on another machine, and translates network and proxy failures into
- * helpful errors.
+ * Lets the CLI send API requests to a daemon on another machine, and translates network and proxy
+ * failures into helpful errors.
  */
 import type { ClientRequest, RequestOptions } from 'node:http'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'

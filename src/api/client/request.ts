@@ -1,6 +1,6 @@
 /**
- * Starts HTTP requests while loading as little of Node.js as possible, so that CLI commands start
- * quickly.
+ * Starts the CLI's HTTP requests to a daemon. This file avoids importing `node:http`, so that
+ * commands start quickly.
  *
  * An `import` of `node:http` evaluates all of its exports, and since Node.js 22 the `WebSocket`
  * export loads undici, which takes longer than the request itself. `process.getBuiltinModule`

@@ -1,7 +1,7 @@
 /**
- * A ring buffer of a node's most recent events, addressed by sequence number. Each field is stored
- * in its own array, because one object per event would give the garbage collector far more to copy
- * and trace.
+ * The ring buffer in which the daemon stores its most recent events (state changes, membership
+ * changes and alarms), addressed by sequence number. Each field is stored in its own array, because
+ * one object per event would give the garbage collector far more to copy and trace.
  */
 import type { NodeEvents } from '../../cluster/views.ts'
 import type { EventType } from '../schemas.ts'

@@ -1,7 +1,8 @@
 /**
- * Records a bounded history of the node's events. All event streams read from this one buffer, so a
- * slow or reconnecting client needs no queue of its own. The history also lets an administrator
- * find out why a BLF lamp showed a certain state earlier.
+ * Records a bounded history of the node's events: state changes, membership changes and alarms. All
+ * event streams of the HTTP API read from this one buffer, so a slow or reconnecting client needs
+ * no queue of its own. The history also lets an administrator find out why a phone's busy lamp
+ * (BLF) showed a certain state earlier.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'

@@ -1,4 +1,7 @@
-/** Streams the node's events to HTTP clients as server-sent events (SSE). */
+/**
+ * Streams the node's state changes, membership changes and alarms to HTTP clients, such as the web
+ * UI, as server-sent events (SSE).
+ */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 import { sleep, type Clock } from '../../cluster/environment.ts'
@@ -100,7 +103,7 @@ export class EventStreams {
 
   /**
    * Opens an event stream and returns the response body. Throws if too many streams are open, or if
-   * this node does not subscribe to the requested channel.
+   * this node does not subscribe to the requested state channel, such as `device_state`.
    */
   open(request: StreamRequest, response: ServerResponse): Readable {
     if (this.#streams.size >= maxStreams) {
@@ -134,9 +137,9 @@ export class EventStreams {
         : this.#parseEventId(stream.lastEventId)
     let needsSnapshot = stream.snapshot && stream.lastEventId === undefined
     let lastSentAt = clock.now()
-    // Start the stream with the reconnect delay and the ID of the event to resume after. Omit the
-    // ID if a snapshot has yet to be sent. Otherwise a client that disconnected now would resume
-    // from that ID, and never get the snapshot.
+    // Start the event stream by telling the client how soon to reconnect, and from which event ID
+    // to resume. If the client still needs a snapshot of the cluster state, omit the ID: a client
+    // that disconnected now would resume from it, and never get the snapshot.
     yield `retry: 1000\n${position === undefined || needsSnapshot ? '' : this.#formatIdLine(position)}\n`
     const pastEvents = history.latestEvents(stream.past, (event) =>
       matchesSubscription(event, stream),
@@ -213,7 +216,10 @@ export class EventStreams {
     }
   }
 
-  /** Maps each key of a channel to the entity ID of the server that reported it most recently. */
+  /**
+   * Maps each key of a state channel, such as `device_state`, to the entity ID of the server that
+   * reported the key most recently.
+   */
   async #findNewestReporters(channel: string): Promise<Map<string, string>> {
     const newestByKey = new Map<string, { readonly entity: string; readonly time: number }>()
     let count = 0

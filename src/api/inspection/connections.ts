@@ -35,10 +35,10 @@ export function createConnectionsMetadata(members: readonly MemberView[]): {
 }
 
 /**
- * Returns the peer IDs of the members that are directly connected to `member`. Every member
- * publishes a list of its connections, but a list may be missing or outdated. Two members count as
- * connected if both are live, at least one lists the other, and neither has a list that omits the
- * other.
+ * Returns the peer IDs of the members that are directly connected to `member`. Each member
+ * publishes a list of its connections, but a list may be missing or outdated. Two live members
+ * therefore count as connected if each lists the other, or if one does and the other has published
+ * no list.
  */
 export function connectedPeersOf(member: MemberView, members: readonly MemberView[]): string[] {
   const reportsConnection = (from: MemberView, to: MemberView): boolean | undefined => {

@@ -1,12 +1,13 @@
 /**
- * Detects phone names, such as `PJSIP/100`, that are reachable on several servers. If the name
- * belongs to a different phone on each server, the states of those phones get mixed up.
+ * Detects phone names, such as `PJSIP/100`, that are reachable on several servers, so that the
+ * `/check` and `/explain` routes can warn about them. If the name belongs to a different phone on
+ * each server, the states of those phones get mixed up.
  */
 import type { EntryView } from '../../cluster/views.ts'
 
 /**
- * Matches the device name of a phone, which starts with a channel driver, as in `PJSIP/100`.
- * Virtual devices such as `Custom:door` don't match.
+ * Matches the device name of a phone, which starts with an Asterisk channel driver, as in
+ * `PJSIP/100`. Virtual devices such as `Custom:door` don't match.
  */
 const phonePattern = /^[^:/]+\/./
 const isUnreachable = (value: unknown): boolean =>

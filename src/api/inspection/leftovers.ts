@@ -1,7 +1,7 @@
 /**
- * Detects states that were left behind when a phone extension was deleted. Asterisk never clears
- * the busy lamp (BLF) states or the voicemail counts of a deleted extension, so an administrator
- * has to do that.
+ * Looks for states that a deleted phone extension may have left behind: a lit feature lamp (such as
+ * do-not-disturb) or new voicemail on one server, while the phone is on another. Asterisk never
+ * clears these states, so the `/check` and `/explain` routes tell the administrator how to do it.
  */
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
@@ -45,9 +45,9 @@ export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[
     if (lampStates === undefined || entry.value !== lampStates.on) return []
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
-    // Warn about a lit feature lamp, such as do-not-disturb, only if the user's phone is on another
-    // server. Skip it if the feature is on in the shared database: the `follow` setting then lights
-    // the lamp on all of the user's servers on purpose.
+    // A lit feature lamp, such as do-not-disturb, is suspicious only if the user's phone is on
+    // another server. Even then, don't warn if the feature is on in the shared database, because
+    // the `follow` setting then lights the lamp on all of the user's servers on purpose.
     if (remotePhone === undefined || isFeatureSharedByFollow(node, `${family}/${number}`)) return []
 
     // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)

@@ -1,4 +1,4 @@
-/** The `/metrics` route for Prometheus, and the help text of each metric. */
+/** The daemon's `/metrics` route for Prometheus, and the help texts of its counters and gauges. */
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
 import type { MemberView } from '../../cluster/views.ts'
 import { DelayHistogram } from './delay-histogram.ts'

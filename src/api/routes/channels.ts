@@ -1,6 +1,6 @@
 /**
- * Read-only routes that work for any channel (a kind of state, such as devices or mailboxes):
- * `/channels`, `/entries`, `/explain` and `/history`.
+ * Read-only HTTP routes that work for any state channel (a kind of shared state, such as device
+ * states or mailboxes): `/channels`, `/entries`, `/explain` and `/history`.
  */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
@@ -19,9 +19,10 @@ import {
 } from './route.ts'
 
 /**
- * Returns whether a channel (a kind of state) should appear in the API's lists of channels. Every
- * node has the `shared_db` channel, a key-value database, but that channel is hidden while it is
- * empty. Scripts then see no unexpected channel on clusters that don't use the database.
+ * Returns whether a state channel, such as `device_state`, should appear in the API's lists of
+ * channels. Only `shared_db`, the key-value database that every node has, is ever hidden. It is
+ * left out while it is empty, so that scripts see no unexpected channel on clusters that don't use
+ * it.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
   const isAlwaysOpen = findBuiltInChannel(channel)?.isAsteriskEvent === false
@@ -39,9 +40,9 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
       'The kinds of state that are shared',
       listOf(schemas.Channel),
     ),
-    // Also list a hidden, empty channel if it still holds records of deleted keys (tombstones).
-    // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
-    // being joined.
+    // An empty `shared_db` state channel is normally hidden, but list it if it still holds records
+    // of deleted keys (tombstones). `lampfield join` looks for tombstones, to warn that the
+    // deletions would spread to the cluster being joined.
     () =>
       node
         .channels()
@@ -108,7 +109,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
     ),
     ({ params, query }) => {
       const name = resolveKey(node, query.channel, params['*'])
-      // Called only as a check: `get` throws if this node does not subscribe to the channel.
+      // Called only as a check: `get` throws if this node does not subscribe to the state channel.
       node.get(query.channel, name)
       return history.historyOfKey(
         query.channel,

@@ -1,6 +1,7 @@
 /**
- * Bulk changes to the cluster's shared key-value database: import, replace and delete. Each
- * operation validates all of its input first, and then writes in batches.
+ * Implements the HTTP API's bulk changes to the cluster's shared key-value database: importing
+ * values, and replacing or deleting all keys under a prefix. Each operation validates all of its
+ * input first, and then writes in batches.
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
@@ -200,9 +201,9 @@ export class BulkWriter {
       values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
     )
 
-    // Also check the cluster's total number of keys against the entry limit. Shared values remain
-    // after the server that wrote them has gone, and the first check misses such values because it
-    // counts only live servers.
+    // Shared values remain after the server that wrote them has gone, so the check above, which
+    // counts only the entries of live servers, misses them. To cover those values, also check the
+    // cluster's total number of keys against the entry limit.
     this.#assertBelowEntryLimit(
       node.channels().reduce((sum, { keys }) => sum + keys, 0),
       values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,

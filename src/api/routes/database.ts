@@ -1,7 +1,7 @@
 /**
- * Routes for shared values: a cluster-wide key-value database whose keys have the form
- * `family/key`, as in Asterisk's own database. There is a JSON API, and a plain-text variant for
- * Asterisk's dialplan function `CURL()`.
+ * HTTP routes for shared values: a cluster-wide key-value database whose keys have the form
+ * `family/key`, as in Asterisk's own database. There is a JSON API, and plain-text routes with
+ * which Asterisk's dialplan function `CURL()` can read and write single values.
  */
 import { PassThrough, type Readable } from 'node:stream'
 import { Type } from 'typebox'

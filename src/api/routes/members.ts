@@ -1,6 +1,7 @@
 /**
- * Routes that list, compare and measure the servers of the cluster: `/members`, `/check` and
- * `/roundTrips`.
+ * HTTP routes for the servers of the cluster. `/members` lists the servers or removes a
+ * decommissioned one, `/check` compares their states with this node's, and `/roundTrips` measures
+ * how long they take to acknowledge a change.
  */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
@@ -21,8 +22,8 @@ import {
 import { createClientSignal, untilJoined } from './waits.ts'
 
 /**
- * How long `/check` waits for the other servers to respond. The wait is extended to the failure
- * detection timeout of a server across a WAN link, if that timeout is longer.
+ * How long `/check` waits for the other servers to respond. If a server across a WAN link has a
+ * longer failure detection timeout, `/check` waits for that long instead.
  */
 const checkTimeoutMs = 10_000
 

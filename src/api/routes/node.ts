@@ -1,6 +1,6 @@
 /**
- * Routes for the local node and its daemon: `/node`, `/settings`, `/stats`, `/logLevel` and
- * `/asterisk`.
+ * HTTP routes for the local daemon itself: its status (`/node`), `/settings`, `/stats`,
+ * `/logLevel`, and the status of its SIP bridge to Asterisk (`/asterisk`).
  */
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'

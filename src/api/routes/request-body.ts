@@ -1,6 +1,7 @@
 /**
- * Parses JSON and form bodies in the encodings that real HTTP clients send. Input that would be
- * silently altered, such as a number with too many digits, is rejected.
+ * Parses the JSON and form bodies of API requests, as UTF-8 or in the charset that the client
+ * declares. Also rejects input that parsing would silently alter, such as invalid UTF-8 or a
+ * `value` field that is a number with too many digits.
  */
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'

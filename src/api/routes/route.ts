@@ -1,6 +1,6 @@
 /**
- * Types and helpers shared by all routes: the dependencies of a route, and functions that build a
- * route's OpenAPI schema.
+ * Types and helpers shared by the routes of the HTTP API: their dependencies, builders for their
+ * OpenAPI schemas, and the handling of keys (such as device names) in URL paths.
  */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'

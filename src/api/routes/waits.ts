@@ -1,6 +1,7 @@
 /**
- * Helpers that delay a request until the node has joined its cluster. Before that the node may have
- * only some of the keys, so a backup or a deletion would be silently incomplete.
+ * Helpers that delay an HTTP request until a starting node has synced with its cluster, or can at
+ * least serve reads. Before that the node may have only some of the keys, so a backup or a deletion
+ * would be silently incomplete.
  */
 import type { FastifyReply } from 'fastify'
 import type { Node } from '../../cluster/node.ts'

@@ -1,4 +1,6 @@
-/** The "Live feed" card, which lists recent events. */
+/**
+ * The web UI's "Live feed" card, which lists recent state changes, membership changes and alarms.
+ */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { StreamedEvent } from '../../api/schemas.ts'

@@ -1,6 +1,6 @@
 /**
- * A paged list component and other helpers for the sidebar cards whose items can be filtered with
- * the search field.
+ * A paged list component and other helpers for those cards in the web UI's sidebar, such as
+ * "Mailboxes", whose items can be filtered with the search field.
  */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'

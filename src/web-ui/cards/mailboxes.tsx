@@ -1,4 +1,7 @@
-/** The "Mailboxes" card, which lists voicemail counts. Mailboxes with new messages come first. */
+/**
+ * The web UI's "Mailboxes" card, which lists voicemail counts. Mailboxes with new messages come
+ * first.
+ */
 import type { JSX } from 'preact'
 import { IsolatedText } from '../marks.tsx'
 import { formatValue } from '../format.ts'

@@ -1,6 +1,6 @@
 /**
- * Draws the cluster map: live servers on an ellipse with lines for their connections, and dead
- * servers behind a divider.
+ * Draws the map of a small cluster in the web UI's "Servers" card: live servers on an ellipse with
+ * lines for their connections, and dead servers behind a divider.
  */
 import type { JSX } from 'preact'
 import { maxServersOnMap } from '../../api/inspection/connections.ts'

@@ -1,4 +1,7 @@
-/** The "Servers" card, which shows the cluster map and the status of each server. */
+/**
+ * The web UI's "Servers" card, which shows the status of each server and a map of their
+ * connections.
+ */
 import type { JSX } from 'preact'
 import type { Member } from '../../api/schemas.ts'
 import { isLiveMember } from '../live-cluster.ts'

@@ -1,6 +1,6 @@
 /**
- * The "Set a state" card, a form that sets or removes the state of any `Custom:` device (a virtual
- * device in Asterisk).
+ * The web UI's "Set a state" card, a form that sets or removes the state of any `Custom:` device (a
+ * virtual device in Asterisk).
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'

@@ -1,6 +1,6 @@
 /**
- * The "Values" card, which lists and edits the cluster's shared key-value database, like `lampfield
- * db`.
+ * The web UI's "Values" card, which lists and edits the cluster's shared key-value database, like
+ * `lampfield db`.
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'

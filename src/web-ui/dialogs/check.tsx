@@ -1,6 +1,6 @@
 /**
- * The dialog that shows the result of a cluster check, which compares this node with all other
- * servers.
+ * The web UI's dialog that shows the result of a cluster check, which compares this node's states
+ * with those of the other servers.
  */
 import type { JSX } from 'preact'
 import type { Check } from '../../api/schemas.ts'

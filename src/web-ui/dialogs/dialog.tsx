@@ -1,4 +1,7 @@
-/** The modal frame that all dialogs share, and helpers for showing a failed request in a dialog. */
+/**
+ * The modal frame that all of the web UI's dialogs share, and helpers for showing a failed request
+ * in a dialog.
+ */
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 

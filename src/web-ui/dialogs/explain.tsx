@@ -1,6 +1,6 @@
 /**
- * The dialog that explains a lamp's state: what each server reports now, and what changed during
- * the last hour.
+ * The dialog that opens when the user clicks a device's lamp in the web UI. It explains the
+ * device's state: what each server reports now, and what changed during the last hour.
  */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'

@@ -1,6 +1,6 @@
 /**
- * The confirmation dialog for forgetting a server, which removes the server from the member lists
- * of all nodes. Only a server that is dead or has left the cluster can be forgotten.
+ * The web UI's confirmation dialog for forgetting a server, which removes the server from the
+ * member lists of all nodes. Only a server that is dead or has left the cluster can be forgotten.
  */
 import type { JSX } from 'preact'
 import type { Member } from '../../api/schemas.ts'

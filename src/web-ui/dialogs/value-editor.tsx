@@ -1,4 +1,7 @@
-/** The dialog that adds, changes or deletes a shared value. */
+/**
+ * The web UI's dialog that adds, changes or deletes a value in the cluster's shared key-value
+ * database.
+ */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { encodeKeyForPath } from '../../api/client/path.ts'
