@@ -1,6 +1,7 @@
 /**
- * The clock and the log that a node depends on, and timer helpers built on that clock. Both are
- * injected, so that tests can run whole clusters in virtual time.
+ * The interfaces through which a node reads the time and writes its log, with default
+ * implementations and helpers for timers and abort signals. The clock is injected, so that tests
+ * can run whole clusters in virtual time.
  */
 
 /** Cancels a pending timer or other operation. Calling the function again has no effect. */

@@ -1,7 +1,7 @@
 /**
- * The queue through which a node's components send events to the engine, which coordinates them,
- * and schedule long-running jobs. Events and jobs only run after the method that queued them has
- * returned, so no component is ever re-entered.
+ * A node's internal queue of events and long-running jobs. Components, such as the failure
+ * detector, queue events here for the `Engine` class, which coordinates the components. Events and
+ * jobs only run after the method that queued them has returned, so no component is ever re-entered.
  *
  * - An error aborts only the event or job that threw it, and is reported once.
  * - Nothing runs after `stop`: paused jobs are abandoned, and new events and jobs are dropped.
@@ -110,9 +110,9 @@ export class EventQueue<Event> implements EventSink<Event> {
   }
 
   /**
-   * Schedules a `flush` in a microtask, so that events and jobs that are queued from a timer or a
-   * promise get handled too. After a network message or an API call, the engine does not rely on
-   * this, and calls `flush` directly.
+   * Schedules a `flush` in a microtask. This is needed for events and jobs that are queued from a
+   * timer or a promise. Those caused by a network message or an API call are handled sooner,
+   * because the engine then calls `flush` itself.
    */
   #flushSoon(): void {
     if (this.#state !== 'idle' || this.#isFlushQueued) return

@@ -1,4 +1,7 @@
-/** A typed event emitter with the interface of the DOM's `EventTarget`. */
+/**
+ * The base class through which `Node` emits events to the application: a typed event emitter with
+ * DOM-style `addEventListener` and `removeEventListener` methods.
+ */
 import { aFunction, aSignal, assertArgumentType } from '../model/arguments.ts'
 import { onAbort } from './environment.ts'
 
@@ -22,7 +25,7 @@ export interface ListenerOptions {
 interface Registration {
   readonly listener: (event: NodeEvent<any>) => void
   readonly once: boolean
-  /** If set, the listener only receives events for the channel with this name. */
+  /** If set, the listener only receives events for this state channel, such as `device_state`. */
   readonly channel: string | undefined
   readonly removed: AbortController
 }
@@ -60,8 +63,8 @@ export class TypedEventTarget<Events extends object> {
   }
 
   /**
-   * @internal Adds a listener. If `channel` is given, the listener only receives that channel's
-   * events.
+   * @internal Adds a listener. If `channel` names a state channel, such as `device_state`, the
+   * listener only receives that channel's events.
    */
   protected listen<Name extends keyof Events & string>(
     name: Name,

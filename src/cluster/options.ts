@@ -138,22 +138,23 @@ export interface NodeOptions {
   /** Replaces the key pair and peer ID that the node generates at each start, for tests. */
   readonly identity?: () => Identity
   /**
-   * @internal Overrides how many deleted keys (tombstones) are remembered per channel, for tests.
+   * @internal Overrides how many deleted keys (tombstones) are remembered per state channel, for
+   * tests.
    */
   readonly deletionsMax?: number
 }
 
 /**
- * A channel that the node is configured with, and whether the node publishes and subscribes to that
- * channel.
+ * A state channel (such as `device_state`) that the node is configured with, and whether the node
+ * publishes and subscribes to it.
  */
 export interface ConfiguredChannel {
   readonly channel: AnyChannel
   readonly publish: boolean
   readonly subscribe: boolean
   /**
-   * Describes how the channel combines the values of several servers. This is the channel's `rule`
-   * option or, by default, the `name` of its reducer. Nodes compare this string to detect
+   * Describes how this state channel combines the values of several servers. This is the channel's
+   * `rule` option or, by default, the `name` of its reducer. Nodes compare this string to detect
    * mismatched channel definitions.
    */
   readonly rule: string

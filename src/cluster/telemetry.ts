@@ -1,6 +1,7 @@
 /**
- * The engine's counters and rate-limited debug log. An expected failure is logged at debug level
- * with its cause, and a bug is logged as an error with its stack trace.
+ * A node's counters, which `Node.stats` reports, and its rate-limited diagnostic log. An expected
+ * failure is logged at debug level with its cause, and a bug is logged as an error with its stack
+ * trace.
  */
 import { isNativeError } from 'node:util/types'
 import { messageOf } from '../model/error.ts'

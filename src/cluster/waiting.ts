@@ -1,11 +1,14 @@
-/** Helpers for waits that can be cancelled with an `AbortSignal`. */
+/**
+ * Helpers for the methods of `Node` that may wait for a long time, such as `until`, `check` and
+ * `start`. They let the wait be cancelled with an `AbortSignal`.
+ */
 import { setMaxListeners } from 'node:events'
 import { LampfieldError } from '../model/error.ts'
 import { every, onAbort, type Clock } from './environment.ts'
 
 /**
- * How often a wait re-evaluates its condition. Polling is needed because some changes, such as a
- * new connection, emit no event.
+ * How often `Node.until` and `Node.settled` re-evaluate the condition that they are waiting for.
+ * Polling is needed because some changes, such as a new connection, emit no event.
  */
 export const conditionPollIntervalMs = 250
 

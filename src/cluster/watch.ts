@@ -1,6 +1,7 @@
 /**
- * The async iterators behind `Node.watch`. When a consumer falls behind, pending changes to the
- * same key are merged, so that the backlog never holds more than one change per key.
+ * The async iterators behind `Node.watch`, through which an application follows changes to keys.
+ * When the application's loop falls behind, pending changes to the same key are merged, so that the
+ * backlog never holds more than one change per key.
  */
 import type { ClusterState } from '../model/cluster-state.ts'
 import { isGlobPattern, createGlobMatcher } from '../model/name.ts'

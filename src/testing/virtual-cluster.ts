@@ -1,4 +1,7 @@
-/** Runs a whole cluster in one process, with real nodes on simulated servers. */
+/**
+ * The test harness that `lampfield/testing` exports. It runs a whole cluster in one process: the
+ * nodes are real, but their network, clocks and disks are simulated.
+ */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
@@ -166,10 +169,10 @@ async function awaitRealIo<Result>(promise: Promise<Result>): Promise<Result> {
 }
 
 /**
- * Advances the virtual clock while `call` is pending, unless the test is already advancing the
- * clock. Before each step, this function waits for one turn of the event loop. A test advances the
- * clock within microtasks, so if the time is unchanged after that turn, the test is not advancing
- * it.
+ * Advances the virtual clock while `call` (a node's `stop` or `drain`) is pending, unless the test
+ * is already advancing the clock. To find that out, this function waits for one turn of the event
+ * loop before each step. A test advances the clock within microtasks, so the time would have
+ * changed by then.
  *
  * A killed or suspended node cannot finish the call, so in that case the returned promise resolves
  * without waiting for `call`.

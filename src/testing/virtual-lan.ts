@@ -1,6 +1,6 @@
 /**
- * The simulated network of a virtual cluster, with partitions, packet loss, suspended hosts and WAN
- * links between sites.
+ * The simulated network that all servers of a `VirtualCluster` share. Tests use it to inject
+ * partitions and packet loss, to suspend hosts, and to place hosts behind WAN links.
  */
 import type { NetworkHandlers } from '../cluster/network/network.ts'
 import { invalidArgument } from '../model/error.ts'

@@ -1,6 +1,7 @@
 /**
- * Simulates a site's WAN link and the TCP connections that cross it: latency, limited bandwidth
- * with a buffer, and outages that cause retransmission with exponential backoff.
+ * Simulates, for tests with a `VirtualCluster`, a site's WAN link and the TCP connections that
+ * cross it: latency, limited bandwidth with a buffer, and outages that cause retransmission with
+ * exponential backoff.
  */
 import type { VirtualClock } from './virtual-clock.ts'
 

@@ -1,6 +1,7 @@
 /**
- * Detects the conditions in which this node lacks the states of other servers: it is still joining,
- * a server is dead, or all other servers have left.
+ * Detects the health problems that leave this node without the states of other servers: this node
+ * has not finished its initial sync, a server is dead or missing, or all other servers have left
+ * the cluster. `lampfield status` shows these problems alongside the alarms from `alarms.ts`.
  */
 import type { Symptom } from '../../model/condition.ts'
 import { shellQuote } from '../../model/name.ts'

@@ -1,6 +1,8 @@
 /**
- * The rules that detect the library's alarms. Each rule inspects the node and yields the symptoms
- * that it finds.
+ * The rules that detect the problems which a node reports as `alarm` events, such as duplicate
+ * entity IDs, an exceeded entry limit or clocks that differ. Each rule inspects the running node
+ * and yields one symptom per problem found. Dead servers are detected in `absences.ts`, and the
+ * daemon adds rules of its own.
  */
 import { formatCondition } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -149,8 +151,8 @@ function* ignoredServers({ memberlist, settings }: InspectedNode): Generator<Ala
 }
 
 /**
- * Reports values that this node has rejected as invalid. There is one alarm per channel and server,
- * with the first rejected key as an example.
+ * Reports values from any server that this node has rejected as invalid. There is one alarm per
+ * server and state channel (such as `mwi`), with the first rejected key as an example.
  */
 function* rejectedValueAlarms({ memberlist, replica }: InspectedNode): Generator<AlarmSymptom> {
   for (const [channel, { rejectedValues }] of replica.states) {
@@ -211,12 +213,12 @@ function* differingChannels(node: InspectedNode): Generator<AlarmSymptom> {
 }
 
 /**
- * Whether two servers use the same rule for combining a channel's entries. Each server publishes
- * its rule as text, such as "asterisk, latest for Custom:a*, Custom:b*". A pattern that is
- * configured twice appears twice in that text, so this comparison ignores duplicates.
+ * Whether two servers use the same rule for combining the entries of a state channel. Each server
+ * publishes its rule as text, such as "asterisk, latest for Custom:a*, Custom:b*". A pattern that
+ * is configured twice appears twice in that text, so this comparison ignores duplicates.
  *
- * Removing duplicates before publishing is not an option. Some earlier releases compare the texts
- * exactly, and would raise an alarm about a server with the same configuration.
+ * The duplicates must stay in the published text, because some earlier releases compare the texts
+ * exactly, and would otherwise raise an alarm about a server with the same configuration.
  */
 function isSameRule(a: string, b: string): boolean {
   const distinctParts = (rule: string): string =>

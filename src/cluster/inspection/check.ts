@@ -1,6 +1,7 @@
 /**
- * The consistency check behind `lampfield check`, which compares this node's data with that of
- * every other server.
+ * The consistency check behind `lampfield check`, `Node.check` and `Node.settled`. It compares this
+ * node's data with the data of each server that it can reach directly. Other servers are reported
+ * as unreachable, unless they have left the cluster.
  */
 import { conditionKinds, formatConditions } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -173,19 +174,19 @@ async function compareUntilDecided(
         ...stateComparison.addSample(stateQuery, result.header.shown ?? []),
       ]
 
-      // Detect a member that rejects this node's feed (update log) for exceeding the member's entry
-      // limit. Such a member has no copy of the feed, but claims to have one in its sync requests,
-      // so that nobody sends it. A member that is merely still fetching the feed makes no such
-      // claim.
+      // Detect a member that refuses to store this node's feed (update log) because the feed
+      // exceeds that member's entry limit. Such a member has no copy of the feed, but claims to
+      // have one in its sync requests, so that nobody sends the feed again. That claim
+      // distinguishes it from a member that is still fetching the feed.
       const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
       const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')
       if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
 
       const areEqual =
         replicaFindings.length === 0 && !replicaComparison.differs && !stateComparison.differs
-      // If the two nodes' data differs, some updates may just be late, so allow more time. Waiting
-      // does not help if the member uses data from a server that is unknown to this node, because
-      // the sync above would already have delivered that data.
+      // If the two nodes' data differs, some updates may just be late, so allow more time. The
+      // exception is a member that uses data from a server unknown to this node: the sync that has
+      // just completed would have delivered that data, so waiting longer does not help.
       const mayBeLateUpdates =
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
@@ -200,9 +201,9 @@ async function compareUntilDecided(
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     }
 
-    // Pause before the next sample. After a failed sync, pause even if there will be no retry. The
-    // member may be shutting down, and if its goodbye message arrives during the pause, the check
-    // can report that instead of the error.
+    // Pause before comparing the two nodes again. Also pause before giving up after a failed sync,
+    // because the member may be shutting down. If its goodbye message arrives during the pause, the
+    // check reports the shutdown instead of the sync error.
     const isFailureFinal = member.isConnected || hasEnoughSamples
     await sleep(clock, sampling.intervalMs, signal)
     if (result.kind === 'failed' && isFailureFinal) {

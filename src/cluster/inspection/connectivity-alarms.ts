@@ -1,5 +1,7 @@
 /**
- * Turns the findings of `ConnectivityDiagnosis` into alarms, with advice on how to fix each cause.
+ * The alarms about network problems: this server is isolated, has discovered no other server, or
+ * has a connection over which no states arrive. `ConnectivityDiagnosis` works out the causes, and
+ * this file turns them into messages for the administrator.
  */
 import type { Condition, Symptom } from '../../model/condition.ts'
 import type { IsolationCause } from '../membership/connectivity/diagnosis.ts'
@@ -44,8 +46,8 @@ export function* connectivityAlarms({
     else yield { kind: 'unheard', subject: 'network', entity, message }
   }
   if (isolation.kind === 'alone') {
-    // Deduplicate the causes of the isolation. A server that has restarted is known under several
-    // peer IDs, and each of them can produce the same cause.
+    // Report each reason why this server is isolated only once. A peer that has restarted is known
+    // under several peer IDs, and each of them can produce the same reason.
     const causes = new Map(isolation.causes.map((cause) => [subjectOf(cause), cause]))
     for (const [subject, cause] of causes) {
       const advice = adviceFor(cause)

@@ -1,6 +1,7 @@
 /**
- * Lists the entries (values for keys) that each server publishes, and explains how a key's entries
- * are combined into its cluster-wide value.
+ * The code behind `Node.entries` and `Node.explain`. It lists entries (the value that one server
+ * publishes for a key), and explains how a key's entries are combined into its cluster-wide value.
+ * It also looks up when values expire, and which values a departed server has left behind.
  */
 import { isLasting, keyErrorMessage, reducerOf } from '../../model/channel.ts'
 import type { ClusterState } from '../../model/cluster-state.ts'

@@ -1,9 +1,13 @@
-/** The findings that a consistency check can report about another server, and their messages. */
+/**
+ * The findings that the consistency check (`lampfield check`) can report about another server, and
+ * their messages. A finding says either how that server's data differs from this node's, or why the
+ * two could not be compared.
+ */
 
 export type Finding =
   /** The server is dead, or has not been seen since this node started. */
   | { readonly kind: 'gone' }
-  /** The server left the cluster during the check. */
+  /** The server left the cluster during the consistency check. */
   | { readonly kind: 'left' }
   | { readonly kind: 'restarts' }
   /**
@@ -37,8 +41,8 @@ export type Finding =
     }
 
   /**
-   * A checksum shows that the two nodes disagree on at least one of these keys. The check cannot
-   * tell which key, because the values are too long to be sent in full.
+   * A checksum shows that the two compared nodes disagree on at least one of these keys. The
+   * consistency check cannot tell which key, because the values are too long to be sent in full.
    */
   | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
 

@@ -1,4 +1,8 @@
-/** The read-only view of a running node's components that the inspection code works with. */
+/**
+ * The parts of a running node that are needed to report on it, for example to list its members,
+ * detect alarms or run a consistency check. The code in this folder receives the node through this
+ * interface.
+ */
 import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { Memberlist } from '../membership/memberlist.ts'

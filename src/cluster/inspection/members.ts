@@ -1,4 +1,7 @@
-/** Builds the public views of members and channels, as shown in listings. */
+/**
+ * Builds the plain objects that `Node.members`, `Node.leader` and `Node.channels` return, which
+ * describe the cluster's servers and this node's state channels (such as `device_state`).
+ */
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Registers } from '../../model/crdt/registers.ts'
 import { leaderOf } from '../membership/election/leader.ts'
@@ -78,10 +81,10 @@ function lastingCountsOf(
 }
 
 /**
- * Returns the member that represents a server (`entity`) in listings. After a restart, the server's
- * old and new processes can both be members. The member whose entries are in use is preferred, and
- * then one that is alive. The two servers of a standby pair share an entity ID, so `name` can
- * select one of them.
+ * Returns the member that represents a server (`entity`) in listings. Several members can have the
+ * same entity ID, such as the server's old and new processes after a restart. The member whose
+ * entries are in use is preferred, and then one that is alive. Pass `name` to select one server of
+ * a standby pair, whose two servers also share an entity ID.
  */
 export function activeIncarnationOf(
   memberlist: Memberlist,

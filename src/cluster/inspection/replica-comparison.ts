@@ -1,6 +1,7 @@
 /**
- * Checks whether this node and another one have replicated the same data: the same feeds (each
- * node's log of changes) and the same lasting values (which outlive their author).
+ * The part of the consistency check (`lampfield check`) that tests whether this node and another
+ * one have replicated the same data: the same feeds (each node's log of changes) and the same
+ * lasting values (which outlive their author).
  *
  * In a busy cluster, two nodes are never completely equal at any one moment, so the comparison
  * takes several samples. A feed counts as equal once both copies have reached the length that the
@@ -22,9 +23,9 @@ export class ReplicaComparison {
    */
   readonly #targetLengths = new Map<string, number | 'reached'>()
   /**
-   * For each channel, the Merkle subtrees (`groups`) that have differed between the two nodes in
-   * every sample. `initialChangeNumber` is the local tree's change counter at the first sample. It
-   * is used to tell whether a subtree has changed since then.
+   * For each state channel, the Merkle subtrees (`groups`) that have differed between this node and
+   * the other one every time they were compared. `initialChangeNumber` is the local tree's change
+   * counter at the first comparison, and shows whether a subtree has changed since then.
    */
   readonly #treeDifferences = new Map<
     string,
@@ -58,8 +59,8 @@ export class ReplicaComparison {
     }
 
     for (const [channel, { merkleTree }] of this.node.lasting.registers) {
-      // The other node's response omits the channels in which its checksums equal ours, so use the
-      // local checksums for those channels.
+      // The other node's sync response omits the state channels whose checksums equal ours, so use
+      // the local checksums for those channels.
       const remoteChecksums =
         groups.find((remoteTree) => remoteTree.channel === channel)?.sums ??
         merkleTree.groupChecksums
@@ -71,12 +72,14 @@ export class ReplicaComparison {
   }
 
   /**
-   * Compares a channel's Merkle tree with the other node's tree, as one of several samples. Returns
-   * true if writes in flight can explain all differences.
+   * Compares this node's Merkle tree for a state channel with the other node's tree, as one of
+   * several samples. Returns true if writes in flight can explain all differences.
    *
-   * A subtree (group) that has differed in every sample is a real difference if it has not changed
-   * locally since the first sample. It is also one if the XOR of the two nodes' checksums was the
-   * same in most samples, because a write that reaches both nodes leaves that XOR unchanged.
+   * Only a subtree (group) that has differed in every sample can be a real difference. It counts as
+   * one in two cases:
+   * 1. The subtree has not changed locally since the first sample.
+   * 2. The XOR of the two nodes' checksums was the same in most samples. A write that reaches both
+   *    nodes leaves that XOR unchanged, so the writes are not the cause.
    */
   #compareTree(
     channel: string,

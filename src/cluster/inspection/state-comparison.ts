@@ -1,7 +1,8 @@
 /**
- * Compares this node's cluster state with that of another node, over several samples. Changes in
- * flight make different keys differ each time, whereas a real inconsistency affects the same keys
- * in every sample.
+ * The part of the consistency check (`lampfield check`) that tests whether this node and another
+ * one compute the same value for each key. The values are compared several times, because changes
+ * in flight make different keys differ each time, whereas a real inconsistency affects the same
+ * keys in every sample.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
@@ -15,26 +16,30 @@ import {
 } from '../replication/sync/state-query.ts'
 import type { Finding } from './findings.ts'
 
-/** The maximum number of keys reported per channel. */
+/** The maximum number of differing keys that a consistency check reports per state channel. */
 const maxReportedKeys = 5
 
 export class StateComparison {
   /**
-   * For each channel, the keys that have changed locally during the comparison. Differences in
-   * these keys are not reported, because the change may still be on its way to the other node.
+   * For each state channel, the keys that have changed locally while this node is being compared
+   * with another one. Differences in these keys are not reported, because the change may still be
+   * on its way to the other node.
    */
   readonly #changedKeys: ReadonlyMap<string, ReadonlySet<string>>
   /**
-   * For each channel, the slots (hash buckets of keys) whose checksums have differed between the
-   * two nodes in every sample.
+   * For each state channel, the slots (hash buckets of keys) whose checksums have differed between
+   * this node and the other one every time they were compared.
    */
   readonly #slotDifferences = new Map<string, ChecksumDifferences>()
-  /** The findings of the previous sample, serialised as JSON for comparison with the next one. */
+  /**
+   * The differences found the last time that the two nodes were compared, serialised as JSON so
+   * that they can be matched against the next ones.
+   */
   #lastFindings: ReadonlySet<string> = new Set()
 
   /**
-   * Starts recording which keys change locally. Abort `signal` after the comparison to stop the
-   * recording.
+   * Starts recording which keys change locally. Abort `signal` to stop the recording, once the
+   * comparison with the other node has finished.
    */
   constructor(
     private readonly states: ReadonlyMap<string, ClusterState>,

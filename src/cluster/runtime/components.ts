@@ -1,6 +1,7 @@
 /**
- * Creates a node's components in dependency order, and wires them together. Each start of the node
- * gets a new set.
+ * Creates the components of a node (its network, failure detector, replication and so on) in
+ * dependency order, and wires them together. Each start of the node gets a new set, which
+ * `engine.ts` then coordinates.
  */
 import { ClusterState } from '../../model/cluster-state.ts'
 import type { EventSink } from '../event-queue.ts'

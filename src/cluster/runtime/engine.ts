@@ -1,8 +1,8 @@
 /**
- * The engine runs a node from one start to the next stop (one incarnation), and coordinates the
- * node's components. It passes each input from the application or the network to the components
- * concerned. A component never calls into a higher layer, but queues an event for the engine to
- * handle.
+ * The engine is the core behind the public `Node` class, and lives from one start of the node to
+ * the next stop (one incarnation). It passes each input from the application or the network to the
+ * components concerned, such as the failure detector or the sync scheduler. A component never calls
+ * into a higher layer, but queues an event for the engine to handle.
  */
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
@@ -206,10 +206,10 @@ export class Engine {
   }
 
   /**
-   * Deletes the lasting values that the application set with an `AbortSignal`. They must end when
-   * this node stops, and would otherwise stay in the cluster. Before a planned restart of a node
-   * that keeps its entity ID, the deletion is left to the next process, so that the application can
-   * set the values again without a gap.
+   * Deletes the lasting values (which normally outlive their author) that the application set with
+   * an `AbortSignal`, because such values must end when this node stops. The exception is a planned
+   * restart of a node that keeps its entity ID. The deletion is then left to the next process, so
+   * that the application can set the values again without a gap.
    */
   #deleteBoundValues(returnMs: number): void {
     const { memberlist, localWriter } = this.components
@@ -241,7 +241,7 @@ export class Engine {
   }
 
   async check(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {
-    // Commit pending changes first, so that the check covers all earlier writes.
+    // Commit pending changes first, so that the consistency check covers all earlier writes.
     this.#runAndFlush(() => this.components.gossip.commitAll())
     const comparison = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
       checkCluster(this.components, combinedSignal),
@@ -273,7 +273,7 @@ export class Engine {
   }
 
   /**
-   * Publishes this node's description (its name, addresses, channels and metadata), if it has
+   * Publishes this node's description (its name, addresses, state channels and metadata), if it has
    * changed.
    */
   publishDescription(): void {
@@ -292,9 +292,9 @@ export class Engine {
   }
 
   /**
-   * Removes a stopped server from the cluster. In channels marked `isForgottenWithServer`, such as
-   * mailbox counts, also deletes the values that the server left behind. Resolves with true if the
-   * server was known or a value was deleted.
+   * Removes a stopped server from the cluster. In state channels marked `isForgottenWithServer`,
+   * such as mailbox counts, also deletes the values that the server left behind. Resolves with true
+   * if the server was known or a value was deleted.
    */
   async forget(server: string): Promise<boolean> {
     const { settings, departures, knownServers, replica } = this.components
@@ -365,8 +365,8 @@ export class Engine {
       yield* this.#runAndFlush(() => syncServer.respond(peer, data, readiness.stageFor(peer)))
     } catch (cause) {
       this.#reportFailedInput(peer, cause)
-      // Rethrow to abort the stream, so that the peer does not mistake a partial response for a
-      // complete one.
+      // Rethrow to abort the response stream, so that the requesting peer does not mistake a
+      // partial response for a complete one.
       throw new Error('the request could not be answered', { cause })
     }
   }

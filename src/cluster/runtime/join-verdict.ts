@@ -1,6 +1,7 @@
 /**
- * Decides whether a starting node has joined the cluster, as a pure function of what the node
- * knows. The rules are listed under "Readiness" in `src/README.md`.
+ * Decides whether a starting node has joined the cluster, which means that it has received the
+ * other servers' states or has given up waiting for them. The decision is a pure function of the
+ * facts that `readiness.ts` gathers. The rules are listed under "Readiness" in `src/README.md`.
  *
  * Completing a sync with a neighbour is not enough, because that neighbour may not have the
  * cluster's values yet either. For example:
@@ -60,8 +61,8 @@ export interface JoinInputs<TSource extends JoinSource = JoinSource> {
    */
   readonly isApplying: boolean
   /**
-   * Whether the search deadline has passed, after which the node stops waiting for servers that may
-   * not exist.
+   * Whether a starting node's time limit for discovering other servers has passed. After that, the
+   * node stops waiting for servers that may not exist.
    */
   readonly isPastDeadline: boolean
 }

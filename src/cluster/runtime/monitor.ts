@@ -1,6 +1,8 @@
 /**
- * Collects all conditions of a node (alarms, pending problems and notes) in one place. Each update
- * compares the list with the previous one, and reports the conditions that have begun or ended.
+ * Collects a node's health conditions (alarms, pending problems and notes), which `lampfield
+ * status` shows. Each update compares the list with the previous one, and reports the changes to
+ * the log and to alarm listeners. Active alarms are saved to disk, so that an alarm can still be
+ * reported as resolved after a restart.
  */
 import {
   conditionKinds,
@@ -187,9 +189,12 @@ export class Monitor {
   }
 
   /**
-   * Logs the start of a condition. An alarm, or the `unheard` note, is logged as a warning.
-   * For those, the end is logged too, and the observers are notified of both. The "Resolved" line
-   * repeats the original message, so that a reader can match the two lines.
+   * Logs that a health condition has begun or ended.
+   *
+   * - An alarm, or the `unheard` note (no other server was discovered), begins with a warning and
+   *   ends with a "Resolved" line. That line repeats the original message, so that a reader can
+   *   match the two. The observers are notified both times.
+   * - Any other condition is only logged when it begins, at the `info` level.
    */
   #logAndNotify(condition: Condition, phase: AlarmPhase): void {
     const { log } = this.deps.settings

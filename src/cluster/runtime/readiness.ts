@@ -1,7 +1,8 @@
 /**
- * Tracks whether a starting node has joined the cluster. This file periodically gathers the facts
- * from which `join-verdict.ts` decides that, and repeats the syncs with any neighbours that the
- * node is still waiting for.
+ * Tracks whether a starting node has joined the cluster, which means that it has received the other
+ * servers' states or has given up waiting for them. This file periodically gathers the facts from
+ * which `join-verdict.ts` decides that, and syncs again with the neighbours that the node is still
+ * waiting for.
  */
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { JoinStage } from '../feed/messages.ts'
@@ -137,16 +138,19 @@ export class Readiness {
   }
 
   /**
-   * Persists two facts for the next start: that the store has a complete copy of the cluster's
-   * values, and which members are at other sites. A node behind NAT cannot dial those members.
-   * Without this record, it would not know that it should wait for them to connect.
+   * Persists two facts for this node's next start:
+   *
+   * - That the store has a complete copy of the cluster's values.
+   * - Which members are at other sites. A node behind NAT cannot dial those members, and would not
+   *   otherwise know that it should wait for them to connect.
    */
   persist(): void {
     const { memberlist, detector, syncClient, store } = this.deps
     if (!this.hasJoined) return
     if (syncClient.firstSyncAt !== undefined) store.persistJoined()
 
-    // Round the timeouts coarsely, so that small variations do not cause disk writes.
+    // Round the timeouts of members at other sites coarsely, so that small variations do not cause
+    // disk writes.
     const roundingMs = wanTimeoutRangeMs.min
     const timeouts: Record<string, number> = {}
     for (const { feed, health } of memberlist.live()) {
@@ -177,11 +181,12 @@ export class Readiness {
     const { scheduler, clock } = this.deps
     if (reason === 'feeds' || clock.now() < this.#lastResyncAt + resyncIntervalMs) return
 
-    // Decide whether to sync with the awaited neighbours in parallel. Syncs normally run one at a
-    // time, so that nothing is downloaded twice. That risk does not exist if this node already has
-    // the neighbours' updates, and is only waiting for them to finish joining. Even then, all of
-    // them must be across a WAN link, because a LAN neighbour may need that link for its own
-    // download.
+    // Syncs normally run one at a time, so that nothing is downloaded twice. Run them in parallel
+    // only if both of these hold:
+    // 1. This node already has the neighbours' updates, and is only waiting for them to finish
+    //    joining, so nothing can be downloaded twice.
+    // 2. All of those neighbours are across a WAN link. A LAN neighbour may need that link for its
+    //    own download.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
     const areAllAcrossWan = members.every(({ health }) => health.link?.isNear === false)
     const isParallel = reason === 'neighbours' && areAllAcrossWan
@@ -263,8 +268,8 @@ export class Readiness {
       member.health.restartDeadline !== undefined &&
       !isDescribed(member) &&
       syncClient.syncedWith !== 'none'
-    // A member that exceeds the entry limit has its own updates ignored by this node. Such a member
-    // is worth waiting for only if it is connected, because a sync can then still fetch the values
+    // This node ignores the updates of a member that exceeds the entry limit. Such a member is
+    // worth waiting for only if it is connected, because a sync can then still fetch the values
     // that it stores on behalf of the cluster.
     const canProvideData = ({ feed, isConnected }: Member): boolean =>
       isConnected || !feed.isIgnored

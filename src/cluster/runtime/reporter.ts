@@ -1,4 +1,8 @@
-/** Reports changes of keys and members to the application's event listeners and to the log. */
+/**
+ * Reports what happens in a running node to the application. Changes of keys become `change` and
+ * `entry` events, and changes in a server's status become `member` events and log lines. This file
+ * also logs the warnings about a changed cluster name and about unacknowledged writes at shutdown.
+ */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import { deepCopy } from '../../model/value.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'

@@ -1,6 +1,7 @@
 /**
- * Publishes this node's description (its name, addresses, channels and metadata) to the other
- * nodes, and keeps it up to date.
+ * Publishes this node's description, the record from which other nodes learn its name, addresses,
+ * state channels (such as `device_state`) and application metadata. The description is published
+ * again whenever its contents have changed.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { messageOf } from '../../model/error.ts'
