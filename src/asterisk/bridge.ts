@@ -1,7 +1,8 @@
 /**
- * Connects a node to the local Asterisk. Three reconcilers (devices, mailboxes and AstDB) publish
- * Asterisk's changes to the cluster, and send the other servers' changes to Asterisk. See
- * `README.md` for the design.
+ * The bridge connects a cluster node to the local Asterisk. It publishes Asterisk's changes to the
+ * cluster, and sends the other servers' changes to Asterisk. The work is done by three reconcilers,
+ * one each for device states, mailboxes and Asterisk's internal database (AstDB). See `README.md`
+ * for the design.
  */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'

@@ -1,6 +1,6 @@
 /**
- * Defines and tracks the problems with Asterisk, on this server and on others, that the node's
- * monitor reports as alarms.
+ * Defines and tracks the problems between a node and its local Asterisk, and finds other servers
+ * whose Asterisk is down. The node's health monitor turns these problems into alarms.
  */
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
@@ -138,8 +138,9 @@ export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
       entity,
       server: name,
     } as const
-    // A remote node that has just restarted describes its unresponsive Asterisk as `booting`. If
-    // the alarm about that Asterisk was already raised, keep it raised.
+    // Report a remote Asterisk that does not respond. If its node has just started, Asterisk may
+    // still be `booting`, which is worth only a note. However, an alarm that was raised before that
+    // node restarted must stay raised.
     if (state === 'silent' || node.monitor.isRaised(condition)) {
       yield { ...condition, message: `Asterisk on ${name} does not respond.` }
     } else if (state === 'booting') {

@@ -1,4 +1,4 @@
-/** Settings of the Asterisk bridge. */
+/** Types for the settings of the bridge, the component that connects a node to its Asterisk. */
 import type { UserFeatureName } from '../model/user-features.ts'
 
 /** An IP address or host name, and a port. */

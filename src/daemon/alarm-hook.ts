@@ -1,4 +1,7 @@
-/** Implements the `on_alarm` hook, which runs a program when an alarm is raised or cleared. */
+/**
+ * Implements the `on_alarm` hook, a user's program that the daemon runs when an alarm is raised or
+ * cleared.
+ */
 import type { Node } from '../cluster/node.ts'
 import type { AlarmPhase } from '../cluster/runtime/monitor.ts'
 import { formatCondition, type Condition, type ConditionKind } from '../model/condition.ts'

@@ -24,8 +24,8 @@ const maxPendingChanges = 10_000
 const joinTimeoutMs = 30_000
 
 /**
- * Maps `CHANNEL KEY`, such as `device_state PJSIP/100`, to that key's state as it is passed to the
- * hook program.
+ * Maps a state channel and a key, such as `device_state PJSIP/100`, to that key's state as it is
+ * passed to the hook program.
  */
 type StatesById = Map<string, string>
 
@@ -115,8 +115,8 @@ export class ChangeHook {
    * changes during the restart can be detected. Call this before starting the node.
    */
   async resume(): Promise<void> {
-    // Load the states from before the restart. There are none if the previous process had no hook
-    // configured, or was an older release.
+    // Load the states from before the restart. There are none if the previous daemon process had no
+    // `on_change` hook configured, or was an older release.
     const saved = await this.#restartFile.consume(
       (tuples): ReportedStates => new Map(tuples.map(([id, ...states]) => [id, states])),
     )
@@ -150,8 +150,9 @@ export class ChangeHook {
 
   /**
    * Prepares for a planned restart. Stops starting hook processes, and saves the states that the
-   * hook has been told about, so that `resume` can load them. If a hook process is still running at
-   * the deadline, its effect is unknown, so the hook runs again for that key after the restart.
+   * hook has been told about, so that `resume` can load them. If a hook process is still running
+   * when `deadline` aborts, its effect is unknown, so the hook runs again for that key after the
+   * restart.
    */
   async suspend(deadline: AbortSignal): Promise<void> {
     const reportedStates = this.#reportedStates()
@@ -226,7 +227,10 @@ export class ChangeHook {
   }
 }
 
-/** Splits a `CHANNEL KEY` ID at its first space. Keys may contain spaces, but channels cannot. */
+/**
+ * Splits an ID such as `device_state PJSIP/100` into its state channel and key. The split is at the
+ * first space, because only keys can contain spaces.
+ */
 function splitId(id: string): [channel: string, key: string] {
   const spaceIndex = id.indexOf(' ')
   return [id.slice(0, spaceIndex), id.slice(spaceIndex + 1)]

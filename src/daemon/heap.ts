@@ -1,6 +1,6 @@
 /**
- * Limits the daemon's memory use, since it often runs next to Asterisk on a machine with only 1 GB
- * of RAM.
+ * Tunes garbage collection to reduce the daemon's memory use, because the daemon often runs next to
+ * Asterisk on a machine with only 1 GB of RAM.
  */
 import { setFlagsFromString } from 'node:v8'
 

@@ -1,6 +1,7 @@
 /**
- * Diagnoses why a hook program cannot be started. The operating system's error can be misleading:
- * if a script's interpreter is missing, the error says that the script itself does not exist.
+ * Detects common reasons why a user's hook program (`on_change` or `on_alarm`) cannot be started.
+ * The operating system's error can be misleading: if a script's interpreter is missing, the error
+ * says that the script itself does not exist.
  */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
 import { isBug } from '../cluster/telemetry.ts'

@@ -1,4 +1,7 @@
-/** Runs hook programs with a minimal environment and a time limit, and logs their failures. */
+/**
+ * Runs hooks, the programs that a user configures with `on_change` and `on_alarm`. Each hook gets a
+ * minimal environment and a time limit, and its failures are logged.
+ */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'

@@ -1,6 +1,6 @@
 /**
- * Explains a failed start that is caused by files which another user, usually root, left in the
- * data directory.
+ * Adds a remedy to the daemon's startup error if the likely cause is a file that another user,
+ * usually root, left in the data directory.
  */
 import { lstatSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,8 +8,8 @@ import { isBug } from '../cluster/telemetry.ts'
 import { LampfieldError } from '../model/error.ts'
 
 /**
- * If the start failed because the data directory is unusable, and that directory contains another
- * user's file, returns an error that recommends `chown`. Returns any other error unchanged.
+ * If the daemon failed to start because its data directory is unusable, and that directory contains
+ * another user's file, returns an error that recommends `chown`. Returns any other error unchanged.
  */
 export function addOwnershipRemedy(error: unknown, directory: string): unknown {
   const isUnusable = error instanceof LampfieldError && error.code === 'data-directory-unusable'

@@ -1,7 +1,7 @@
 /**
- * Runs the daemon's components: the hooks, the cluster node, the Asterisk bridge and the HTTP
- * server. They start in that order. To stop, they first finish their work concurrently, and are
- * then closed in reverse order.
+ * Starts, reloads and stops the daemon's components: the user's hook programs, the cluster node,
+ * the bridge to Asterisk and the HTTP server. They start in that order. To stop, they first finish
+ * their work concurrently, and are then closed in reverse order.
  */
 import type { Logger } from 'pino'
 import type { Bridge } from '../asterisk/bridge.ts'
@@ -80,7 +80,10 @@ export class Service {
   readonly #restartTimer: RestartTimer
   readonly #components: readonly ServiceComponent[]
   #apiServer: ApiServer | undefined
-  /** The settings in effect. A reload replaces only the settings that do not require a restart. */
+  /**
+   * The settings in effect. Reloading the configuration replaces only those that do not require a
+   * restart.
+   */
   #settings: Settings
   #settingViews: readonly SettingView[]
   #reloadSymptoms: readonly Symptom[] = []
@@ -197,9 +200,9 @@ export class Service {
     const node = this.#node
     return {
       start: async (signal) => {
-        // Prepare the Asterisk bridge as part of the node's start. If a shutdown is requested
-        // meanwhile, abort only afterwards, because `bridge.prepare` uses the node and needs it to
-        // stay open.
+        // Prepare the Asterisk bridge as part of the node's start. `bridge.prepare` needs the node
+        // to stay open, so a shutdown that is requested meanwhile takes effect only after that
+        // call.
         const prepare = async (): Promise<void> => {
           await this.#bridge?.prepare()
           signal.throwIfAborted()

@@ -1,4 +1,7 @@
-/** Implements `lampfield start`: runs the service, handles signals and notifies systemd. */
+/**
+ * Implements `lampfield start`: reads the configuration, runs the daemon until a signal stops it,
+ * and notifies systemd once the daemon is ready.
+ */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { join } from 'node:path'

@@ -1,6 +1,6 @@
 /**
- * Builds the node and its Asterisk bridge from the daemon's settings. Also describes the ports that
- * the daemon listens on, and the URL of its web UI.
+ * Builds the cluster node and its bridge to Asterisk from the daemon's settings. Also describes the
+ * ports that the daemon listens on, and the URL of its web UI.
  */
 import { join } from 'node:path'
 import { Bridge } from '../asterisk/bridge.ts'
@@ -78,9 +78,9 @@ export function describePorts({ general, asterisk }: Settings, node: Node): stri
 }
 
 /**
- * Returns the kinds of state (channels) that the node publishes and subscribes to. The settings can
- * turn off device states and mailboxes, in each direction. The other built-in channel, the shared
- * database, is always enabled.
+ * Returns the state channels (kinds of replicated data) that the node publishes and subscribes to.
+ * The settings can turn off device states and mailboxes, in each direction. The other built-in
+ * state channel, `shared_db`, is always enabled.
  */
 function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): ChannelRole[] {
   const roles = builtInChannelNames.map((channel) => {

@@ -1,5 +1,7 @@
 /**
- * Reads hand-edited text files in whichever encoding and line endings an editor saved them with.
+ * Reads text files that users supply, such as the configuration file, and normalises their line
+ * endings. UTF-8 and UTF-16 are detected, and lines that are not valid UTF-8 are read as
+ * Windows-1252. Other encodings can be read only from a stream, and the caller must name them.
  */
 import { isAscii, isUtf8 } from 'node:buffer'
 import { closeSync, openSync, readSync, statSync } from 'node:fs'

@@ -1,7 +1,8 @@
 /**
  * Keeps selected keys of Asterisk's internal database (AstDB) the same on all servers, because
- * FreePBX routes calls by these keys. They hold the night mode, and user features such as call
- * forwarding. Night mode and user features share one request queue and one polling timer.
+ * FreePBX routes calls by these keys. This file connects the two classes that do the work:
+ * `NightMode` for day/night switches, and `UserKeyReconciler` for user features such as call
+ * forwarding. They share one request queue and one polling timer.
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'

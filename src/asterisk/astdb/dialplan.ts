@@ -1,6 +1,7 @@
 /**
- * Generates the dialplan through which the node reads and writes AstDB. The node runs this dialplan
- * by sending a SIP MESSAGE, and therefore needs no other permissions on the server.
+ * Generates the dialplan through which the node reads and writes Asterisk's internal database
+ * (AstDB). The node runs this dialplan by sending Asterisk a SIP MESSAGE, and therefore needs no
+ * other permissions on the server.
  */
 import {
   featureKeyOf,

@@ -1,4 +1,8 @@
-/** Describes the AstDB keys that the bridge replicates, their BLF lamps and their valid values. */
+/**
+ * Describes the keys of Asterisk's internal database (AstDB) that Lampfield keeps the same on all
+ * servers, such as a user's call forwarding. Defines their names, their valid values, and the busy
+ * lamp (BLF) that shows each key's state on phones.
+ */
 import type { DeviceState } from '../../model/device-state.ts'
 import {
   featureKeyOf,

@@ -1,6 +1,7 @@
 /**
- * Tracks AstDB keys that disagree with their BLF lamp or with the cluster. Each key is rechecked
- * with exponential backoff, and is reported as a problem if the mismatch persists.
+ * Tracks keys in Asterisk's internal database (AstDB) that disagree with the cluster, or with the
+ * busy lamp (BLF) that shows the key's state on phones. Each such key is rechecked with exponential
+ * backoff. A mismatch that persists is reported as a problem, unless it is harmless.
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'

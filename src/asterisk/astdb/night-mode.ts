@@ -1,7 +1,8 @@
 /**
  * Makes FreePBX route calls according to a day/night switch that all servers share. The cluster
- * replicates the switch's BLF lamp, and this module writes the matching mode to AstDB. The node
- * never reads the AstDB key back.
+ * replicates only the switch's busy lamp (BLF), but FreePBX routes calls by a key in Asterisk's
+ * internal database (AstDB). This module therefore writes the mode that the lamp shows to that key.
+ * The node never reads the key back.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'

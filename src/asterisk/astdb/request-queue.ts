@@ -1,7 +1,8 @@
 /**
- * Sends the requests that may write to AstDB one at a time, because Asterisk may run the dialplan
- * for concurrent messages out of order. Each key is queued at most once. Nothing is sent until the
- * node has caught up with Asterisk's reports (the link is `in step`).
+ * A queue for the node's requests that may write to Asterisk's internal database (AstDB). They are
+ * sent one at a time, because Asterisk may run concurrent requests out of order. Each AstDB key is
+ * queued at most once. After connecting, nothing is sent until Asterisk has reported all of its
+ * current device states.
  *
  * ```text
  * idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle

@@ -1,9 +1,11 @@
 /**
- * Reconciles the AstDB keys of user features (do not disturb, call forwarding) with the cluster's
- * `shared_db` channel. Asterisk does not report changes to AstDB. The node therefore checks a key
- * whenever the key's BLF lamp, a poll or the cluster suggests a difference. A check is a
- * compare-and-set that returns the resulting value, so a check never overwrites a change that the
- * node has not seen.
+ * Keeps the keys of user features (do not disturb, call forwarding) the same in Asterisk's internal
+ * database (AstDB) and in the cluster's `shared_db` state channel.
+ *
+ * Asterisk does not report changes to a key, only to the busy lamp (BLF) that shows the feature on
+ * phones. The node therefore checks a key whenever its lamp, a periodic poll or the cluster
+ * suggests a difference. A check is a compare-and-set that returns the resulting value, so a check
+ * never overwrites a change that the node has not seen.
  *
  * A lamp and its key can change in either order, and either can change without the other. When they
  * disagree the key wins, because the key decides how calls are routed.
@@ -98,9 +100,9 @@ export class UserKeyReconciler {
         return ledger.update(key, { syncedTime: clusterTime })
       case 'send':
       case 'await':
-        // Queue a compare-and-set that writes the cluster's value to AstDB. Do so even if the value
-        // was already sent (`await`), because only the reply to a compare-and-set confirms the
-        // write.
+        // Queue a compare-and-set that writes the cluster's value to AstDB. A write counts as
+        // confirmed only when the node receives a reply, so queue one even if the value has already
+        // been sent (`await`).
         return this.#enqueueCheckIfAbsent(key, 'comparison')
       case 'leave':
         return
@@ -143,9 +145,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Handles the value that a poll read for an AstDB key. An unexpected value is not published to
-   * the cluster, because the node may have written the key since the poll read it. The key is read
-   * again instead.
+   * Handles the value that a poll read for an AstDB key. That value may already be out of date,
+   * because the node may have written the key in the meantime. If the value is unexpected, the node
+   * therefore reads the key again instead of publishing the value to the cluster.
    */
   #onPolled(key: string, value: string | undefined): void {
     const { ledger, link, clock } = this.options
@@ -251,9 +253,9 @@ export class UserKeyReconciler {
     if (value !== ledger.get(key).observed) mismatches.clear(key)
     this.#compareLamp(userKey, value)
 
-    // Treat the value as set just now if this read was prompted by the key's BLF lamp (a change of
-    // the lamp, or the recheck of a mismatch), or if such a prompt came while the read was in
-    // flight.
+    // Decide whether to treat the AstDB value as set just now. That is the case if a change of the
+    // key's BLF lamp, or the recheck of a mismatch, either prompted this read or occurred while the
+    // read was in flight.
     const isLive = trigger === 'lamp' || this.#checkTriggers.get(key) === 'lamp'
     const notBeforeMs = this.#lastReadAtMs.get(key)
     this.#lastReadAtMs.set(key, clock.wallMs())
@@ -263,9 +265,9 @@ export class UserKeyReconciler {
   #applyReport(key: string, report: Report): void {
     const { cluster, ledger, log } = this.options
     const record = ledger.get(key)
-    // If the key has never been read but its BLF lamp has just changed, assume that the feature
-    // (such as do not disturb) was off until now, so that there is a previous value to compare
-    // with.
+    // To detect a change, the node needs the AstDB key's previous value. If the key has never been
+    // read but its BLF lamp has just changed, assume that the feature (such as do not disturb) was
+    // off until now.
     const observed = report.isLive ? (record.observed ?? offValue) : record.observed
     const verdict = classifyReport(report, { ...record, observed })
     logReport(log, key, report.value, verdict)

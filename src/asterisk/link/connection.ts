@@ -1,7 +1,7 @@
 /**
- * The connection to the local Asterisk. It consists of one SIP socket and two links (state
- * machines), one for device states and one for mailboxes, and routes each incoming SIP request to
- * its handler.
+ * The node's connection to the local Asterisk. It owns the SIP socket, and routes each incoming SIP
+ * request to its handler. It also owns two links, one for device states and one for mailboxes. A
+ * link is a state machine that tracks whether the node is up to date with Asterisk.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import { setupRemedy, type Problem } from '../problems.ts'

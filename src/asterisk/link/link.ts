@@ -1,9 +1,10 @@
 /**
- * State machine for the link to Asterisk, with one instance for device states and one for
- * mailboxes. After a start or an outage, Asterisk first reports old values, which must not be
- * mistaken for new changes. To find where the old values end, the link sends a marker: a dummy
- * state that Asterisk reports back after all the reports that were already queued (see
- * `marker.ts`).
+ * A link is a state machine that tracks whether the node is up to date with the states that the
+ * local Asterisk reports. There is one link for device states and one for mailboxes.
+ *
+ * After a start or an outage, Asterisk first reports old values, which must not be mistaken for new
+ * changes. To find where the old values end, the link sends a marker: a dummy state that Asterisk
+ * reports back after all the reports that were already queued (see `marker.ts`).
  *
  * ```text
  * any state ── an initial PUBLISH ───────► starting ───┐
@@ -110,8 +111,8 @@ export class Link {
 
   /**
    * The ID that the node currently puts in its markers, the dummy states that Asterisk reports
-   * back. A marker that comes back with another ID is left over from an earlier attempt, and is
-   * ignored.
+   * back. The ID changes when the node reconnects or gives up waiting for a marker, so that an old
+   * marker that comes back late is ignored.
    */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
@@ -288,7 +289,8 @@ export class Link {
   /**
    * Tests whether Asterisk is still responding, normally with an empty PUBLISH. If Asterisk rejects
    * that PUBLISH, for example after restarting with a different configuration, the link reconnects
-   * from scratch. With a SIP password, most probes are pings instead, which any response satisfies.
+   * from scratch. If a SIP password is set, most probes are unauthenticated pings instead, and any
+   * response to a ping counts as success.
    */
   probe(): void {
     if (this.#state === 'refused' || this.#controlPublication.isBusy) return
@@ -386,9 +388,10 @@ export class Link {
 
     for (const callback of callbacks) callback()
 
-    // The marker for mailboxes is a dummy mailbox, which stays in Asterisk's cache. After a
-    // downgrade, an older Lampfield would replicate it as a real mailbox. Overwrite the dummy under
-    // a foreign entity ID, so that Asterisk no longer reports it.
+    // To find the end of Asterisk's queued mailbox reports, the node sent a dummy mailbox (a
+    // marker), which is still in Asterisk's cache. After a downgrade, an older Lampfield would
+    // replicate it as a real mailbox. Overwrite the dummy under an entity ID other than Asterisk's,
+    // so that Asterisk no longer reports it.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendNextMarkerIfNeeded()

@@ -1,8 +1,8 @@
 /**
- * Markers are dummy states that show when Asterisk has finished sending its queued reports, which
- * Asterisk itself does not signal. The node publishes a marker under Asterisk's entity ID. Asterisk
- * then reports the marker back like any local state, after all the reports that were already
- * queued.
+ * Asterisk queues the states that it reports to the node, and does not signal when the queue is
+ * empty. To find out, the node sends a dummy state, called a marker, under Asterisk's own entity ID
+ * (server ID). Asterisk reports the marker back like any local state, after all the reports that
+ * were already queued. This file builds and recognises markers, and decides when one is lost.
  */
 import { randomInt } from 'node:crypto'
 import type { Clock } from '../../cluster/environment.ts'
@@ -18,9 +18,10 @@ const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfiel
 /**
  * When to stop waiting for Asterisk to report back a marker (dummy state), which a filter in
  * pjsip.conf may have dropped. The node gives up once Asterisk has been responsive but quiet for
- * `durationMs`. Quiet means at most `maxReports` reports and, while the node is catching up, none
- * for a new device or mailbox. The duration exceeds Asterisk's longest retransmission interval
- * (timer T2 of RFC 3261).
+ * `durationMs`, which exceeds Asterisk's longest retransmission interval (timer T2 of RFC 3261).
+ *
+ * Asterisk counts as quiet if it sends at most `maxReports` reports in that time. While the node is
+ * catching up after connecting, a report for a new device or mailbox also restarts the wait.
  */
 const quietPeriod = { durationMs: 6000, maxReports: 300 }
 

@@ -1,4 +1,7 @@
-/** Generates the pjsip.conf sections that let Asterisk and its node publish to each other. */
+/**
+ * Generates the pjsip.conf sections that let Asterisk and its Lampfield node exchange device and
+ * mailbox states over SIP. The node's endpoint can also be generated for pjsip_wizard.conf.
+ */
 import { isIP } from 'node:net'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'
 

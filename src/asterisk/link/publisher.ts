@@ -1,4 +1,8 @@
-/** Queues states and publishes them to Asterisk. States for the same key are delivered in order. */
+/**
+ * Queues device states or mailbox counts, and sends them to Asterisk as SIP PUBLISH requests. The
+ * states of one device or mailbox are delivered in order, but if the queue grows long, a new state
+ * replaces the older ones that are still waiting.
+ */
 import { isSuccess } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'

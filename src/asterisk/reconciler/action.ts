@@ -1,6 +1,7 @@
 /**
- * A pure function that compares the cluster's value for a key with Asterisk's, and decides what the
- * bridge must do. Its branches follow the rows of the decision table "What to send" in
+ * Compares the cluster's value for a device, mailbox or AstDB key with the local Asterisk's value,
+ * and decides what the node must do, such as sending the cluster's value to Asterisk. The decision
+ * is a pure function, whose branches follow the rows of the table "What to send" in
  * `src/asterisk/README.md`.
  */
 

@@ -1,7 +1,8 @@
 /**
- * Wraps one of the node's channels, such as `device_state`, through which the bridge reads the
- * cluster's values and publishes Asterisk's changes. If the node is not configured to subscribe or
- * publish to the channel, the affected reads return nothing instead of throwing.
+ * Gives the Asterisk bridge access to one state channel, which is one kind of replicated data, such
+ * as `device_state`. The bridge uses it to read the cluster's values and to publish Asterisk's
+ * changes. If the node is not configured to subscribe or publish to that state channel, the
+ * affected reads return nothing instead of throwing.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node, SetOptions } from '../../cluster/node.ts'
@@ -39,7 +40,10 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return this.#abortController.signal.aborted
   }
 
-  /** Forwards this channel's events to `watcher` until `close` is called. */
+  /**
+   * Forwards changes in this state channel, such as `device_state`, to `watcher` until `close` is
+   * called.
+   */
   watch(watcher: ChannelWatcher<Value>): void {
     const { signal } = this.#abortController
     this.node.addEventListener(

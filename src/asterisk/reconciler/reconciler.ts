@@ -1,6 +1,7 @@
 /**
  * The interface of a reconciler, which keeps one kind of data the same in Asterisk and in the
- * cluster. Devices, mailboxes and AstDB each have a reconciler.
+ * cluster. Device states, mailboxes and Asterisk's internal database (AstDB) each have a
+ * reconciler.
  */
 import type { Report } from './report.ts'
 

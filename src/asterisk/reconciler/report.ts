@@ -1,8 +1,8 @@
 /**
- * A pure function that classifies a value reported by Asterisk as a change (newly set), a
- * repetition (an old value reported again) or an echo (a value that this node sent). The kind has
- * to be inferred, because Asterisk never says who set a value or when. The branches follow the rows
- * of the decision table "What a report means" in `src/asterisk/README.md`.
+ * Classifies a value reported by Asterisk as a change (newly set), a repetition (an old value
+ * reported again) or an echo (a value that this node sent), and chooses the timestamp of a change.
+ * Both have to be inferred, because Asterisk never says who set a value or when. The classification
+ * follows the rows of the table "What a report means" in `src/asterisk/README.md`.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { KeyRecord } from './ledger.ts'

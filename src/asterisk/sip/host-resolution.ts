@@ -1,6 +1,7 @@
 /**
- * Adds host name resolution to UDP, for hosts such as containers whose IP addresses change. The
- * rest of the bridge deals only with the names.
+ * Wraps the UDP socket that the node uses for SIP, so that Asterisk and the node can be addressed
+ * by host name. This is needed for containers, whose IP addresses change. The code that uses the
+ * socket sees only the names.
  */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'

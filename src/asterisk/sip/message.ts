@@ -1,4 +1,4 @@
-/** Parses and formats the subset of SIP messages (RFC 3261) that the bridge needs. */
+/** Parses and formats the subset of SIP messages (RFC 3261) that a node exchanges with Asterisk. */
 import { randomUUID } from 'node:crypto'
 import { invalidArgument } from '../../model/error.ts'
 

@@ -1,7 +1,7 @@
 /**
- * The client side of one SIP event publication (RFC 3903). Only one request can be in flight at a
- * time, because each response carries a new entity tag (SIP-ETag) that the next request must
- * present.
+ * The client side of one SIP event publication (RFC 3903), a series of PUBLISH requests with which
+ * the node sends states to Asterisk. Only one request can be in flight at a time, because each
+ * response carries a new entity tag (SIP-ETag) that the next request must present.
  */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'

@@ -177,9 +177,9 @@ export class SipSocket {
   }
 
   /**
-   * Ends the periodic resending of responses to a booting Asterisk, normally because Asterisk has
-   * started reading its socket. Sends those responses one last time, along with any pending
-   * requests, because Asterisk dropped all packets while booting.
+   * A booting Asterisk drops all packets, so the node resends its SIP responses periodically. This
+   * method ends that resending, normally because Asterisk has started reading its socket. It sends
+   * the responses one last time, along with any pending requests.
    */
   #stopBootRetransmission(): void {
     if (this.#bootRetransmission === undefined) return

@@ -1,6 +1,6 @@
 /**
- * An injectable interface to UDP. Tests replace it with a simulated network that runs on a fake
- * clock.
+ * An injectable interface to UDP, over which the node exchanges SIP messages with Asterisk. Tests
+ * replace it with a simulated network that runs on a fake clock.
  */
 import { createSocket } from 'node:dgram'
 import { isIPv6 } from 'node:net'

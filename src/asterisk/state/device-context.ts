@@ -11,10 +11,10 @@ import type { AsteriskSettings } from '../settings.ts'
 import { slotKey, type DeviceSlot, type SentStates } from '../storage/sent-states.ts'
 
 /**
- * The state that stands for "no state". The node sends it to clear a device state, since Asterisk
- * has no way to delete one. UNKNOWN makes Asterisk ask the device's driver for the real state
- * again, whereas INVALID would be cached and treated as the real state. The phones of other servers
- * are an exception, and are cleared with INVALID (see `remote-devices.ts`).
+ * The device state that stands for "no state". Asterisk cannot delete a state, so the node normally
+ * clears one by sending UNKNOWN, which makes Asterisk ask the device's driver for the real state
+ * again. INVALID would be cached and treated as the real state, so it is used only to clear the
+ * phones of other servers (see `remote-devices.ts`).
  */
 export const noState = 'UNKNOWN'
 

@@ -253,9 +253,9 @@ export class LocalDevices {
   }
 
   /**
-   * Sends a device state to Asterisk. Asterisk may or may not report the state back (an echo). The
-   * node therefore also sends a marker, a dummy state that Asterisk reports back after any echo.
-   * Once the marker returns, the node stops expecting an echo.
+   * Sends a device state to Asterisk. Asterisk may or may not report the state back (an echo), so
+   * the node needs to know when to stop expecting that. It therefore follows the state with a
+   * marker, a dummy state that Asterisk reports back after any echo.
    */
   #send(device: string, state: DeviceState): void {
     const { node, link } = this.options

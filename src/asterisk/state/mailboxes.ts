@@ -1,8 +1,8 @@
 /**
  * Keeps voicemail counts the same in Asterisk and in the cluster. Asterisk caches one count per
- * mailbox, whichever server the count came from, and the MWI lamp shows that cached count. The node
- * therefore tracks two values per mailbox: what Asterisk last counted in its own voicemail storage
- * (persisted in the `Ledger`), and what Asterisk has in its cache.
+ * mailbox, whichever server the count came from, and a phone's message-waiting (MWI) lamp shows
+ * that cached count. The node therefore tracks two values per mailbox: what Asterisk last counted
+ * in its own voicemail storage (persisted in the `Ledger`), and what Asterisk has in its cache.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -103,9 +103,9 @@ export class MailboxReconciler implements Reconciler {
   }
 
   /**
-   * Called after connecting, once Asterisk has reported all of its current counts. A mailbox that
-   * Asterisk did not report stays in the cluster and may well exist, because Asterisk omits any
-   * mailbox whose last update came from another server.
+   * Called after connecting, once Asterisk has reported all of its current voicemail counts.
+   * Asterisk omits any mailbox whose last update came from another server. An unreported mailbox
+   * may therefore still exist, and is not removed from the cluster.
    */
   onCaughtUp(): void {
     for (const mailbox of this.#ledger.keys()) this.#ledger.update(mailbox, { unacknowledged: [] })

@@ -5,7 +5,7 @@
  *
  * - `User:200`, the combined state of the user's phones that are not named after the number, such
  *   as `DAHDI/1`.
- * - `Pause:200`, while the user is paused in a queue.
+ * - `Pause:200`, while the user is paused in a call queue.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'

@@ -1,4 +1,7 @@
-/** An injectable interface to the bridge's files. Tests replace it with an in-memory disk. */
+/**
+ * An injectable interface to the files in which a node saves what it knows about its Asterisk.
+ * Tests replace it with an in-memory disk.
+ */
 import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises'
 
 export interface Files {

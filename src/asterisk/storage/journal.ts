@@ -1,7 +1,7 @@
 /**
- * A crash-safe map of strings, stored as an append-only log with compaction. Each change adds one
- * line to the file: `+key`, `+key<tab>value` or `-key`. Keys and values must not contain control
- * characters.
+ * A crash-safe map of strings, in which a node persists what it knows about its Asterisk. The map
+ * is stored as an append-only log with compaction. Each change adds one line to the file: `+key`,
+ * `+key<tab>value` or `-key`. Keys and values must not contain control characters.
  */
 import type { Files } from './files.ts'
 

@@ -1,4 +1,7 @@
-/** The set of files in which the bridge persists what it knows about its Asterisk. */
+/**
+ * The set of files in which a node persists what it knows about its Asterisk, such as the states
+ * that it has sent to Asterisk and the values that Asterisk last reported.
+ */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { ProblemTracker } from '../problems.ts'
 import { isSystemError, type Files } from './files.ts'

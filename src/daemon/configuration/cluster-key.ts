@@ -1,6 +1,6 @@
 /**
- * Generates and reads the file with the cluster key, the shared secret that servers need to join
- * the cluster.
+ * Generates and parses the contents of a cluster key file. The cluster key is an optional shared
+ * secret. If a cluster has one, only servers that know it can join.
  */
 import { randomBytes } from 'node:crypto'
 import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'

@@ -1,4 +1,7 @@
-/** Parses an Asterisk-style configuration file into sections and entries. */
+/**
+ * Parses the syntax of the daemon's configuration file, which is modelled on Asterisk's: sections
+ * of `key = value` lines. The values are interpreted in `settings.ts`.
+ */
 import { stripQuotes } from '../../user-io/text-file.ts'
 
 /** An error or warning about the configuration, which the user should correct. */

@@ -1,4 +1,7 @@
-/** Merges flags, environment variables and the configuration file into the daemon's settings. */
+/**
+ * Merges command-line flags, environment variables and the configuration file into the daemon's
+ * settings, and collects any errors and warnings. Also generates the sample configuration file.
+ */
 import { existsSync } from 'node:fs'
 import { isIP, isIPv6 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
@@ -115,8 +118,8 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
 }
 
 /**
- * Returns the settings that are in effect after a reload: the new values of the reloadable
- * settings, and the current values of all others.
+ * Returns the settings that are in effect after the running daemon reloads its configuration: the
+ * new values of the reloadable settings, and the current values of all others.
  */
 export function settingsAfterReload(current: Settings, next: Settings): Settings {
   const values: Record<string, Record<string, unknown>> = {}

@@ -315,7 +315,10 @@ export const settingDefinitions = {
   },
 }
 
-/** The settings that a reload can apply. Changing any other setting requires a restart. */
+/**
+ * The settings that a running daemon can apply by reloading its configuration. Changing any other
+ * setting requires a restart.
+ */
 export const reloadableSettings: {
   readonly [Section in keyof Settings]?: readonly (keyof Settings[Section])[]
 } = {
@@ -351,9 +354,9 @@ type SettingDefinitions = typeof settingDefinitions
 type SettingValueOf<TSetting> = TSetting extends Setting<infer Value> ? Value : never
 
 /**
- * Returns the settings for the Asterisk bridge. The bridge has no `off` mode, so `off` is replaced
- * with the normal mode, `bridge`. Callers can then use the other settings even while the bridge is
- * disabled.
+ * Returns the settings for the Asterisk bridge, which callers may need even while the bridge is
+ * disabled. The returned type has no `off` mode, so `off` is replaced with the normal mode,
+ * `bridge`.
  */
 export function bridgeSettingsOf({
   asterisk: { mode, username, password, passwordFile, ...others },
