@@ -1,6 +1,6 @@
 /**
- * Standard output for CLI commands. A command must fail if its output cannot be written completely,
- * because otherwise a backup could be truncated without notice.
+ * Standard output for CLI commands. A write error such as a full disk makes the command fail,
+ * because otherwise a backup made with `lampfield db export` could be truncated without notice.
  */
 import { fstatSync, writeFileSync } from 'node:fs'
 import { Writable } from 'node:stream'

@@ -1,4 +1,7 @@
-/** The commands for the configuration file: `lampfield config`. */
+/**
+ * The `lampfield config` commands, which print a sample lampfield.conf and check a configuration
+ * file for errors.
+ */
 import { existsSync } from 'node:fs'
 import {
   resolveConfigFile,

@@ -1,4 +1,7 @@
-/** The commands for device states and hints. */
+/**
+ * The CLI commands that read and set device states (`devices`, `get`, `where`, `set` and `unset`),
+ * and the `hints` command, which lists what each extension's BLF lamp shows.
+ */
 import type { ApiClient } from '../../api/client/client.ts'
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import { parseDeviceState } from '../../model/device-state.ts'

@@ -37,9 +37,9 @@ export const explainAndWatchCommands: readonly Command[] = [
     ],
     async request({ client, args: [name], options: { channel: chosenChannel, since } }) {
       const channel = chosenChannel ?? (await guessChannel(name, client))
-      // Normalise a mailbox name that the user typed. The callback `() => true` leaves a device
-      // name unchanged, because only the node knows which devices exist and can correct the
-      // spelling.
+      // Normalise the name that the user typed, if it is a mailbox. A device name is left as typed,
+      // because only the node knows which devices exist and can correct the spelling. For that
+      // reason, the callback `() => true` claims that every device exists.
       const key = findBuiltInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined
@@ -108,9 +108,10 @@ export const explainAndWatchCommands: readonly Command[] = [
 ]
 
 /**
- * Guesses whether a name means a device, a mailbox or a shared value, when the user gave no
- * `--channel`. Devices look like `PJSIP/100` or `Custom:door`, and mailboxes like `100@default`. A
- * shared value such as `desk/104` also looks like a device, so the node is asked what exists.
+ * Guesses which state channel (`device_state`, `mwi` or `shared_db`) a name belongs to, when the
+ * user gave no `--channel`. Devices look like `PJSIP/100` or `Custom:door`, and mailboxes like
+ * `100@default`. A shared value such as `desk/104` also looks like a device, so the node is asked
+ * what exists.
  */
 async function guessChannel(name: string, client: ApiClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)

@@ -144,9 +144,9 @@ async function runCheck(
 }
 
 /**
- * Counts the servers whose states agree with this node's, for `check --others N`. The check cannot
- * compare states with a live server that is only reachable through another node. Such a server is
- * counted anyway, because its states do reach this node.
+ * Counts the servers that satisfy `check --others N`: those whose states agree with this node's,
+ * plus live servers that are only reachable through another node. The states of the latter cannot
+ * be compared directly, but they do reach this node.
  */
 async function countAgreeing({ members }: Check, client: ApiClient): Promise<number> {
   const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
@@ -169,8 +169,9 @@ function formatCheck(result: CheckResult, output: Output): string {
       `${name} (${entity}) ${colourize(output, verdict)}`,
       ...findings.map((finding) => `  ${finding}`),
     ]),
-    // Print the alarms, or mere notes if the check passed. The only alarm that a passing check can
-    // have is that no other server was discovered, which is normal for a single server.
+    // Print the alarms of the check report. If the check passed, label them as notes: the only
+    // possible alarm is then that no other server was discovered, which is normal for a single
+    // server.
     ...alarms.map((alarm) =>
       agreed ? `note: ${alarm}` : formatProblemLine(output, alarm, conditions),
     ),

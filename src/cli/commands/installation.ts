@@ -1,4 +1,8 @@
-/** The commands that connect this server to its cluster, to Asterisk and to systemd. */
+/**
+ * Defines the CLI commands that connect this server to its cluster (`invite`, `join`, `keygen`), to
+ * Asterisk (`asterisk setup`, `asterisk config`) and to systemd. The larger ones are implemented in
+ * `src/setup`.
+ */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { CommandError } from '../../user-io/command-error.ts'

@@ -1,6 +1,6 @@
 /**
- * The `members`, `channels` and `forget` commands, which list the cluster's servers and event
- * channels, and remove a decommissioned server.
+ * Three CLI commands: `members` lists the cluster's servers, `channels` lists the state channels
+ * (such as `device_state` and `mwi`), and `forget` removes a decommissioned server.
  */
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import type { Member } from '../../api/schemas.ts'

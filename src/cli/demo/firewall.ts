@@ -1,7 +1,8 @@
 /**
- * Simulates a network partition without root privileges. The demo preloads this module into each
- * node process. When the demo asks for a partition, the module destroys that process's TCP
- * connections. The daemon's own code is unaware of the module.
+ * Simulates a network partition for `lampfield demo`, without root privileges. The demo preloads
+ * this module into each node process. When the demo asks for a partition, the module destroys that
+ * process's TCP connections, except those of the web UI. The daemon's own code is unaware of the
+ * module.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import type { Socket } from 'node:net'
@@ -44,7 +45,7 @@ function installFirewall(): void {
     if (rules.isBlocking) sockets.forEach(resetSocket)
   })
   // Exit when the IPC channel to the demo process closes, so that the node does not outlive a
-  // killed demo. The `unref()` below stops the channel from keeping the node process alive.
+  // killed demo. The `unref()` below stops the IPC channel from keeping the node process alive.
   process.on('disconnect', () => process.exit())
   process.channel?.unref()
 }

@@ -1,6 +1,6 @@
 /**
- * Simulates an office for the web demo: each server reports twelve phones that make and receive
- * calls.
+ * Simulates an office for `lampfield demo --web`: each server reports twelve phones whose states
+ * change as if they were receiving calls.
  */
 import { randomInt } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'

@@ -1,4 +1,7 @@
-/** One server of the demo: a daemon in a child process, behind a simulated firewall. */
+/**
+ * One server of `lampfield demo`: a daemon in a child process, which the demo can kill, or cut off
+ * from the other servers with a simulated firewall.
+ */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { basename, join } from 'node:path'
 import { ApiClient } from '../../api/client/client.ts'

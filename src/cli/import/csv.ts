@@ -1,6 +1,6 @@
 /**
- * Reads and writes shared values as CSV, in a form that survives being opened and saved in a
- * spreadsheet.
+ * The CSV format of `lampfield db import` and `lampfield db export`. Cells are escaped so that a
+ * spreadsheet does not turn them into numbers, dates or formulas.
  */
 import { CsvError, parse } from 'csv-parse/sync'
 import type { DatabaseValue } from '../../api/schemas.ts'

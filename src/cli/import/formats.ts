@@ -1,6 +1,6 @@
 /**
- * Detects the format of an import file (CSV, JSON or an Asterisk listing) from its content, and
- * runs the matching parser.
+ * Detects the format of a file given to `lampfield db import` (CSV, JSON or the output of
+ * Asterisk's `database show`) from its content, and runs the matching parser.
  */
 import { beginsListing, isListingValueLine, readListing } from './asterisk-listing.ts'
 import { parseHeaderAt, readCsv } from './csv.ts'

@@ -133,8 +133,8 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
  * Returns a hint for a file that failed to import but looks like a CSV phone book. The hint lists
  * the file's columns and the command that imports phone books.
  *
- * Only the CSV header has to be among the lines that the failed import did not recognise. Later
- * rows may have been mistaken for `database show` output, because of a cell such as `Tel/Fax: 030`.
+ * A phone book row with a cell such as `Tel/Fax: 030` can be mistaken for `database show` output.
+ * The hint therefore requires only that the CSV header, not the whole file, went unrecognised.
  */
 function formatColumnsHint(text: string, unrecognisedLineCount: number, command: string): string[] {
   const record = findLikelyHeader(text)

@@ -1,6 +1,6 @@
 /**
- * Parses a phone book that another system exported as CSV, using the columns that the user
- * selected.
+ * Parses a phone book that another system exported as CSV, for `lampfield db import`. The user
+ * selects the columns with `--number-columns` and `--name-columns`.
  */
 import { createGlobMatcher } from '../../model/name.ts'
 import {

@@ -1,4 +1,7 @@
-/** Normalises human-formatted phone numbers to the plain form that a caller ID has. */
+/**
+ * Converts formatted phone numbers in an imported file, such as `+49 30 555-0101`, to the plain
+ * form of a caller ID, so that a dialplan can look them up.
+ */
 
 /**
  * Matches a caller ID: at most 15 digits, as in E.164, after an optional international prefix (`+`,

@@ -1,4 +1,7 @@
-/** Collects the values that an import will write, and the problems found in the file's rows. */
+/**
+ * Validates the parsed rows of a file given to `lampfield db import`, and collects the values to
+ * write and the problems to report.
+ */
 import { importErrorMessage, importLimits, isInFamily } from '../../api/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { formatCount } from '../../user-io/terminal.ts'

@@ -1,6 +1,6 @@
 /**
- * Defines the row types that all import parsers produce. Also converts named fields (`family`,
- * `key`, `value` and `expires`) into a row, for both the CSV and the JSON parser.
+ * Defines the row types that all parsers of `lampfield db import` produce. Also converts named
+ * fields (`family`, `key`, `value` and `expires`) into a row, for both the CSV and the JSON parser.
  */
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { LampfieldError } from '../../model/error.ts'

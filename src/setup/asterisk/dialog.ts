@@ -1,4 +1,7 @@
-/** The messages and prompts of `lampfield asterisk setup`. */
+/**
+ * The terminal dialogue of `lampfield asterisk setup`: prints the planned changes, asks for
+ * confirmation, and reports the outcome.
+ */
 import { formatProblemLine } from '../../user-io/severity.ts'
 import { colourize, withPrompt, type Output, type Terminal } from '../../user-io/terminal.ts'
 import type { SetupPlan, PlanOptions } from './plan/plan.ts'
@@ -26,9 +29,9 @@ export function printPlan(stdout: Output, { draft, modulesToLoad }: SetupPlan): 
 }
 
 /**
- * Asks the administrator to confirm the plan. If necessary, also asks whether the servers share
- * their voicemail storage. Resolves with that answer, or with undefined if the plan was not
- * confirmed.
+ * Asks the administrator to confirm the planned configuration changes. If necessary, also asks
+ * whether the servers share their voicemail storage. Resolves with that answer, or with undefined
+ * if the changes were not confirmed.
  */
 export function confirmPlan(
   { stdin, stdout }: Terminal,
@@ -77,7 +80,10 @@ export function printSuccess(stdout: Output, plan: SetupPlan, cluster: ClusterRe
   }
 }
 
-/** Prints the notes about the cluster and the plan. `cluster` is undefined if the node is down. */
+/**
+ * Prints the advice that the setup has collected about the cluster and about this server's
+ * configuration. `cluster` is undefined if the node is down.
+ */
 export function printNotes(
   output: Output,
   plan: SetupPlan,

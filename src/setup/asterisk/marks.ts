@@ -1,7 +1,7 @@
 /**
- * The comments with which the setup tags the settings that it adds or disables in the
- * administrator's configuration files. The tags let `--undo` find and revert the edits without a
- * separate record. Include lines have no tag, and are recognised by the file name instead.
+ * The comments with which `lampfield asterisk setup` tags the settings that it adds or disables in
+ * the administrator's configuration files. The tags let `--undo` find and revert the edits without
+ * a separate record. Include lines have no tag, and are recognised by the file name instead.
  */
 
 const signature = 'by "lampfield asterisk setup"'

@@ -1,11 +1,12 @@
 /**
- * Implements `lampfield asterisk setup`. Each of its phases has its own folder:
+ * Implements `lampfield asterisk setup`, which configures the local Asterisk and the Lampfield node
+ * to exchange states. Each of its phases has its own folder:
  *
  * 1. `inspect` reads what Asterisk has loaded, and the configuration of Asterisk and the node.
  * 2. `check` finds problems that only the administrator can fix.
  * 3. `plan` writes the new files into an in-memory draft.
  * 4. `apply` writes the draft to disk, reloads Asterisk and restarts the node.
- * 5. `verify` tests the result. If it finds a problem, `apply` rolls back.
+ * 5. `verify` tests the result. If Asterisk and the node do not work together, `apply` rolls back.
  */
 import type { ApiClient } from '../../api/client/client.ts'
 import { DeviceFilter } from '../../asterisk/state/device-context.ts'
@@ -50,8 +51,8 @@ interface SetupContext {
 
 /**
  * Connects the Asterisk on this machine to its node, or disconnects the two with `--undo`. The
- * setup is safe to repeat. Resolves with false if the user declined the plan, or if the setup
- * failed and was rolled back.
+ * setup is safe to repeat. Resolves with false if the user declined the proposed changes, or if the
+ * setup failed and was rolled back.
  */
 export async function setUpAsterisk(context: SetupContext): Promise<boolean> {
   const nodeConf = new NodeConf(context.options, context.terminal.env)
@@ -85,7 +86,8 @@ async function connect(
       return false
     }
 
-    // Plan again, because the files may have changed while the prompt was open.
+    // Work out the changes again, because the configuration files may have been edited while the
+    // confirmation prompt was open.
     const currentNodeConf = new NodeConf(options, terminal.env)
     plan = await planSetup(await inspectAsterisk(), currentNodeConf, { boundAddress, ...choices })
     assertApplicable(plan)
@@ -145,10 +147,9 @@ function assertApplicable({ findings: { blockers } }: SetupPlan): void {
 }
 
 /**
- * Whether the user must be prompted before the plan is applied. No prompt is needed if a repeated
- * setup only updates lampfield.conf or files that it generated earlier, because the user agreed to
- * those the first time. The prompt is always shown if the setup has to ask whether voicemail
- * storage is shared.
+ * Whether the user must be prompted before the setup changes any file. The prompt is skipped only
+ * if the setup has no question about voicemail storage, and merely updates lampfield.conf or files
+ * that it generated earlier, which the user agreed to the first time.
  */
 function needsConfirmation(
   { pbx, draft, isStorageUnknown }: SetupPlan,

@@ -1,8 +1,9 @@
 /**
- * Changes a single file atomically and reversibly, with protection against symlink attacks. The
- * caller is often root, while the directory often belongs to another user, who can replace any name
- * with a symlink at any moment. This module therefore resolves symlinks itself, holds the directory
- * open while working in it, and never writes through a symlink or into an existing file.
+ * Changes a single file atomically and reversibly, for commands such as `lampfield asterisk setup`
+ * and `lampfield join`. These often run as root in a directory that belongs to another user, who
+ * can replace any name with a symlink at any moment. To prevent such symlink attacks, this module
+ * resolves symlinks itself, holds the directory open while working in it, and replaces a file
+ * instead of writing into it.
  */
 import { spawnSync } from 'node:child_process'
 import {

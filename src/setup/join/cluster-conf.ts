@@ -1,6 +1,6 @@
 /**
- * Writes a cluster's key and settings from an invitation to this server's key file and
- * lampfield.conf, leaving all other lines of the configuration unchanged.
+ * Saves a cluster's key and settings in this server's key file and lampfield.conf, for `lampfield
+ * join` and `lampfield invite`. Unrelated lines of lampfield.conf are left unchanged.
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, realpathSync, statSync } from 'node:fs'

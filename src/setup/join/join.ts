@@ -1,6 +1,7 @@
 /**
- * Implements `lampfield invite` and `lampfield join`, which distribute one cluster key to all
- * servers.
+ * Implements `lampfield invite` and `lampfield join`, which add a server to a cluster. `invite`
+ * prints an invitation with the cluster's name, key and addresses. `join`, on the new server, saves
+ * these and restarts the node if systemd runs it.
  */
 import { randomBytes } from 'node:crypto'
 import { networkInterfaces } from 'node:os'

@@ -1,7 +1,7 @@
 /**
- * Makes Asterisk reload the files that a setup plan changed. Only the modules that the setup
- * configures are reloaded, because other files may contain edits that are not meant to take effect
- * yet.
+ * Makes Asterisk reload its configuration after `lampfield asterisk setup` has changed or restored
+ * files. Only PJSIP and, where needed, the ACLs and the dialplan are reloaded, because the files of
+ * other modules may contain edits that are not meant to take effect yet.
  */
 import { existsSync } from 'node:fs'
 import { Draft } from '../../files/draft.ts'
@@ -32,9 +32,9 @@ export async function reloadAsterisk({ pbx, draft }: SetupPlan): Promise<void> {
 }
 
 /**
- * Reloads the PJSIP modules. During the reload, an empty placeholder stands in for each deleted
- * configuration file. Asterisk retains the endpoints and other objects of a missing file, whereas
- * an empty file makes Asterisk drop them.
+ * Reloads the PJSIP modules. If a configuration file is missing, Asterisk retains the endpoints and
+ * other objects that came from it, whereas an empty file makes Asterisk drop them. Each deleted
+ * file is therefore replaced with an empty one while the modules reload.
  */
 async function reloadPjsip(deletedFiles: readonly string[]): Promise<void> {
   const placeholders = new Draft()

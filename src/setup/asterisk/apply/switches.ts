@@ -1,8 +1,8 @@
 /**
- * Preserves the states of shared switches when `--undo` disconnects Asterisk from the node. A
- * shared switch is a `Custom:` device with one state for the whole cluster, such as night mode.
- * Asterisk does not persist states that it receives from the node, so each switch would otherwise
- * revert to the state that was last set on this server.
+ * Preserves the states of shared switches when `lampfield asterisk setup --undo` disconnects
+ * Asterisk from the node. A shared switch is a `Custom:` device with one state for the whole
+ * cluster, such as night mode. Asterisk does not persist states that it receives from the node, so
+ * each switch would otherwise revert to the state that was last set on this server.
  */
 import { dayNightSwitchFormat } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'

@@ -1,7 +1,7 @@
 /**
- * Applies a setup plan to Asterisk and its node as a transaction: write the files, verify the
- * result, then commit or roll back. A setup therefore either ends with device states flowing in
- * both directions, or restores all files.
+ * Applies the configuration changes that `lampfield asterisk setup` or its `--undo` has planned, as
+ * a transaction: writes the files, reloads Asterisk and restarts the node. If a step fails, or if
+ * device states do not flow in both directions after a setup, the original files are restored.
  */
 import { formatAddress } from '../../../asterisk/settings.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
@@ -34,10 +34,16 @@ const manualRestartTimeouts: RoundTripTimeouts = { timeoutMs: 60_000, refusalTim
 
 const interruptSignals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
-/** The reasons why a transaction was rolled back. An empty list means that it was committed. */
+/**
+ * The reasons why the setup's file changes were rolled back. An empty list means that they were
+ * committed.
+ */
 type Problems = readonly string[]
 
-/** Applies one setup plan, and rolls the files back if any step fails or is interrupted. */
+/**
+ * Applies the file changes that `lampfield asterisk setup` has planned, and rolls them back if any
+ * step fails or is interrupted.
+ */
 export class SetupTransaction {
   /**
    * Who starts and stops the node: systemd, or the administrator by hand. The value is `unknown`
@@ -122,8 +128,8 @@ export class SetupTransaction {
   }
 
   /**
-   * Stops the node if the plan changes the node's SIP address. The node's old port may be one that
-   * an Asterisk transport needs at the reload.
+   * Stops the node if the setup is about to change the node's SIP address. This frees the node's
+   * old port, which an Asterisk transport may need to bind when PJSIP is reloaded.
    */
   async #releaseOldPort(): Promise<void> {
     const boundAddress = await readBoundAddress(this.client)

@@ -1,6 +1,7 @@
 /**
- * Detects NAT on the loopback interface. Asterisk and its node identify each other by source
- * address, so a masquerading rule that rewrites the address breaks the link.
+ * Detects NAT on the loopback interface. Asterisk and the Lampfield node on the same machine
+ * identify each other by source address, so a masquerading rule that rewrites the address stops
+ * them from exchanging states.
  */
 import { isIPv4 } from 'node:net'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'

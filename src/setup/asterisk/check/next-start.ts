@@ -1,7 +1,8 @@
 /**
- * Checks that the planned configuration will not lose any PJSIP objects, such as endpoints, at
- * Asterisk's next start. A successful reload does not prove this, because Asterisk retains the old
- * objects when a reload hits an error.
+ * Checks the configuration that `lampfield asterisk setup` is about to write for problems, such as
+ * a broken include or a duplicate section, that would make Asterisk lose PJSIP endpoints or other
+ * objects at its next start. A successful reload does not rule these out, because Asterisk retains
+ * the old objects when a reload hits an error.
  */
 import {
   formatLocation,
@@ -19,9 +20,9 @@ import { isOnlyInFile, sorceryObjectTypes } from '../inspect/sorcery.ts'
 const maxNamesShown = 5
 
 /**
- * Returns the problems that would make Asterisk lack PJSIP objects after the setup's reload or its
- * next start. Each problem blocks the setup. `before` is pjsip.conf as it is on disk, without the
- * planned changes.
+ * Returns the problems that would make Asterisk lack PJSIP objects, such as endpoints, once the
+ * setup reloads PJSIP or Asterisk restarts. Each problem blocks the setup. `before` is pjsip.conf
+ * as it is on disk, without the planned changes.
  */
 export function checkNextStart(pbx: Pbx, before: AsteriskConf): string[] {
   const mappings = variablesIn(pbx.readConf('extconfig.conf'), 'settings')

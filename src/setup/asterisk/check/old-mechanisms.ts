@@ -1,7 +1,7 @@
 /**
  * Detects the state-sharing mechanisms that Lampfield replaces: res_corosync, SIP publication
- * between Asterisk servers, and XMPP. They only cause warnings and never block the setup, because
- * Lampfield still works alongside them.
+ * between Asterisk servers, and XMPP. `lampfield asterisk setup` warns about them but continues,
+ * because Lampfield still works alongside them.
  */
 import { isTrue, formatLocation, findVariable, type Section } from '../inspect/asterisk-conf.ts'
 import { isCorosyncActive } from '../inspect/corosync.ts'

@@ -1,6 +1,7 @@
 /**
- * Checks whether directed call pickup can reach another FreePBX server, and whether the pickup
- * dialplan that the setup generates would override the administrator's own extensions.
+ * Checks for `lampfield asterisk setup` on FreePBX: whether directed call pickup has the feature
+ * code and the trunk that it needs to reach another server, and whether the generated pickup
+ * dialplan would override the administrator's own extensions.
  */
 import {
   sectionsOfType,

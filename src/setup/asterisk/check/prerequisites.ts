@@ -1,6 +1,7 @@
 /**
- * Checks the prerequisites that the setup cannot fix by itself. Each check returns messages that
- * block the setup until the administrator has acted on them.
+ * Checks the prerequisites that `lampfield asterisk setup` cannot fix by itself, such as Asterisk
+ * having an entity ID. Each check returns messages that block the setup until the administrator has
+ * acted on them.
  */
 import { formatLocation, sectionsOfType, findVariable } from '../inspect/asterisk-conf.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'

@@ -1,8 +1,10 @@
 /**
- * Helps to migrate Asterisk servers that publish states directly to each other over SIP, by
- * translating their filters in pjsip.conf into Lampfield settings. "In" and "out" are from the
- * node's point of view: `devices_in` filters states from Asterisk to the node, and `devices_out`
- * filters states from the node to Asterisk.
+ * Helps to migrate Asterisk servers that publish states directly to each other over SIP. Their
+ * filters in pjsip.conf are translated into Lampfield settings, which `lampfield asterisk setup`
+ * suggests to the administrator.
+ *
+ * "In" and "out" are from the node's point of view: `devices_in` filters states from Asterisk to
+ * the node, and `devices_out` filters states from the node to Asterisk.
  */
 import { decodeText } from '../../../user-io/text-file.ts'
 import { isTrue, findVariable, type Section } from '../inspect/asterisk-conf.ts'

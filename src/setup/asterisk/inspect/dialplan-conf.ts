@@ -1,4 +1,7 @@
-/** Models the dialplan in extensions.conf, which Asterisk will use after its next reload. */
+/**
+ * Models the contexts, includes and extensions in extensions.conf, so that `lampfield asterisk
+ * setup` can check whether the dialplan that it generates would override an existing extension.
+ */
 import type { AsteriskConf, SourceLocation, Variable } from './asterisk-conf.ts'
 
 export interface DialplanStep {

@@ -1,4 +1,7 @@
-/** Reads the dialplan that the running Asterisk has loaded, through its console. */
+/**
+ * Reads extensions, hints and FreePBX feature codes from the dialplan that the running Asterisk has
+ * loaded, by parsing the output of `dialplan show`.
+ */
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 export interface Extension {

@@ -1,4 +1,8 @@
-/** Reads FreePBX's feature codes and users from the dialplan that Asterisk has loaded. */
+/**
+ * Reads what `lampfield asterisk setup` needs to know about FreePBX from the running Asterisk: the
+ * feature codes for call pickup and voicemail, and the users whose phones have non-standard device
+ * names.
+ */
 import { standardDevicesOf } from '../../../asterisk/state/user-devices.ts'
 import { parseHint } from '../../../model/hint.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
@@ -40,10 +44,10 @@ function findPickupFeature(extensions: readonly Extension[]): PickupFeature | un
   const hangupPriority = pattern && findHangupPriority(pattern)
   if (code === undefined || hangupPriority === undefined) return undefined
 
-  // Find the pickup extensions of ring group members, such as `**104`. The pickup extension of a
-  // whole ring group, such as `**600`, has the same form and must be left out. A group's extension
-  // has extra steps that check who may pick up, so its `Hangup()` has a different step number
-  // (priority).
+  // Find the pickup extensions of ring group members, such as `**104`, but not those of whole ring
+  // groups, such as `**600`. Both look alike, but a group's extension has extra steps that check
+  // who may pick up. The two can therefore be told apart by the step number (priority) of their
+  // `Hangup()`.
   const memberExtensions = extensions
     .filter((extension) => findHangupPriority(extension) === hangupPriority)
     .map(({ name }) => name)

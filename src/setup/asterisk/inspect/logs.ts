@@ -14,7 +14,7 @@ const maxExcerpts = 3
 /** `logger show channels` truncates the path of a log file to this length. */
 const truncatedLogPathLength = 35
 
-/** Searches what Asterisk has written to its log files since a given point. */
+/** Searches the recent part of Asterisk's log files for notices, warnings and errors. */
 export class LogTail {
   private constructor(
     /** Maps each log file to the byte offset at which searching starts. */

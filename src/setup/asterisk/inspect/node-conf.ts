@@ -1,6 +1,6 @@
 /**
  * Reads the node's configuration (lampfield.conf), and distinguishes settings made by the
- * administrator from those that the setup generated.
+ * administrator from those that `lampfield asterisk setup` generated.
  */
 import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'

@@ -1,7 +1,7 @@
 /**
  * A read-only view of the Asterisk on this machine: its loaded modules and objects, and its
- * configuration files. Files are read through the setup's in-memory draft, so the view includes
- * edits that are planned but not yet on disk.
+ * configuration files. The view includes the file edits that `lampfield asterisk setup` has planned
+ * in memory but not yet written to disk.
  */
 import { basename, join } from 'node:path'
 import {

@@ -1,6 +1,6 @@
 /**
- * Queries the node on this machine. These helpers tolerate a node that is down or has no Asterisk
- * bridge, because both are normal during setup.
+ * Queries the Lampfield node on this machine for `lampfield asterisk setup`. These helpers tolerate
+ * a node that is down or not yet configured for Asterisk, because both are normal during the setup.
  */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import type { ApiClient } from '../../../api/client/client.ts'

@@ -1,6 +1,7 @@
 /**
- * Chooses the two UDP addresses over which Asterisk and its node exchange SIP messages, avoiding
- * ports that another program uses or is configured to use.
+ * Chooses the two UDP addresses over which Asterisk and the Lampfield node exchange SIP messages,
+ * as part of `lampfield asterisk setup`. The node gets a port that is neither in use nor configured
+ * for a PJSIP transport. Asterisk uses an existing UDP transport if it has a suitable one.
  */
 import { isIPv6 } from 'node:net'
 import { formatAddress, type Address, type AsteriskSettings } from '../../../asterisk/settings.ts'
@@ -46,8 +47,8 @@ interface AsteriskAddressPlan extends TransportPlan {
 }
 
 /**
- * Chooses the SIP addresses of the node and of Asterisk. `boundAddress` is the SIP address that the
- * running node listens on, if any. That address is treated as available although it is in use.
+ * Chooses the SIP addresses of the node and of Asterisk. If the node is running, `boundAddress` is
+ * its current SIP address, which counts as free because only the node itself occupies it.
  */
 export async function planAddresses(
   editor: ConfigEditor,
@@ -69,7 +70,10 @@ class AddressPlanner {
   readonly #configuredTransports: readonly (Transport & Pick<Section, 'location'>)[]
   /** The UDP transports that Asterisk is currently running. */
   readonly #runningTransports: readonly Transport[]
-  /** Addresses that are already in use, or will be once the plan is applied. */
+  /**
+   * Addresses that the node must not get, because a PJSIP transport uses them or is configured to.
+   * The node's own address is added once it has been chosen.
+   */
   readonly #reservedAddresses: Address[]
 
   constructor(
@@ -86,9 +90,9 @@ class AddressPlanner {
   }
 
   /**
-   * Returns the UDP transports, other than the setup's own, that are running or that the next
-   * reload will start. If another program holds the port of a configured transport, records an
-   * error that blocks the setup.
+   * Returns the UDP transports that are running or that will start when PJSIP is reloaded, except
+   * one that the setup added for the node. If another program holds the port of a configured
+   * transport, records an error that blocks the setup.
    */
   async findUsableTransports(): Promise<Transport[]> {
     const { settings } = this.nodeConf
@@ -158,9 +162,9 @@ class AddressPlanner {
   }
 
   async #addTransport(): Promise<AsteriskAddressPlan> {
-    // On FreePBX, refuse to add a UDP transport for the node, and ask the administrator to enable
-    // UDP in FreePBX instead. Asterisk calls phones through the first UDP transport in its files.
-    // That would be the node's transport, even if UDP were enabled in FreePBX later.
+    // Asterisk calls phones through the first UDP transport in its files. On FreePBX, a transport
+    // added for the node would remain the first, even if UDP were enabled in FreePBX later. Block
+    // the setup there, and ask the administrator to enable UDP in FreePBX instead.
     if (this.editor.pbx.isFreepbx) {
       this.#addBlocker(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +

@@ -1,7 +1,8 @@
 /**
- * Makes sure that Asterisk admits the node's SIP requests. Before Asterisk reads the states in a
- * request, the request must pass the access control lists (ACLs) and be matched to the right
- * endpoint.
+ * The part of `lampfield asterisk setup` that gets the node's SIP requests admitted by Asterisk. A
+ * request must pass the access control lists (ACLs) and be matched to the node's endpoint. This
+ * module plans edits to the ACLs and `identify` sections that prevent this, and reports those that
+ * it cannot edit.
  */
 import { isIPv4 } from 'node:net'
 import type { Address, AsteriskSettings } from '../../../asterisk/settings.ts'

@@ -1,6 +1,7 @@
 /**
- * Edits Asterisk's configuration files in an in-memory `Draft`. Nothing is written to disk until
- * the draft is applied.
+ * The edits that `lampfield asterisk setup` makes to Asterisk's configuration files, such as adding
+ * an include or commenting out a line. They are collected in memory, in a `Draft`, and reach the
+ * disk only when that draft is applied.
  */
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,7 +22,7 @@ import {
  * Problems found during planning that the setup cannot fix itself. Each message includes a remedy.
  */
 export interface PlanFindings {
-  /** Problems that the administrator must fix before the plan can be applied. */
+  /** Problems that the administrator must fix before the setup can change any file. */
   readonly blockers: string[]
   /**
    * Conditions that might stop Asterisk and the node from exchanging states. They are only printed

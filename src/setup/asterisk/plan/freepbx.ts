@@ -1,6 +1,6 @@
 /**
- * Plans what the setup adds on a FreePBX server: a dialplan that makes BLF, voicemail and pickup
- * keys work across servers, and the matching node settings.
+ * Plans what `lampfield asterisk setup` adds on a FreePBX server: a dialplan that makes BLF,
+ * voicemail and pickup keys work across servers, and the matching settings in lampfield.conf.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'

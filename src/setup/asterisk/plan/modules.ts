@@ -1,6 +1,7 @@
 /**
- * Makes sure that the Asterisk modules needed to exchange states are loaded, both now and after
- * Asterisk's next start.
+ * The part of `lampfield asterisk setup` that deals with the Asterisk modules needed to exchange
+ * states. It finds the modules that must be loaded now, and plans the edits to modules.conf that
+ * load them at Asterisk's next start.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,6 +1,7 @@
 /**
- * Plans the lines that the setup writes to lampfield.conf. Settings made by the administrator are
- * never overwritten.
+ * Plans the lines that `lampfield asterisk setup` writes to the [asterisk] section of
+ * lampfield.conf, and their removal by `--undo`. Settings made by the administrator are never
+ * overwritten.
  */
 import { parseConf } from '../../../daemon/configuration/conf-file.ts'
 import { toUtf8Content, type Draft } from '../../files/draft.ts'

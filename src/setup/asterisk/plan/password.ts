@@ -1,6 +1,7 @@
 /**
- * Plans a SIP password for the node. The node sets call forwarding by sending SIP messages to
- * Asterisk, and without a password any local program could do the same and redirect calls.
+ * Generates a SIP password for the node during `lampfield asterisk setup`, if the servers share
+ * call forwarding. The node sets call forwarding by sending SIP messages to Asterisk, and without a
+ * password any local program could do the same and redirect calls.
  */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
@@ -11,7 +12,7 @@ import type { NodeConf } from '../inspect/node-conf.ts'
 import type { NodeSetting } from './node-settings.ts'
 
 export interface PasswordPlan {
-  /** The SIP credentials that the node will have once the plan is applied. */
+  /** The SIP credentials with which the node will authenticate to Asterisk after the setup. */
   readonly credentials: Credentials | undefined
   readonly nodeSettings: readonly NodeSetting[]
 }

@@ -63,10 +63,10 @@ exten => _${code}X.,${hangupPriority},${formatGotoSearch(name, code)}
  * pattern for all members replaces one step of FreePBX's dialplan: the `Hangup()` after an
  * unsuccessful `Pickup()`.
  *
- * As a side effect, the pattern replaces the step with the same number in the pickup extension of a
- * whole ring group, such as `**600`. That extension has not tried `Pickup()` yet, so the dialplan
- * runs FreePBX's original step instead. The step runs as a subroutine, because `Pickup(600)` needs
- * the call to stay in FreePBX's context.
+ * The pattern also matches the pickup extension of a whole ring group, such as `**600`, where the
+ * step with the same number comes before `Pickup()` and must not be lost. The generated dialplan
+ * detects this case and runs FreePBX's original step. It does so in a subroutine, because
+ * `Pickup(600)` needs the call to stay in FreePBX's context.
  */
 function formatRingGroupPattern(name: string, { code, hangupPriority }: PickupFeature): string {
   const pattern = `_${code}X.`

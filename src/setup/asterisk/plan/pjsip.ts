@@ -1,6 +1,7 @@
 /**
- * Plans the PJSIP configuration for the node: its endpoint, and the state publications in both
- * directions.
+ * Plans the PJSIP configuration that `lampfield asterisk setup` writes: an endpoint for the
+ * Lampfield node, and the sections through which Asterisk and the node publish states to each
+ * other.
  */
 import { formatPjsipConf, formatWizardConf } from '../../../asterisk/link/pjsip-conf.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'

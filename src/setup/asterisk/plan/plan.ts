@@ -27,7 +27,7 @@ export interface SetupPlan {
   readonly pbx: Pbx
   readonly draft: Draft
   readonly findings: PlanFindings
-  /** The node's Asterisk settings once the plan is applied. */
+  /** The node's settings for connecting to Asterisk, as they will be after the setup. */
   readonly settings: AsteriskSettings
   /** The required modules that Asterisk has not loaded yet. */
   readonly modulesToLoad: readonly string[]

@@ -1,7 +1,7 @@
 /**
- * Plans the `mailbox_storage` setting, which says whether the servers share their voicemail
- * storage. The setting matters when Asterisk polls its mailboxes (`pollmailboxes`), and the node
- * cannot detect the right value by itself.
+ * Plans the `mailbox_storage` setting that `lampfield asterisk setup` writes to lampfield.conf. The
+ * setting says whether the servers share their voicemail storage, which the node cannot detect by
+ * itself. It matters when Asterisk polls its mailboxes (`pollmailboxes`).
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'

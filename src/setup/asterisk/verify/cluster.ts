@@ -1,6 +1,6 @@
 /**
- * After the setup, finds out which servers the restarted node shares states with, or why there are
- * none.
+ * The last step of `lampfield asterisk setup`: finds out which other servers the restarted node
+ * shares states with, or why there are none.
  */
 import type { ApiClient } from '../../../api/client/client.ts'
 import type { Check, Member } from '../../../api/schemas.ts'
@@ -29,8 +29,9 @@ export interface ClusterReport {
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
   await pollUntil(async () => {
-    // An unfinished initial sync fails the check too, but does not explain anything yet. The alarm
-    // that names the cause, such as a firewall, comes a few seconds later.
+    // Find out whether the node is still in its initial sync with the cluster. That state raises an
+    // alarm of its own, which must not end the wait: the alarm that names the cause, such as a
+    // firewall, comes a few seconds later.
     const { conditions = [] } = await client.node()
     const isJoining = conditions.some(({ kind }) => kind === 'joining')
 

@@ -1,6 +1,7 @@
 /**
- * Verifies after the reload that Asterisk still has all its endpoints and transports, and has
- * loaded what the plan adds.
+ * Checks Asterisk after `lampfield asterisk setup` has reloaded its configuration. The earlier
+ * endpoints and the administrator's transports must still exist, and the required modules and the
+ * node's endpoint must be loaded.
  */
 import { sectionsOfType } from '../inspect/asterisk-conf.ts'
 import type { LogTail } from '../inspect/logs.ts'
@@ -17,7 +18,8 @@ import type { SetupPlan } from '../plan/plan.ts'
 const maxNamesShown = 5
 
 /**
- * Returns a message if Asterisk lacks an expected module, endpoint or transport after the reload.
+ * Returns a message if Asterisk lacks an expected module, endpoint or transport after it has
+ * reloaded the configuration that the setup wrote.
  */
 export async function verifyLoaded(plan: SetupPlan): Promise<string[]> {
   const { pbx, settings, modulesToLoad } = plan

@@ -1,4 +1,7 @@
-/** Verifies that a state can travel from the restarted node to Asterisk and back. */
+/**
+ * Verifies that `lampfield asterisk setup` has worked, by waiting until the restarted node reports
+ * that a state has travelled to Asterisk and back.
+ */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
 import { stripRemedies } from '../../../asterisk/problems.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
