@@ -1,6 +1,6 @@
 /**
- * Compatibility with releases up to 0.5, which publish their application's metadata without
- * validating it.
+ * Lets nodes of releases up to 0.5 join the cluster. An application can attach metadata to its
+ * node, and those releases publish that metadata without checking that its values are strings.
  */
 import { toMemberMetadata } from './description.ts'
 

@@ -1,6 +1,7 @@
 /**
- * Removes members from the memberlist: when their server has restarted as a new member, when they
- * have been gone for a long time, or when an administrator removes them with `forget`.
+ * Removes stopped nodes from the memberlist, which is this node's list of cluster members. A member
+ * is removed when its server has restarted as a new member, when it has been gone for a long time,
+ * or when an administrator removes it with the `forget` command.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { invalidArgument } from '../../model/error.ts'

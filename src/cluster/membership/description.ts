@@ -1,6 +1,7 @@
 /**
- * Defines and validates the description that each node publishes about itself (name, addresses,
- * channels and so on). A description is replicated like any other data that the node publishes.
+ * Defines and validates the description that each node publishes about itself: its name, its
+ * addresses, the state channels that it uses (such as `device_state`), and so on. A description is
+ * replicated like any other data that the node publishes.
  */
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -53,8 +54,8 @@ export interface Description {
 
 export interface DescribedChannel extends ChannelRole {
   /**
-   * Identifies the rule by which the channel combines the values from different servers. All nodes
-   * must use the same rule.
+   * Identifies the rule by which this state channel (such as `device_state`) combines the values
+   * from different servers. All nodes must use the same rule.
    */
   readonly rule: string
 }

@@ -1,4 +1,7 @@
-/** The events that the membership components emit for the engine to handle. */
+/**
+ * The events that the failure detector and the dialler emit about other nodes, such as a change of
+ * status or a dead connection. The replication engine acts on them.
+ */
 import type { Member } from './member.ts'
 
 export type MembershipEvent =

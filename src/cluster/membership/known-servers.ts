@@ -1,8 +1,8 @@
 /**
- * Persists the list of servers that this node has known, with their addresses, and the other server
- * of this node's failover pair. Unlike members, these records do not expire. A partition of any
- * length can therefore heal, and the `forget` command can still find a stopped server after this
- * node restarts.
+ * Persists the list of servers that this node has met, with their addresses. If this node belongs
+ * to a failover pair, also persists which server is its partner. Unlike entries in the memberlist,
+ * these records do not expire. Servers can therefore find each other after a network partition of
+ * any length, and the `forget` command can still find a stopped server after this node restarts.
  */
 import type { KnownServer, NodeStore } from '../storage/node-store.ts'
 import type { Description, Partner } from './description.ts'

@@ -1,6 +1,7 @@
 /**
- * Address-based admission control for nodes that have no cluster key. Only private addresses and
- * known hosts may connect.
+ * Decides by IP address which hosts may connect to this node. Only private addresses and the hosts
+ * of known peers are admitted. The filter applies if the `admit` option is `known` and there is no
+ * cluster key (the shared secret that otherwise keeps outsiders out).
  */
 import { BlockList, isIP } from 'node:net'
 import type { Clock, Log } from '../environment.ts'

@@ -1,6 +1,6 @@
 /**
- * Manages the open connections of a libp2p node: finds, pings and closes them, and deletes the
- * records of peers that are gone.
+ * Manages the open connections of a libp2p node: finds, pings and closes them. Also deletes
+ * disconnected peers from libp2p's peer store.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection, PeerId } from '@libp2p/interface'
@@ -87,8 +87,8 @@ export class Connections {
    * connection, closes all of them, so that the peer is redialled.
    *
    * Workaround: simultaneous dials create two connections to one peer. The failure detector
-   * normally closes a stalled connection, but cannot notice the stall while heartbeats arrive on
-   * the second connection.
+   * normally closes a connection that has stopped working, but cannot notice the problem while
+   * heartbeats arrive on the second connection.
    */
   closeStalled(stalled: Connection): void {
     const connections = this.node.getConnections(stalled.remotePeer)
@@ -116,13 +116,14 @@ export class Connections {
   }
 
   /**
-   * When the oldest connection to a peer closes, closes the other connections to that peer too, so
-   * that the peer is redialled.
+   * Forces a redial if a peer's gossip streams were lost with the connection that has just closed.
    *
    * Workaround: gossipsub opens its stream on a peer's first connection, and does not move the
-   * stream when that connection closes. The other connections stay open only if they already carry
-   * the gossip streams. That happens when two handshakes finish out of order: the oldest connection
-   * is then unused, and times out after two minutes.
+   * stream when that connection closes. So if the oldest connection has closed and the remaining
+   * ones do not carry gossip in both directions, this method closes them too.
+   *
+   * The remaining connections can carry the gossip if two handshakes finished out of order. The
+   * oldest connection was then unused, and merely timed out after two minutes.
    */
   #closeUnusableSiblings(closed: Connection): void {
     const siblings = this.node

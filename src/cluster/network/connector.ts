@@ -1,4 +1,8 @@
-/** Dials addresses, and diagnoses why an address does not yield a usable connection. */
+/**
+ * Opens outgoing libp2p connections to other nodes. If a host responds but the connection is
+ * unusable, tries to find out why: a different cluster key, a different cluster name, or no node
+ * behind the port.
+ */
 import { setImmediate } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'

@@ -1,6 +1,7 @@
 /**
- * Configures and wraps the cluster's single gossipsub topic. A connected peer becomes a neighbour
- * once it subscribes to the topic.
+ * Broadcasts messages to the cluster with gossipsub, libp2p's publish/subscribe protocol. All nodes
+ * of a cluster share one topic. A connected peer counts as a neighbour of this node once it
+ * subscribes to that topic.
  */
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'

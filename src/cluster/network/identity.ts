@@ -1,4 +1,7 @@
-/** A node's signing key, and the MAC address from which its entity ID can be derived. */
+/**
+ * Creates the two things that identify a node: the key pair with which it signs its messages, and
+ * its default entity ID (server ID), which is one of the machine's MAC addresses.
+ */
 import {
   createPrivateKey,
   createPublicKey,

@@ -1,5 +1,6 @@
 /**
- * Creates and configures the libp2p node.
+ * Creates and configures the libp2p instance that carries this node's traffic: TCP, encrypted with
+ * noise and multiplexed with yamux.
  *
  * In this folder, a comment marked "Workaround" explains what would fail without the code below it.
  * These comments were verified against libp2p 3.6.2, gossipsub 17.2.9 and yamux 8.0.3. After an

@@ -1,6 +1,7 @@
 /**
- * Tracks connections that are still being set up and do not carry messages yet. On a busy machine
- * or a slow link, the setup can take many seconds.
+ * Tracks connections to other nodes that are still being set up and do not carry messages yet. On a
+ * busy machine or a slow link, the setup can take many seconds. During that time, this node should
+ * neither close such a connection as unused nor dial a host that is already connecting.
  */
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { hostOf } from './address.ts'

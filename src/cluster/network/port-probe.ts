@@ -1,6 +1,7 @@
 /**
- * Probes a TCP port by connecting without sending anything. A Lampfield node leaves such a
- * connection open, because it waits for the handshake.
+ * Probes another host's TCP port by connecting without sending anything. The result helps to detect
+ * a crashed node, and to explain a failed handshake. A Lampfield node that admits this host leaves
+ * such a connection open, because it waits for the first bytes.
  */
 import { connect } from 'node:net'
 import { onAbort } from '../environment.ts'

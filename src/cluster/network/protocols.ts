@@ -1,6 +1,7 @@
 /**
- * The topic, protocol and mDNS service names used on the wire. Each depends on the cluster name, so
- * that different clusters share no messages, syncs or discovery.
+ * The names that nodes use on the wire: the gossipsub topic, the libp2p protocol IDs and the mDNS
+ * service name. Each depends on the cluster name, so that clusters on the same network stay
+ * separate.
  */
 import { hash } from 'node:crypto'
 import { unescape } from 'node:querystring'

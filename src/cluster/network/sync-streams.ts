@@ -1,6 +1,7 @@
 /**
- * The transport for anti-entropy syncs. Each sync uses its own stream, which carries one request
- * and then the parts of the response.
+ * Carries syncs over libp2p streams. In a sync (anti-entropy), a node asks a connected peer for the
+ * state that it is missing. Each sync uses its own stream, which carries one request and then the
+ * response, in parts.
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Connection, Stream } from '@libp2p/interface'

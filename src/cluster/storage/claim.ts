@@ -1,14 +1,14 @@
 /**
- * Prevents two nodes in the same process from opening the same store.
+ * Prevents two nodes in the same process from opening the same store (a node's LevelDB database).
  *
- * LevelDB excludes other processes with an fcntl lock. However, a process loses that lock when it
- * closes any descriptor of the locked file. LevelDB closes such a descriptor when it rejects a
- * second open in the same process. A second node must therefore be rejected before it reaches
- * LevelDB.
+ * LevelDB keeps other processes out with an fcntl lock, which a process loses as soon as it closes
+ * any descriptor of the locked file. LevelDB does reject a second open in the same process, but
+ * closes such a descriptor in doing so, and the first node loses its lock. A second node must
+ * therefore be rejected before it reaches LevelDB.
  *
- * A node claims its store by holding the file CLAIM open. This works across threads and across
- * copies of this library, because they all share the process's descriptors. A crash leaves no stale
- * claim.
+ * A node claims its store by holding a file named CLAIM open, and a second node finds that file
+ * among the process's descriptors. This works across threads and across copies of this library. A
+ * crash leaves no stale claim.
  */
 import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'

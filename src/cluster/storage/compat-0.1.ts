@@ -1,4 +1,8 @@
-/** Migrates data from a store written by release 0.1. */
+/**
+ * Migrates the on-disk store of release 0.1, which used a different format. Copies the server's
+ * entity ID, its incarnation number and its saved device states into a new store next to the old
+ * one.
+ */
 import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'

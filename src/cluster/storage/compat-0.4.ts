@@ -1,5 +1,6 @@
 /**
- * Reads the known servers from stores of releases up to 0.4, which persisted only their addresses.
+ * Reads the saved list of other servers from a store written by a release up to 0.4. Those releases
+ * saved only each server's addresses, without its name or IDs.
  */
 
 export function readServersFromRelease04(saved: ReadonlyMap<string, unknown>) {

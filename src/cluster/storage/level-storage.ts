@@ -1,4 +1,8 @@
-/** Implements the `Storage` interface on LevelDB. */
+/**
+ * The default on-disk store for the state that a node keeps across restarts. Implements the
+ * `Storage` interface on LevelDB, with batched writes, detection of damaged records, and handling
+ * of a full disk.
+ */
 import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** Loads and opens LevelDB. */
+/** Loads the native LevelDB module (`classic-level`) on demand, and opens a database with it. */
 import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
 

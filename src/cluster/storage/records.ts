@@ -1,6 +1,7 @@
 /**
- * Encodes store records with checksums. `classic-level` never verifies LevelDB's own table
- * checksums, so a flipped bit would otherwise become a wrong value and spread to all servers.
+ * Adds a checksum to each record in a node's LevelDB store, and verifies it on reading. The
+ * `classic-level` binding never verifies LevelDB's own checksums, so a flipped bit would otherwise
+ * become a wrong value and spread to all servers.
  *
  * A record is JSON followed by a checksum of its name and that JSON. The checksum is encoded in the
  * four characters that JSON treats as whitespace, so earlier releases can still parse the record.

@@ -1,7 +1,7 @@
 /**
- * Checks LevelDB's table files before a store is opened. LevelDB trusts its tables, and some kinds
- * of damage make it abort the whole process. If a table has a wrong checksum, a child process
- * therefore tests a copy of the store first.
+ * Checks LevelDB's data files (tables) for damage before a node opens its store. LevelDB trusts
+ * these files, and some kinds of damage make it abort the whole process. So if a table has a wrong
+ * checksum, a child process first tries to read a copy of the store.
  */
 import { execFile, type ExecFileException } from 'node:child_process'
 import { cp, readdir, readFile, rm } from 'node:fs/promises'

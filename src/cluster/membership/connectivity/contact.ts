@@ -1,6 +1,7 @@
 /**
- * The dialler's record of one member: its addresses, and the history of dials and connections to
- * it.
+ * Holds what this node needs in order to connect to one cluster member: the addresses at which the
+ * member was found, and the state of the retries. The dialler (`dialler.ts`), which opens this
+ * node's connections, keeps the record up to date.
  */
 
 /** Retry state for dialling one member or one address. */

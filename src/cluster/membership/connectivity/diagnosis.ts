@@ -1,6 +1,7 @@
 /**
- * Diagnoses connectivity problems for the alarms: why this node is isolated, and which members
- * connect but never complete a sync.
+ * Diagnoses connectivity problems, so that alarms can explain them to the administrator. Finds
+ * likely reasons why this node has no live peers, and finds the members whose connections keep
+ * closing before the two nodes have exchanged their state.
  */
 import type { Clock } from '../../environment.ts'
 import { sortRemoteFirst, hostOf, isLoopback } from '../../network/address.ts'

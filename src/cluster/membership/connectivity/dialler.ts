@@ -1,7 +1,7 @@
 /**
- * Maintains this node's connections. Dials the members that are not connected, unless they have
- * left the cluster, and the seeds (bootstrap addresses) at which no member is connected. Retries
- * with backoff, and never gives up.
+ * Opens this node's connections to the rest of the cluster. Dials each known member that is not
+ * connected and has not left the cluster (above 200 nodes, only a subset of them). Also dials each
+ * seed (bootstrap address) at which no member is connected. Failed dials are retried with backoff.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
@@ -238,9 +238,10 @@ export class Dialler {
     ])
     if (isRecentlyDiscovered(member, now)) return [...uniqueAddresses]
 
-    // Leave out any address from the `peers` option at which this member has responded, because
-    // `#dialSeed` dials that address and accepts any peer ID. If the server has restarted with a
-    // new ID, a dial for the old ID would fail and would delay the dial that can succeed.
+    // A server gets a new peer ID when it restarts, so a dial that expects this member's ID may
+    // fail. Addresses from the `peers` option are also dialled by `#dialSeed`, which accepts any
+    // ID. Leave out any such address at which this member has responded, so that a failing dial
+    // does not delay the dial that can succeed.
     for (const { kind, peer, address } of this.seeds.all) {
       if (kind === 'configured' && peer === member.peer) uniqueAddresses.delete(address)
     }

@@ -1,4 +1,7 @@
-/** Tracks the dials in progress, and chooses the response timeout of each attempt. */
+/**
+ * Tracks this node's outgoing connection attempts (dials) while they run, so that the dialler can
+ * limit their number and avoid duplicates. Also chooses how long each attempt waits for a response.
+ */
 import type { Clock } from '../../environment.ts'
 import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
@@ -30,9 +33,10 @@ const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 
 export interface Dial {
   /**
-   * Where the addresses came from: a current member, the `peers` option, or the saved list of
-   * servers. Each kind has its own limit on concurrent dials. Dead addresses of the other kinds
-   * therefore cannot delay the configured addresses, which may be the only way through a NAT.
+   * Where the addresses came from: a current member, the `peers` option (`configured`), or the
+   * saved list of servers (`remembered`). Each kind has its own limit on concurrent dials, so that
+   * dead addresses from elsewhere cannot delay the configured ones, which may be the only way
+   * through a NAT.
    */
   readonly kind: 'member' | 'configured' | 'remembered'
   readonly addresses: readonly string[]
@@ -84,9 +88,9 @@ export class PendingDials {
   }
 
   /**
-   * Returns whether a dial to this bootstrap address has reached the handshake. A dial is aborted
-   * if the address does not respond within a timeout. So if a dial is still running well after that
-   * timeout, the address must have responded.
+   * Returns whether a dial to this bootstrap address has got as far as the handshake. This is
+   * inferred from the dial's age. A dial that gets no response is aborted after a timeout, so a
+   * dial that is still running well after that timeout must have had a response.
    */
   isInHandshake(seedAddress: string): boolean {
     return this.#dialsOfSeed(seedAddress).some(

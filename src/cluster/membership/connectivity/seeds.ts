@@ -1,7 +1,7 @@
 /**
- * Seeds are bootstrap addresses, which are dialled without expecting a particular peer ID. They
- * come from the `peers` option, whose host names are resolved here, and from the persisted list of
- * known servers.
+ * Maintains the list of seeds: bootstrap addresses that this node dials to find the cluster,
+ * accepting any node that responds. Seeds come from the `peers` option, whose host names are
+ * resolved here, and from the saved list of servers that this node has met before.
  */
 import type { Clock } from '../../environment.ts'
 import { isDnsAddress } from '../../network/address.ts'

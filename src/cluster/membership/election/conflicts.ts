@@ -1,7 +1,7 @@
 /**
- * Detects servers that run at the same time with the same entity ID, such as cloned machines. A
- * failover pair, in which one of the two is a standby, shares its ID on purpose and is not a
- * conflict.
+ * Detects servers that run at the same time with the same entity ID (server ID), such as cloned
+ * machines. A failover pair, in which one of the two servers is a standby, shares its ID on purpose
+ * and is not a conflict.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isStandby, type Member } from '../member.ts'

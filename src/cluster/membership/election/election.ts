@@ -1,10 +1,11 @@
 /**
- * Several processes (incarnations) can have the same entity ID, for example after a restart or in a
- * failover pair. This module elects the active one, whose entries the cluster uses.
+ * Several processes (incarnations) can have the same entity ID (server ID), for example after a
+ * restart or in a failover pair. The cluster uses the data of only one of them, and this module
+ * elects that active process.
  *
- * The live incarnation that started last wins, and a standby wins only if all candidates are
- * standbys. Each node publishes its start time and standby flag, so all nodes elect the same
- * winner.
+ * The live process that started last normally wins, and a standby wins only if all candidates are
+ * standbys. No votes are exchanged: each node publishes its start time and standby flag, and every
+ * node applies the same rules to them.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isLive } from '../liveness/health.ts'
@@ -29,9 +30,9 @@ export function electActiveIncarnations(
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
-  // A member can be elected only if this node has the member's whole feed (update log), because a
-  // partial feed could bring back outdated values. A feed that is already in use stays eligible
-  // even while it misses updates, as in a partition.
+  // A member's feed is the log of its updates. To become elected, the member needs a complete feed
+  // on this node, because a partial one could bring back outdated values. To stay elected, it does
+  // not: a feed that is already in use may miss updates, as in a partition.
   const isUsable = ({ feed }: Member): boolean => feed.isActive || feed.isComplete
 
   return bestPerEntity(

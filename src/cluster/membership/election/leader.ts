@@ -1,6 +1,7 @@
 /**
- * Chooses the leader of a channel: the server that started first among those that publish the
- * channel.
+ * Chooses one server as the leader for a state channel (a named set of replicated values, such as
+ * `device_state`). The leader is the longest-running server that publishes to the channel. If the
+ * caller gives the number of servers, there is a leader only while a majority of them is alive.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import type { DescribedMember } from '../member.ts'
@@ -13,9 +14,9 @@ import type { DescribedMember } from '../member.ts'
 const tieBreakVote = 1 / 1024
 
 /**
- * Returns the leader of a channel: the longest-running server that publishes to it. If
- * `serverCount` is above 1, there is a leader only while the alive publishers are a majority of
- * that count.
+ * Returns the leader of a state channel, such as `device_state`: the longest-running server that
+ * publishes to it. If `serverCount` is above 1, there is a leader only while the alive publishers
+ * are a majority of that count.
  */
 export function leaderOf(
   servers: readonly DescribedMember[],

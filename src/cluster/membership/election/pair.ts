@@ -1,7 +1,8 @@
 /**
- * Recognises failover (standby) pairs. Two servers with the same entity ID become a pair once they
- * have run concurrently while one of them was a standby. Each then saves and publishes who its
- * partner is, so that all nodes know about the pair, even during a partition or after a restart.
+ * Recognises failover pairs: an active server and a standby that share one entity ID (server ID).
+ * Two servers with the same ID become a pair once they have run concurrently while one of them was
+ * a standby. Each then saves and publishes who its partner is, so that all nodes know about the
+ * pair, even during a partition or after a restart.
  */
 import type { Partner } from '../description.ts'
 import { isLive } from '../liveness/health.ts'

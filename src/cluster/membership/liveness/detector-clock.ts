@@ -1,7 +1,8 @@
 /**
- * The failure detector's clock and timer. This clock pauses while the process is stalled (frozen or
- * overloaded), because a stalled process cannot receive heartbeats and must not blame its peers for
- * the silence. The machine's monotonic clock, on which this clock is based, does not pause.
+ * The clock and timer of the failure detector, which decides whether other nodes are alive. A
+ * process that is stalled (frozen or overloaded) cannot receive heartbeats, and must not blame its
+ * peers for the silence. This clock therefore follows the machine's monotonic clock, but pauses
+ * while the process is stalled.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 
@@ -18,13 +19,13 @@ const timerSlackMs = 100
  */
 const maxReconnectGraceMs = 2500
 
-/** Minimum interval between two calls of the timer's task. */
+/** Minimum interval between two runs of the failure detector's periodic check. */
 const minTaskIntervalMs = 20
 
 interface Stall {
   /**
-   * When the stall began, on the machine's monotonic clock. The other two fields are on the failure
-   * detector's clock, which pauses during stalls.
+   * When this process began to stall (freeze), on the machine's monotonic clock. The other two
+   * fields are on the failure detector's clock, which pauses during stalls.
    */
   readonly startedAt: number
   readonly endedAt: number
@@ -43,8 +44,8 @@ export class DetectorClock {
   /** The reading of the machine's monotonic clock at the last call of `advance`. */
   #lastMonotonicMs = 0
   /**
-   * True if the task was postponed once because the timer fired late. The task is never postponed
-   * twice in a row.
+   * True if the failure detector's periodic check was postponed once because the timer fired late.
+   * The check is never postponed twice in a row.
    */
   #isTaskDeferred = false
 

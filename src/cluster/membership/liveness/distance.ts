@@ -1,11 +1,12 @@
 /**
- * Classifies members as near (LAN) or far (WAN), which determines their failure-detection timeouts.
- * For a directly connected member, ping times decide (see `link.ts`). Any other member is near if
- * it belongs to this node's site, and otherwise gets the timeout of the cluster's slowest WAN link,
- * if there is one.
+ * Classifies cluster members as near (LAN) or far (WAN), which determines how long they may be
+ * silent before they are declared dead.
  *
- * A site is a group of nodes on one LAN, and is named after its oldest node. Nodes publish their
- * site and their slowest link only if the cluster has far members.
+ * For a directly connected member, ping times decide (see `link.ts`). For other members, each node
+ * publishes the name of its site (a group of nodes on one LAN, named after the oldest) and the
+ * timeout of its slowest WAN link. A member of this node's site is near, and any other member gets
+ * the longest published timeout. In a cluster without WAN links, nodes publish neither, and every
+ * member is near.
  */
 import type { Description } from '../description.ts'
 import { isDescribed, type DescribedMember, type Member } from '../member.ts'

@@ -1,7 +1,8 @@
 /**
- * A SWIM-style failure detector. It records heartbeats, pings and suspicions in each member's
- * `Health`, and applies the pure rules in `verdict.ts` and `probing.ts` to them. It owns the only
- * timer in this folder.
+ * A SWIM-style failure detector, which decides whether each cluster member is alive, suspect or
+ * dead. It records heartbeats, pings and other nodes' suspicions in a `Health` object per member,
+ * and applies the pure rules in `verdict.ts` and `probing.ts` to them. It owns the only timer in
+ * this folder.
  *
  * Evidence that a member is alive carries a timestamp, so nodes can pass it on in any order and
  * along any path.
@@ -263,9 +264,10 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that a connected peer has responded to a sync that started `startedAgoMs` ago. If a
-   * suspect member's heartbeats arrive through this peer, the detector waits a limited time for
-   * such a sync before declaring the member dead, so the member is checked again now.
+   * Records that a connected peer has responded to a sync (an exchange of state) that started
+   * `startedAgoMs` ago. Before the detector declares a member dead, it may wait for a sync with the
+   * peer that passes on that member's heartbeats. Any suspect member behind this peer is therefore
+   * checked again now.
    */
   onSynced({ health }: Member, startedAgoMs: number): void {
     health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs
@@ -332,9 +334,11 @@ export class FailureDetector implements VerdictContext {
 
   /**
    * Handles the removal of a member from the memberlist, for example because its server has
-   * restarted with a new peer ID. During a planned restart, nodes that were reachable only through
-   * that member stay suspect instead of being declared dead. Once the member is removed, those
-   * nodes get at most one more failure timeout to reconnect.
+   * restarted with a new peer ID.
+   *
+   * While a member is in a planned restart, the nodes that were reachable only through it stay
+   * suspect instead of being declared dead. Its removal cuts that wait short: those nodes get at
+   * most one more failure timeout to reconnect.
    */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }

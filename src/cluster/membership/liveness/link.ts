@@ -1,6 +1,7 @@
 /**
- * Measures the direct link to one member with pings: its round-trip time, and whether it is near
- * (LAN) or far (WAN). All times are on the `DetectorClock`.
+ * Measures the direct connection to one cluster member, mainly from ping times: its round-trip
+ * time, and whether it is near (LAN) or far (WAN). The failure detector derives its timeouts from
+ * the results. All times are on the `DetectorClock`, which pauses while this process is stalled.
  */
 import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'

@@ -1,5 +1,6 @@
 /**
- * Pure functions that decide which members to ping, and which connected peers to ask when the
+ * Pure functions with which the failure detector checks on cluster members. They decide which
+ * members to ping, when a connection counts as broken, and which connected peers to ask when the
  * heartbeat of an unconnected member is overdue.
  */
 import type { Health } from './health.ts'

@@ -1,7 +1,8 @@
 /**
- * Computes a member's failure-detection timeouts. They depend on whether the member is near (LAN)
- * or far (WAN), and on whether it is directly connected. `verdict.ts` and `probing.ts` apply them,
- * and the detection times in the manual are derived from them.
+ * Computes how long a cluster member may be silent before it is pinged, suspected or declared dead.
+ * These timeouts depend on whether the member is near (LAN) or far (WAN), and on whether it is
+ * directly connected. `verdict.ts` and `probing.ts` apply them, and the detection times in the
+ * manual are derived from them.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 

@@ -1,6 +1,8 @@
 /**
- * Decides whether a member is alive, suspect or dead, as a pure function of its `Health` and the
- * time. The rules are numbered like the rows of the failure detection table in `src/README.md`.
+ * Decides whether a cluster member is alive, suspect or dead. The decision is a pure function of
+ * the time and of what the failure detector has recorded about the members (their `Health`). The
+ * rule numbers in the comments below are the rows of the failure detection table in
+ * `src/README.md`.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 import { isLive, type Health, type DeferralReason, type Verdict } from './health.ts'
@@ -25,30 +27,32 @@ export function verdictOf(member: Health, context: VerdictContext, now: number):
   const deadlines = deadlinesOf(member, context)
   const { suspectAt, deadAt } = deadlines
 
-  // Rule 1: a member that announced a restart is suspect until it is due back, and dead afterwards.
+  // A member that announced a restart is suspect until it is due back, and dead afterwards (rule
+  // 1).
   if (member.restartDeadline !== undefined) {
     if (now < deadAt) return { status: 'suspect', reason: 'restarts', until: deadAt }
     return { status: 'dead', reason: 'did-not-return' }
   }
-  // Rule 2: a member that is known to have crashed is dead at once, without waiting for a timeout.
+  // A member that is known to have crashed is dead at once, without waiting for a timeout (rule 2).
   if (hasCrashed(member, context)) {
     return { status: 'dead', reason: 'crashed' }
   }
-  // Rule 3: the member is alive if it has shown a recent sign of life and no node suspects it.
+  // The member is alive if it has shown a recent sign of life and no node suspects it (rule 3).
   if (now < suspectAt && !member.isAccused) {
     return { status: 'alive', reason: 'heard', until: suspectAt }
   }
-  // Rule 4: the member is suspect, but still has time to show that it is alive.
+  // The member is suspect, but still has time to show that it is alive (rule 4).
   if (now < deadAt) {
     return { status: 'suspect', reason: 'may-refute', until: deadAt }
   }
-  // Rules 5 to 7: the member has timed out. If its heartbeats arrive through another node, the
-  // fault may lie with that node or with a WAN link, so the member can stay suspect for longer.
+  // The member has been silent for too long. If its heartbeats arrive through another node, the
+  // fault may lie with that node or with a WAN link, so the member can stay suspect for longer
+  // (rules 5 to 7).
   const deferral = findDeferral(member, context, deadlines)
   if (deferral !== undefined && now < deferral.until) {
     return { status: 'suspect', ...deferral }
   }
-  // Rule 8: the member has timed out and nothing else explains its silence, so it is dead.
+  // The member has timed out and nothing else explains its silence, so it is dead (rule 8).
   return { status: 'dead', reason: 'silent' }
 }
 
@@ -98,10 +102,10 @@ function findDeferral(
   const { relay } = member.path
   const distance = context.distanceOf(member)
 
-  // Rule 5: the member's heartbeats arrive through another node (the relay), and the relay is
-  // restarting. Keep the member suspect until the relay is due back. The exception is a LAN member
-  // that was already silent before the restart. For a WAN member, earlier silence may just be a
-  // link outage.
+  // The node that passes on this member's heartbeats (the relay) is restarting, which can explain
+  // the silence. Keep the member suspect until the relay is due back, unless it is a LAN member
+  // that was already silent before the restart. A WAN member is kept even then, because its earlier
+  // silence may just be a link outage (rule 5).
   if (relay.restartDeadline !== undefined) {
     if (distance.kind === 'near' && wasSilentBeforeRelayRestart(member, relay, suspectAt)) {
       return undefined
@@ -109,10 +113,10 @@ function findDeferral(
     return { reason: 'relay-restarts', until: deadlinesOf(relay, context).deadAt }
   }
 
-  // Rule 6: the member's heartbeats arrive through another node (the relay), which may have a newer
-  // heartbeat. Before declaring the member dead, wait a limited time for the relay to respond to a
-  // recent sync. A WAN member's timeout already includes the time for that sync. Wait for a suspect
-  // relay too, because the relay may be reconnecting.
+  // The node that passes on this member's heartbeats (the relay) may have a newer one. Before
+  // declaring the member dead, wait a limited time for the relay to respond to a recent sync. Do so
+  // even if the relay is suspect, because it may be reconnecting. For a WAN member, the sync may
+  // have started shortly before the deadline, because the timeout includes time for it (rule 6).
   const syncMs = handshakeRoundTrips * (relay.link?.roundTripMs ?? 0)
   const hasResponded =
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
@@ -122,8 +126,8 @@ function findDeferral(
     return { reason: 'relay-has-not-answered', until: deadAt + deadAfterMs }
   }
 
-  // Rule 7: keep the member suspect a little longer if it seems to be cut off by the failure of a
-  // WAN link between two other nodes.
+  // Keep the member suspect a little longer if it seems to be cut off by the failure of a WAN link
+  // between two other nodes (rule 7).
   if (isBehindOutage(member, context)) {
     const { outageGraceMs } = timeoutsOf(member, distance, context.heartbeatMs)
     return { reason: 'outage-beyond-relay', until: deadAt + outageGraceMs }

@@ -1,6 +1,6 @@
 /**
- * Supplements the mDNS discovery of `@libp2p/mdns` (see `mdns.ts`) with what that library cannot
- * do:
+ * Nodes find each other on the local network by multicast DNS (mDNS), using the `@libp2p/mdns`
+ * library (see `mdns.ts`). This module adds what that library cannot do:
  *
  * - using interfaces without the default route, a single chosen interface, or more than 20
  *   interfaces;

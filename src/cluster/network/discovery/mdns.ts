@@ -1,7 +1,7 @@
 /**
- * Peer discovery with `@libp2p/mdns`, which libp2p starts and stops with the node. The library is
- * sufficient for a private IPv4 network on the interface that has the default route.
- * `mdns-supplement.ts` covers other networks.
+ * Finds other nodes on the local network by multicast DNS (mDNS). This file wraps the
+ * `@libp2p/mdns` library, which is sufficient for a private IPv4 network on the interface that has
+ * the default route. `mdns-supplement.ts` covers other networks.
  *
  * A node sends a query at startup and then once a minute. A starting node also answers its own
  * query, and so announces itself to the others. Only one of two nodes needs to discover the other,

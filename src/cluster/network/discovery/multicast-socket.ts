@@ -1,6 +1,7 @@
 /**
- * A UDP socket for the mDNS multicast group of one IP family, which sends and receives on selected
- * interfaces.
+ * A UDP socket for multicast DNS (mDNS) over either IPv4 or IPv6. It joins the mDNS group and sends
+ * packets on the network interfaces that the caller selects. `mdns-supplement.ts` uses it to
+ * announce this node and to discover others.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'

@@ -1,6 +1,7 @@
 /**
- * Reduces the number of socket writes. libp2p 3.6.2 and yamux 8.0.3 write more often than
- * necessary, and each write costs as much as all the other work for a message.
+ * Saves CPU time by merging small writes to the TCP connections between nodes. libp2p 3.6.2 and its
+ * stream multiplexer, yamux 8.0.3, write more often than necessary, and each write costs as much as
+ * all the other work for a message.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 import { isBug } from '../../telemetry.ts'
