@@ -1,6 +1,7 @@
 /**
- * Channel definitions and the built-in channels. A channel is a named key-value space with its own
- * rules for validating, combining and storing values.
+ * Defines state channels, including the built-in `device_state`, `mwi` and `shared_db`. A channel
+ * in this sense is unrelated to an Asterisk call channel. It is a named key-value space that nodes
+ * replicate, with its own rules for validating, combining and storing values.
  */
 import {
   aBoolean,

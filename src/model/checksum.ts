@@ -1,6 +1,6 @@
 /**
- * A fast 32-bit hash for the checksums that nodes compare. Its output is part of the wire protocol,
- * so the algorithm must not change.
+ * A fast 32-bit hash for the checksums that two nodes compare to find out whether they have the
+ * same data. Its output is part of the wire protocol, so the algorithm must not change.
  */
 
 /** Computes FNV-1a with a final mixing step, so that the low bits depend on the whole input. */

@@ -1,12 +1,12 @@
 /**
- * Validates the keys and values of the `shared_db` channel, which stores strings by family and key
- * like Asterisk's database (AstDB).
+ * Validates the keys and values of `shared_db`, the built-in state channel in which servers share
+ * strings. The strings are stored by family and key, as in Asterisk's database (AstDB).
  */
 import { nameErrorMessage } from './name.ts'
 
 /**
- * The maximum length of a value in the `shared_db` channel. Control characters are not allowed, so
- * JSON escaping at most doubles the length, and the value stays within the general limit of 4,096
+ * The maximum length of a shared string in `shared_db`. Control characters are not allowed, so JSON
+ * escaping at most doubles the length, and the value stays within the general limit of 4,096
  * characters of JSON.
  */
 export const maxDatabaseValueLength = 1000

@@ -1,4 +1,4 @@
-/** Normalizes device names that users type or paste. */
+/** Normalizes the Asterisk device names that users type or paste, such as `pjsip/alice`. */
 /**
  * The prefixes of Asterisk's channel drivers and device state providers, in the spelling that
  * Asterisk reports.

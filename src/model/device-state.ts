@@ -1,4 +1,7 @@
-/** Device states, and Asterisk's rules for aggregating them. */
+/**
+ * Asterisk's device states, such as `INUSE` and `RINGING`, and its rules for combining several
+ * states into one.
+ */
 import { invalidArgument } from './error.ts'
 
 /**

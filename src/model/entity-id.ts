@@ -1,4 +1,7 @@
-/** Parses and derives entity IDs, which identify servers permanently. */
+/**
+ * Parses and derives entity IDs. As in Asterisk, an entity ID is the permanent ID of a server, and
+ * is written like a MAC address.
+ */
 import { createHash } from 'node:crypto'
 import { invalidArgument } from './error.ts'
 

@@ -1,5 +1,6 @@
 /**
- * Asterisk dialplan hints, which derive the state of an extension from the states of its devices.
+ * Parses Asterisk dialplan hints, which list the devices of an extension, and derives the
+ * extension's state from the states of those devices.
  */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 

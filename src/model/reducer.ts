@@ -1,6 +1,7 @@
 /**
- * The `Reducer` interface and the built-in reducers. A reducer combines the entries that all live
- * nodes publish for a key into a single value.
+ * The `Reducer` interface and the built-in reducers. Several nodes can each publish a value (an
+ * entry) for the same key. A reducer combines the entries of all live nodes into the single value
+ * that applications read.
  */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 import type { EntityId } from './entity-id.ts'

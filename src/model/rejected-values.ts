@@ -1,7 +1,8 @@
 /**
- * Runs a channel's validator and reducer on values from other nodes, and records the values that
- * are rejected. Validators and reducers are application code, and may throw on unexpected input. In
- * that case only the offending value is left out, and replication continues.
+ * Checks and combines the values that nodes publish in a state channel, such as `device_state`, and
+ * records the values that are rejected. The channel's validator (which checks a value) and reducer
+ * (which combines the values of a key) can be application code, and may throw on unexpected input.
+ * In that case the offending values are left out, and replication continues.
  */
 import { reducerOf, type AnyChannel, type KeyProblem } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
@@ -17,8 +18,8 @@ export interface RejectedValue {
 }
 
 /**
- * Calls one channel's validator and reducer, catches their exceptions, and lists the values that
- * are currently rejected.
+ * Calls one state channel's validator and reducer, catches their exceptions, and lists the values
+ * that are currently rejected.
  */
 export class RejectedValues {
   readonly #rejectedByValidator = new Map<string, RejectedValue>()

@@ -1,6 +1,7 @@
 /**
- * Checksums of the combined values of all keys in one channel. Two nodes compare these checksums to
- * check that both computed the same values.
+ * Checksums of the values that a node shows for all keys of one state channel, such as
+ * `device_state`. A consistency check compares the checksums of two nodes, to verify that both have
+ * computed the same values.
  */
 import { checksumOf } from './checksum.ts'
 import { canonicalJson } from './value.ts'

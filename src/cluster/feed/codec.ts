@@ -1,6 +1,7 @@
 /**
- * Building blocks for the binary wire format: field types, structs, and messages that later
- * releases can extend without breaking older nodes.
+ * Building blocks for the binary messages that nodes exchange (defined in messages.ts): field
+ * types, structs, compression, and a message layout that later releases can extend without breaking
+ * older nodes.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import * as decoding from 'lib0/decoding'

@@ -1,12 +1,14 @@
 /**
- * Tracks which keys a node has withdrawn (removed), to work around a bug in release 0.2.
+ * Tracks which keys this node has removed, to work around a bug in peers that run release 0.2.
  *
- * A node's update log is split into segments. A withdrawal is normally stored as an empty string,
- * which hides any value that the key has in the previous segment. However, release 0.2 ignores an
- * update that gives a key the same string as in the previous segment. It would therefore miss the
- * second withdrawal of a key that is withdrawn, set again in the next segment, and withdrawn again.
- * In that case there is no older value to hide, so the node deletes the key from the Yjs map
- * instead, which release 0.2 does notice.
+ * A node publishes its changes in an update log, which is split into sections called segments. A
+ * removal ("withdrawal") is normally written as an empty string, which hides any value that the key
+ * has in the previous segment.
+ *
+ * Release 0.2 ignores an update that gives a key the same string as in the previous segment. So if
+ * a key is removed, set again in the next segment, and removed again, that release misses the
+ * second removal. In that case the previous segment has no value to hide, so this node deletes the
+ * key from the segment's Yjs map instead, which release 0.2 does notice.
  */
 export class Withdrawals {
   /**

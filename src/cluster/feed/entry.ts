@@ -1,6 +1,7 @@
 /**
- * Converts entries (timestamped values) and ranges of write IDs ("dots") to and from the JSON
- * arrays that are used on the wire and on disk.
+ * Converts replicated data to and from the compact JSON arrays that are sent to other nodes and
+ * saved to disk. There are two kinds of data: entries (a key's value and timestamp), and ranges of
+ * write IDs ("dots"), which record which writes have been overwritten or deleted.
  */
 import { tombstoneWriter } from '../../model/crdt/registers.ts'
 import type { DotRange } from '../../model/crdt/causal-context.ts'

@@ -1,18 +1,19 @@
 /**
- * This node's copy of another node's feed (its log of updates). The copy is verified against heads.
- * A head is a summary that the feed's author signs, with the feed's length, its hash and a message
- * counter (the heartbeat number).
+ * This node's copy of another node's feed (the log of updates that the other node, its author,
+ * publishes). Each message from the author has a signed summary, called a head, with the feed's
+ * length, its hash and a message counter (the heartbeat number). Received updates are applied only
+ * if they match that summary.
  *
  * A feed has a single writer, so its updates have a single order. The exception is a fork, caused
- * by restoring the author's machine from a snapshot:
+ * by restoring the author's machine from a snapshot. For example, with author A and a third node C:
  *
  * 1. A's machine is snapshotted, including its memory, when its feed has 10 updates.
- * 2. A publishes updates 11 and 12, and this node applies them.
+ * 2. A publishes updates 11 and 12, and both C and this node apply them.
  * 3. A is restored, and publishes different updates 11 and 12, signed with the same key.
  * 4. The hash in A's next head does not match, so this node marks its copy as corrupt and fetches
  *    the whole feed again.
- * 5. C offers the abandoned updates from step 2. This node rejects them, because their heartbeat
- *    number is lower than the one from step 4.
+ * 5. C offers the original updates 11 and 12. This node rejects them, because their heartbeat
+ *    number is lower than the one in the head that revealed the fork.
  */
 import { Feed } from './feed.ts'
 import type { Head, Message, SignedHead } from './messages.ts'
@@ -44,16 +45,17 @@ type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
 type CopyState =
   | { readonly kind: 'sound' }
   /**
-   * A message is being applied, after which the copy will have `length` updates. Other messages
-   * must wait.
+   * A message is being applied to this copy of another node's update log, after which the copy will
+   * have `length` updates. Other messages must wait.
    */
   | { readonly kind: 'receiving'; readonly length: number }
   /**
-   * The copy does not match the hash that the feed's author signed, or has received a malformed
-   * update, and must be fetched again. A mismatch can happen when the author's machine is restored
-   * from a snapshot, which forks the feed. `minHeartbeat` is the last heartbeat number that the
-   * author had announced by then. Messages with a lower number are rejected, because they may
-   * belong to the abandoned fork.
+   * This copy of another node's update log must be fetched again, because it does not match the
+   * hash that its author signed, or has received a malformed update.
+   *
+   * The hashes can differ because the author's machine was restored from a snapshot, which forks
+   * the log. To keep out updates from the abandoned fork, messages numbered below `minHeartbeat`
+   * are rejected. That is the author's latest heartbeat number at the time the copy became corrupt.
    */
   | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
@@ -203,10 +205,11 @@ export class FeedCopy extends Feed {
     newUpdates: readonly Uint8Array[],
     { isBacklog }: { readonly isBacklog: boolean },
   ): Steps<boolean> {
-    // If the author's compaction has discarded all the updates in this copy, the signed hash no
-    // longer verifies our existing entries. After a restore from a snapshot, the author may not
-    // even know those entries, and would never send updates that remove them. Remember their keys,
-    // so that we can report the ones that vanish when we discard the old updates too.
+    // Compaction makes the log's author discard its oldest updates. If it has discarded every
+    // update that this copy has, its signed hash says nothing about the entries stored here. Those
+    // entries may be stale: an author that was restored from a snapshot may not know them, and
+    // would never send updates that remove them. Remember their keys, in order to report the ones
+    // that vanish when this copy discards the old updates too.
     const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
     const deferredKeys = new Map<string, ChannelKey>()
@@ -243,10 +246,10 @@ export class FeedCopy extends Feed {
       return applied?.keys
     }
 
-    // During a compaction, the author rewrites unchanged entries from the old segment of its log
-    // into the new segment. Filter out those keys, because their values have not changed. This
-    // cannot hide a real change back to an old value: that would overwrite a key in the new
-    // segment, which the early return above handles.
+    // During a compaction, the author copies unchanged entries from the old segment of its log into
+    // the new segment. Do not report those keys as changed. A key that really changes back to its
+    // old value is still reported: that update overwrites a key in the new segment, so it takes the
+    // early return above.
     return applied.keys.filter(
       ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )

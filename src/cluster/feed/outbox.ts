@@ -1,14 +1,21 @@
-/** Queues this node's changes until a commit appends them to the node's feed (its update log). */
+/**
+ * Queues the changes that this node makes to its keys, until the next commit appends a batch of
+ * them to the node's feed (the update log that other nodes replicate).
+ */
 import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 
 /**
- * The backlog size above which intermediate values are skipped. Normally, readers see every value
- * of a key that changes quickly. They see only the latest value if the send queue has had more
- * overwrites than this since it was last empty, or if one sync delivers more updates than this.
+ * How large a backlog of changes may grow before intermediate values are skipped. Normally, other
+ * nodes see every value of a key that changes quickly. They see only the latest value in two cases:
+ * the sender has overwritten more queued values than this since its queue was last empty, or one
+ * sync delivers more updates than this.
  */
 export const maxBacklog = 64
 
-/** Tracks how many more changes and characters one commit may write. */
+/**
+ * Tracks how many more changes and characters fit into one commit (one batch of changes appended to
+ * this node's update log).
+ */
 export class CommitBudget {
   #remainingChanges: number
   #remainingCharacters: number

@@ -1,6 +1,8 @@
 /**
- * The feed (log of updates) that this node writes. This class commits local changes and compacts
- * the log. It also signs the log's length and hash, so that other nodes can verify their copies.
+ * This node's own feed: the log of updates that it writes and that other nodes replicate. `OwnFeed`
+ * appends local changes to the log in batches (commits), and compacts the log by discarding
+ * overwritten values. It also signs the log's length and hash, so that other nodes can verify their
+ * copies.
  */
 import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
@@ -68,7 +70,7 @@ export class OwnFeed extends Feed {
    */
   continuedAfterHeartbeat = 0
   /**
-   * The number of entries in each channel.
+   * The number of this node's entries in each state channel.
    *
    * Invariant: each count is the number of keys that have a value, committed or not. Tombstones and
    * the node's description are excluded.

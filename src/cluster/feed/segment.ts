@@ -1,7 +1,8 @@
 /**
- * A segment is one section of a feed (a node's log of updates). It consists of a Yjs document with
- * a map for each channel, and the updates that built that document. This is the only file that uses
- * Yjs.
+ * A segment is one section of a feed (a node's log of updates). Feeds are split into segments so
+ * that old updates can be discarded. A segment consists of a Yjs document with a map for each state
+ * channel (such as `device_state`), and the updates that built that document. This is the only file
+ * that uses Yjs.
  */
 import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
@@ -50,8 +51,8 @@ interface AppliedUpdate {
 }
 
 /**
- * The write log of one channel, as parallel arrays: update number `updateNumbers[i]` wrote
- * `keys[i]`.
+ * Which keys of one state channel each update wrote, as parallel arrays: update number
+ * `updateNumbers[i]` wrote `keys[i]`.
  */
 interface ChannelWrites {
   readonly keys: string[]

@@ -1,4 +1,8 @@
-/** The events that replication components send to the engine, and the types that they share. */
+/**
+ * The internal events that the replication code emits, such as a request for a sync with a peer,
+ * and the types that this code shares. The engine, which connects a node's components, passes each
+ * event to the components that react to it.
+ */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import type { DeliveryPath } from '../feed/feed-copy.ts'
 import type { HeartbeatSource } from '../membership/liveness/failure-detector.ts'
@@ -9,7 +13,10 @@ export interface Delivery extends HeartbeatSource {
   readonly via: DeliveryPath
 }
 
-/** The reason for a sync. It appears in the debug log, and decides how thorough the sync is. */
+/**
+ * Why this node starts a sync (fetches missing data from a peer). The reason appears in the debug
+ * log, and decides how thorough the sync is.
+ */
 export type SyncTrigger =
   | 'new connection'
   | 'joining'
@@ -49,7 +56,8 @@ export type ReplicationEvent =
    */
   | { readonly type: 'clock-moved' }
   /**
-   * A member has published a new description of itself (name, addresses, channels and metadata).
+   * A member has published a new description of itself (name, addresses, state channels and
+   * metadata).
    */
   | { readonly type: 'described'; readonly member: Member }
   /** The entries that this member publishes are now included in the cluster state. */

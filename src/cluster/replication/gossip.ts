@@ -1,8 +1,11 @@
 /**
- * Publishes this node's changes through gossipsub. Each message has the new updates of the node's
- * feed (its append-only log of changes) and a signed head, which states the feed's length and hash.
+ * Broadcasts this node's changes and heartbeats to the cluster through gossipsub, libp2p's
+ * publish/subscribe protocol. Each message has a signed head, which states the length and hash of
+ * the node's feed (its append-only log of changes). The message also has the feed's new updates,
+ * unless they are too large, in which case the receivers fetch them with a sync.
  *
- * Also passes incoming messages to the `Receiver`, and decides which of them gossipsub forwards.
+ * This file also passes incoming gossip to the `Receiver`, and decides which messages gossipsub
+ * forwards.
  */
 import { sleep, type Cancel, type Clock } from '../environment.ts'
 import type { EventSink } from '../event-queue.ts'

@@ -1,6 +1,7 @@
 /**
- * Queues incoming messages until they can be applied. Each member has a separate queue, so its
- * messages are applied in order without delaying those of other members.
+ * Queues the replication messages that this node receives, until their updates can be applied.
+ * There is a separate queue for each cluster member that writes messages, so one member's messages
+ * are applied in order without delaying those of other members.
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'

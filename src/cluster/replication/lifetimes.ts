@@ -1,6 +1,6 @@
 /**
- * Tracks the entries of this node that are removed automatically, after a time to live or when an
- * `AbortSignal` fires.
+ * Keeps the timers and abort listeners for values that this node's application has set with a time
+ * to live or an `AbortSignal`. When one fires, a callback lets `LocalWriter` remove the value.
  */
 import type { Cancel, Clock } from '../environment.ts'
 import { channelKeyIdOf, type ChannelKey } from '../feed/segment.ts'

@@ -1,7 +1,8 @@
 /**
- * The local write path. `LocalWriter` gives each entry of this node a timestamp, adds write
- * metadata if the entry is lasting, and publishes and persists the entry. It removes the entry
- * again when the entry's time to live runs out or its `AbortSignal` fires.
+ * Handles the writes and deletions that this node's application makes. `LocalWriter` gives each
+ * entry (a key's value) a timestamp and publishes it, and saves it to disk if the key is
+ * persistent. A lasting entry, which outlives this node, also gets a unique write ID. An entry is
+ * removed again when its time to live runs out or its `AbortSignal` fires.
  */
 import { isLasting, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
@@ -58,7 +59,7 @@ export interface LocalWriterDependencies {
   readonly store: Pick<NodeStore, 'claimEntries' | 'persistEntry'>
 }
 
-/** The keys of one channel that the periodic `cleanUp` still has to examine. */
+/** The keys of one state channel that the periodic `cleanUp` still has to examine. */
 interface CleanupKeys {
   /**
    * Keys to examine in the next `cleanUp`. Either the key's value was deleted or has expired, or
@@ -76,8 +77,8 @@ export class LocalWriter {
   readonly #dotGenerator: DotGenerator
   readonly #lifetimes: Lifetimes
   /**
-   * The keys awaiting clean-up, by channel. Grouping them avoids building a combined string of
-   * channel and key for each lookup.
+   * The keys that the periodic `cleanUp` has to examine, by state channel. Grouping them avoids
+   * building a combined string of channel and key for each lookup.
    */
   readonly #cleanupKeys = new Map<string, CleanupKeys>()
   #isStopped = false
@@ -125,7 +126,7 @@ export class LocalWriter {
   restore(): void {
     const { settings, store } = this.deps
     for (const { channel, publish } of settings.channels.values()) {
-      // Entries of channels that this node no longer publishes stay on disk untouched.
+      // Saved entries of state channels that this node no longer publishes stay on disk untouched.
       for (const persisted of publish ? store.claimEntries(channel.name) : []) {
         if (isLasting(channel, persisted.key)) this.#restoreLasting(channel, persisted)
         else this.#restoreNonLasting(channel, persisted)
@@ -266,10 +267,10 @@ export class LocalWriter {
       if (winner.isBound && this.#dotGenerator.isEarlierIncarnation(winner.writer)) {
         this.#deleteWinningValue(channel, key)
       }
-      // Keep publishing this node's entry while the key has a visible value. Also keep the entry if
-      // the value was set with an `AbortSignal`, because the abort handler needs the entry. In any
-      // other case the value has expired, and the entry is removed below. `LastingValues` keeps a
-      // copy of the value.
+      // The key has a stored value, so decide whether this node must keep publishing its entry. It
+      // must if the value is still visible, or was set with an `AbortSignal`, whose handler needs
+      // the entry. Otherwise the value has expired, and the entry is removed below. `LastingValues`
+      // keeps a copy of the expired value.
       if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return
     }
 

@@ -1,6 +1,7 @@
 /**
- * Limits how often a node publishes, like a token bucket. Each message costs about 0.5 ms of CPU
- * time on every node in the cluster.
+ * Limits how often a node broadcasts its changes to the cluster, like a token bucket, so that rapid
+ * changes are batched into fewer messages. Each message costs about 0.5 ms of CPU time on every
+ * node in the cluster.
  */
 
 /**

@@ -1,9 +1,11 @@
 /**
- * Receives the signed messages of other nodes, from gossip and from syncs. Each message has updates
- * of its author's feed (log of changes), which are queued to be applied. Each message also has a
- * header (the head) with a heartbeat number, which goes to the failure detector immediately.
+ * Receives the signed messages of other nodes, whether broadcast through gossip or fetched in a
+ * sync. A message can have updates of its author's feed (log of changes), which are queued to be
+ * applied. Each message also has a header (the head) with a heartbeat number, which goes to the
+ * failure detector immediately.
  *
- * A relayed copy of a feed can be older or newer than what the author currently publishes:
+ * Nodes relay their copies of each other's feeds, and such a copy can be wrong even though it is
+ * longer than the original:
  *
  * 1. Node A publishes RINGING with heartbeat 20, and node C stores it.
  * 2. A's machine is restored from a snapshot taken at heartbeat 10, and connects to this node.
@@ -95,10 +97,10 @@ export class Receiver {
     const isRepeated = isRelayed && head.heartbeat === health.heartbeat
     if (!isNew && !isRepeated) return
 
-    // While a member's entries are not in use, ignore a heartbeat that is lower than one that a
-    // third node has relayed for that member. The member may have been restored from a snapshot.
-    // Accepting the heartbeat would make this node start using the relayed entries, which may no
-    // longer be true.
+    // If a third node has relayed a higher heartbeat number for this member than the one in this
+    // message, the member may have been restored from a snapshot, and the relayed entries may no
+    // longer be true. Accepting the heartbeat would make this node start using those entries, so
+    // ignore it unless they are already in use.
     if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
     if (isRelayed && isLiveNeighbour(member)) return
 
@@ -153,7 +155,7 @@ export class Receiver {
     // Some of the member's updates are still missing, so request a sync. If the message came
     // through gossip, ask the neighbour that delivered it. If it came through a sync, ask the
     // member itself, because no other node is sure to have more. If the member is not connected,
-    // its next heartbeat triggers another attempt.
+    // the sync is requested again at its next heartbeat.
     if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' })
     else if (member.isConnected) {
       events.emit({ type: 'sync-wanted', peer: member.peer, trigger: 'gap' })

@@ -1,7 +1,8 @@
 /**
- * The causal context: a grow-only set of the dots (write IDs) of all writes that have been
- * superseded, meaning overwritten or deleted. It stops an old write from taking effect again. The
- * set is stored as ranges, so a million consecutive dots take a single record.
+ * The causal context of the last-writer-wins registers in registers.ts: a grow-only set of the dots
+ * (write IDs) of writes that have been superseded, meaning overwritten or deleted. It stops an old
+ * write from taking effect again. The set is stored as ranges, so a million consecutive dots take a
+ * single record.
  */
 
 /**

@@ -1,5 +1,6 @@
 /**
- * Compares a list of checksums with another node's list several times. Each comparison is called a
+ * Tells real divergence between two nodes from writes that are still in flight, by comparing this
+ * node's list of checksums with the other node's list several times. Each comparison is called a
  * sample. A write in flight makes a checksum differ only briefly, whereas real divergence makes the
  * checksum differ in every sample.
  */

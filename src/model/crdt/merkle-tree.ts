@@ -1,8 +1,9 @@
 /**
- * A three-level Merkle tree over one channel's last-writer-wins state. That state has two parts:
- * the newest versions of each key, and the IDs of overwritten writes, stored as ranges. Both parts
- * are hashed into 64 groups of 64 buckets. The root, each group and each bucket have a checksum, so
- * two nodes can locate their differences by comparing from the root down.
+ * A three-level Merkle tree that stores the last-writer-wins data of one state channel, such as
+ * `shared_db`. That data has two parts: the newest writes (versions) of each key, and the IDs of
+ * overwritten writes, stored as ranges. Both parts are hashed into 64 groups of 64 buckets. The
+ * root, each group and each bucket have a checksum, so two nodes can locate their differences by
+ * comparing from the root down.
  */
 import { checksumOf } from '../checksum.ts'
 import type { DotRange } from './causal-context.ts'

@@ -1,15 +1,16 @@
 /**
- * The lasting keys of one channel (whose values outlive the server that wrote them), as a CRDT map
- * of last-writer-wins registers. Each write is a version, with a unique ID called a dot. A version
- * that loses to another is superseded, and can never take effect again. The state consists of the
- * newest versions of each key and the causal context, the grow-only set of superseded dots.
+ * Stores the lasting keys (whose values outlive the server that wrote them) of one state channel,
+ * such as `shared_db`, as a CRDT map of last-writer-wins registers. Each write is a version, with a
+ * unique ID called a dot. A version that loses to another is superseded, and can never take effect
+ * again. The state consists of the newest versions of each key and the causal context, the
+ * grow-only set of superseded dots.
  *
  * A missing version does not mean that the key was deleted. Any part of one node's state can
  * therefore be merged into another node's state, and a node with an empty disk deletes nothing.
  *
  * A deletion (tombstone) is a version too, so it also beats older writes that the deleting node
  * never saw. A tombstone can eventually be discarded, because the writes that lost to it remain
- * superseded:
+ * superseded. For example, with nodes A, B and C:
  *
  * 1. A writes the key `night` with the dot A:1. C stores the value, and is switched off.
  * 2. B deletes the key. The tombstone wins, and A:1 is superseded.
@@ -39,8 +40,8 @@ import { compareVersions, unknownWriter, type Dot, type Version } from './versio
 export const tombstoneWriter = '-'
 
 /**
- * The last-writer-wins registers of one channel's lasting keys, whose values outlive the server
- * that wrote them.
+ * The last-writer-wins registers of one state channel's lasting keys, whose values outlive the
+ * server that wrote them.
  */
 export class Registers {
   /**
@@ -219,10 +220,10 @@ export class Registers {
 
   #supersedeLoser(loser: Version, winner: Version): void {
     if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
-    // Do not record the losing write as overwritten if neither write has a write ID, as with writes
-    // from releases up to 0.4. Such a write is identified by a hash instead. Overwritten IDs are
-    // stored as ranges, and hashes are not consecutive, so an old node that keeps writing would add
-    // ranges without bound.
+    // A write that loses to a newer one is normally recorded as overwritten, by its write ID. Skip
+    // that if neither write has an ID, as with writes from releases up to 0.4, which are identified
+    // by a hash instead. The IDs are stored as ranges and hashes are not consecutive, so an old
+    // node that keeps writing would add ranges without bound.
     if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
 
     this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })

@@ -1,16 +1,18 @@
 /**
- * Estimates the expiry time of values that come from release 0.5. That release writes only a time
- * to live (TTL), and strips the absolute expiry time from the values that it relays.
+ * Estimates when a value with a time to live (TTL) expires, if the value was written, relayed or
+ * saved to disk by release 0.5. Later releases replicate an absolute expiry time with each such
+ * value. Release 0.5 replicates only the TTL, and strips the expiry time from the values that it
+ * relays.
  */
 import type { Ttl, WrittenEntry } from '../../../model/crdt/version.ts'
 import type { PersistedExpiry, PersistedVersion } from '../../storage/node-store.ts'
 import { clockJitterMs } from './expiry-clock.ts'
 
 /**
- * Returns a value's absolute expiry time, and derives one if the value has only a time to live
- * (TTL). The preferred result is the write's timestamp plus the TTL, because all nodes compute the
- * same sum. But the timestamp can be far from the real moment of the write, so `estimateMs` is
- * returned instead if the sum is far from that estimate.
+ * Returns a value's absolute expiry time. A value from release 0.5 has only a time to live (TTL),
+ * so its expiry time is derived as the write's timestamp (`time`) plus the TTL, which gives the
+ * same result on all nodes. The timestamp may come from a wrong clock, though. If the sum is far
+ * from the caller's own estimate (`estimateMs`), that estimate is returned instead.
  */
 export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number {
   if (ttl.expiresAt !== undefined) return ttl.expiresAt

@@ -1,6 +1,7 @@
 /**
- * Issues a dot for each lasting value (one that outlives its author) that this node writes. A dot
- * is a writer ID and a serial number, and identifies the write uniquely within its channel.
+ * Issues a write ID, called a dot, for each lasting value (one that outlives its author) that this
+ * node writes. A dot is a writer ID and a serial number, and is unique within a state channel such
+ * as `shared_db`. Nodes use dots to record which writes have been overwritten or deleted.
  */
 import { hash } from 'node:crypto'
 import { entityDigitsOf, type Dot } from '../../../model/crdt/version.ts'
@@ -15,7 +16,7 @@ interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfterHeartbeat'> {
 }
 
 export class DotGenerator {
-  /** The last serial number issued in each channel. */
+  /** The last serial number that this process has given to a write, for each state channel. */
   readonly #lastSerials = new Map<string, number>()
   readonly #writers: Writer[] = []
 

@@ -1,6 +1,6 @@
 /**
- * Decides when replicated values with a time to live expire, even if the servers' wall clocks
- * disagree.
+ * Decides when a lasting value (one that outlives its author) with a time to live expires, even if
+ * the servers' wall clocks disagree.
  *
  * The node that writes a value computes the expiry time from the wall clock that is furthest ahead,
  * out of its own and its neighbours' clocks. Reading nodes compare the expiry time with the clock

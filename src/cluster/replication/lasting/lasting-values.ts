@@ -1,11 +1,11 @@
 /**
- * Manages lasting values, which outlive the server that wrote them. Every node keeps a
- * last-writer-wins register for each such key, and merges all writes (versions) into the register.
- * A node also keeps registers for channels that it does not use itself, in order to relay their
- * values.
+ * Manages lasting values, which outlive the server that wrote them, such as mailbox counts. Every
+ * node keeps a last-writer-wins register for each such key, and merges all writes (versions) into
+ * the register. A node also keeps registers for state channels (named sets of keys) that it does
+ * not use itself, in order to relay their values.
  *
- * Callers only merge versions. `#commit` then persists the change, updates the cluster state and
- * sets the expiry timer.
+ * Whenever a merge changes a register, `LastingValues` updates the value that applications read,
+ * resets the key's expiry timer, and saves the change to disk if the key is persistent.
  */
 import { isLasting, isPersistent } from '../../../model/channel.ts'
 import type { ClusterState } from '../../../model/cluster-state.ts'
@@ -41,19 +41,22 @@ import {
 import { ExpiryClock } from './expiry-clock.ts'
 
 /**
- * How many tombstones (deleted or expired keys) a channel keeps by default. Older ones are
- * forgotten.
+ * How many tombstones (records of deleted or expired keys) each state channel keeps by default.
+ * Older ones are forgotten.
  */
 export const defaultMaxTombstones = 10_000
 
 /**
- * The most channels for which a node stores values. A node's application can open at most 16
- * channels, but the node also stores and relays the channels that only other nodes have opened.
+ * The most state channels (such as `device_state`) for which a node stores values. A node's
+ * application can open at most 16 channels, but the node also stores and relays the channels that
+ * only other nodes have opened.
  */
 const maxChannels = 256
 
 export interface LastingValuesDependencies {
-  /** The cluster state of each channel that this node has opened. */
+  /**
+   * The current values of each state channel (such as `device_state`) that this node has opened.
+   */
   readonly states: ReadonlyMap<string, ClusterState>
   readonly memberlist: Memberlist
   readonly store: Pick<
@@ -67,7 +70,8 @@ export interface LastingValuesDependencies {
 export class LastingValues {
   readonly expiryClock: ExpiryClock
   /**
-   * The last-writer-wins registers of each channel, including channels that this node only relays.
+   * The last-writer-wins registers of each state channel, including channels that this node only
+   * relays.
    */
   readonly #registers = new Map<string, Registers>()
   /** The expiry timer of each key whose value has a time to live. */
@@ -81,7 +85,9 @@ export class LastingValues {
 
   // Methods that read the stored values
 
-  /** The registers of each channel, by channel name. Callers must not modify them. */
+  /**
+   * The last-writer-wins registers of each state channel, by name. Callers must not modify them.
+   */
   get registers(): ReadonlyMap<string, Registers> {
     return this.#registers
   }
@@ -185,9 +191,9 @@ export class LastingValues {
   // Methods that merge new writes
 
   /**
-   * Returns the last-writer-wins registers of a channel. Creates them for an unknown channel, so
-   * that this node can relay that channel's values. Returns undefined if the name is invalid, or if
-   * there are too many channels.
+   * Returns the last-writer-wins registers of a state channel. Creates them for an unknown channel,
+   * so that this node can relay that channel's values. Returns undefined if the name is invalid, or
+   * if there are too many channels.
    */
   openChannel(channel: string): Registers | undefined {
     const isNew = !this.#registers.has(channel) && nameErrorMessage(channel, 64) === undefined
@@ -212,14 +218,14 @@ export class LastingValues {
   mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
-    // In a channel that this node has not opened, write metadata is the only sign that an entry is
-    // lasting (outlives its author). Skip entries without it, because only lasting values are
-    // stored here.
+    // Only lasting values (which outlive their author) are stored here. If this node has not opened
+    // the entry's state channel, it does not know which keys are lasting. It then relies on the
+    // write metadata, which only lasting entries have, and skips an entry without it.
     if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
-    // An entry with a time to live (TTL) expires at most one TTL from now. That upper bound is
-    // tight if the entry came through gossip, which delivers right after the write. The bound is
-    // loose if the entry came through a sync, because the entry may then be of any age.
+    // An entry with a time to live (TTL) expires at most one TTL from now. Gossip delivers an entry
+    // right after the write, so that deadline is accurate. A sync can deliver an entry of any age,
+    // so the deadline may then be much too late, and is marked as loose.
     this.merge(key, this.#createVersion(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
   }
 
@@ -268,8 +274,8 @@ export class LastingValues {
   }
 
   /**
-   * Forgets the oldest tombstones of each channel that has more than the limit. Call it
-   * periodically.
+   * Forgets the oldest tombstones (deletion records) of each state channel that has more than
+   * `maxTombstones`. Call it periodically.
    */
   *pruneTombstones(maxTombstones: number = defaultMaxTombstones): Work {
     for (const [channel, registers] of this.#registers) {
@@ -353,9 +359,10 @@ export class LastingValues {
    * Marks this node's entry for a key as obsolete, if the entry was written by release 0.4 or
    * earlier and a newer write has replaced it.
    *
-   * Writes of those releases have no write ID. When the newer write has no ID either, nothing else
-   * records that the old entry was replaced. This node keeps publishing the old entry, so the old
-   * value would come back once the key has been deleted and the tombstone discarded.
+   * A replaced write is normally recorded as obsolete automatically, but not if both it and the
+   * newer write lack a write ID, as writes of those releases do. This node keeps publishing its old
+   * entry. Without this record, the old value would come back once the key has been deleted and the
+   * tombstone discarded.
    */
   #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
     if (entry === undefined || entry.metadata !== undefined || entry.value === null) return

@@ -1,7 +1,9 @@
 /**
  * Tracks whether this node's lasting writes, which must survive after the node stops, have reached
- * other nodes. Gossip has no acknowledgements. Instead, each sync response reports how much of this
- * node's feed (log of changes) the responder has.
+ * other nodes. A stopping node uses this to decide whether to wait, or to warn about lost writes.
+ *
+ * Writes are broadcast through gossip, which has no acknowledgements. Instead, each sync response
+ * reports how much of this node's feed (log of changes) the responder has.
  */
 import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Member } from '../../membership/member.ts'

@@ -1,11 +1,11 @@
 /**
- * Determines whether a neighbour has received all the lasting values (which outlive their author)
- * that this node had when it began to stop, so that none is lost.
+ * Lets a stopping node determine whether a neighbour has received all the lasting values (which
+ * outlive their author) that this node had when it began to stop, so that none is lost.
  *
- * While other nodes keep writing, the Merkle trees of two nodes are rarely equal at the same
- * moment. This node therefore records the checksums that each group (subtree) has had since the
- * stop began. Values only ever get newer, so a neighbour that reports any recorded checksum is up
- * to date for that group.
+ * Nodes compare these values by the checksums of a Merkle tree. While other nodes keep writing, two
+ * nodes' trees are rarely equal at the same moment. This node therefore records the checksums that
+ * each group (subtree) has had since it began to stop. Values only ever get newer, so a neighbour
+ * that reports any recorded checksum is up to date for that group.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
@@ -26,7 +26,7 @@ export class ChecksumHistory {
    */
   readonly #unmatchedGroups = new Map<Member, readonly GroupHistory[]>()
 
-  /** Starts the history with the current Merkle tree checksums of each channel. */
+  /** Starts the history with the current Merkle tree checksums of each state channel. */
   constructor(private readonly registers: LastingValues['registers']) {
     this.#groups = [...registers].flatMap(([channel, { merkleTree }]) =>
       Array.from(merkleTree.groupChecksums, (checksum, index) => ({
@@ -61,7 +61,7 @@ export class ChecksumHistory {
     this.sample()
 
     const isUnmatched = ({ channel, index, checksums }: GroupHistory): boolean => {
-      // A sync response omits the channels whose checksums equal those in the request, so an
+      // A sync response omits the state channels whose checksums equal those in the request, so an
       // omitted channel counts as a match.
       const reported = groups?.find((group) => group.channel === channel)?.sums[index]
       return reported !== undefined && !checksums.has(reported)

@@ -1,8 +1,12 @@
 /**
- * The requesting side of a sync (anti-entropy). The request describes what this node has: the
- * length of each node's feed (log of changes) as stored here, and checksums of the lasting values
- * (which outlive their author). The neighbour responds with whatever this node lacks, and with
- * evidence that the other nodes are alive.
+ * The requesting side of a sync (anti-entropy), in which this node fetches the data that it has
+ * missed from one neighbour. The request describes what this node has: the length of each node's
+ * feed (log of changes) as stored here, and checksums of the lasting values (which outlive their
+ * author). The neighbour responds with what this node lacks, and with evidence that other nodes are
+ * alive.
+ *
+ * The response also lets this node measure the neighbour's clock, and notice that its own machine
+ * was restored from a snapshot.
  */
 import { LampfieldError, messageOf } from '../../../model/error.ts'
 import type { Clock } from '../../environment.ts'
@@ -41,7 +45,7 @@ interface OutgoingSync {
   bytes: number
 }
 
-/** The fields in which a particular request differs from the default one. */
+/** The fields in which a particular sync request differs from the default one. */
 type RequestOverrides = Pick<SyncRequest, 'lasting' | 'buckets' | 'inquiry'>
 
 export interface SyncClientDependencies {
@@ -86,8 +90,8 @@ export class SyncClient {
   }
 
   /**
-   * Fetches everything that a peer has and this node lacks. The exception is that a background sync
-   * may postpone the Merkle tree comparison, and miss the values that it would find (see
+   * Fetches the data that a peer has and this node lacks. A background sync may leave some of that
+   * data for later, because it may postpone the comparison of the two nodes' Merkle trees (see
    * `MerkleDiffPolicy`). Never rejects.
    */
   sync(peer: string, trigger: SyncTrigger, stateQuery: StateQuery = []): Promise<SyncResult> {
@@ -250,10 +254,10 @@ export class SyncClient {
       heartbeat: gossip.signHead(),
       versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...feedLengths],
       lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
-      // Ask for compression unless the neighbour has been measured as near (on the LAN), because
-      // the link may be slow. At the first sync, the pings may not have settled that yet. Also ask
-      // for compression in periodic syncs on a LAN, because such a response repeats any updates
-      // that are still queued on a busy link.
+      // Ask for a compressed response if the link to the neighbour may be slow, that is, unless
+      // pings have shown the neighbour to be on the LAN. At the first sync, they may not have shown
+      // that yet. Periodic syncs are compressed even on a LAN, because their response repeats any
+      // updates that are still queued on a busy link.
       deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),

@@ -1,6 +1,7 @@
 /**
- * Compatibility with release 0.2, whose sync responses do not include the requester's last known
- * heartbeat number.
+ * Lets a node that was restored from a snapshot recover when its peer runs release 0.2. The
+ * restored node must continue from the last heartbeat number (message counter) that its peers have
+ * seen, but the sync responses of that release do not report this number.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 

@@ -1,12 +1,12 @@
 /**
  * Syncs lasting values (which outlive their author) with nodes of releases 0.3 and 0.4, which have
- * no Merkle tree. An old node compares one digest per channel. If the digests differ, the old node
- * sends all values that no live node is publishing.
+ * no Merkle tree. An old node compares one digest (hash) per state channel, such as `mwi`. If the
+ * digests differ, the old node sends all values that no live node is publishing.
  *
  * This node computes the digest that an old node would have for the same values. The digests can
  * still differ permanently if the two nodes have discarded different tombstones. To prevent endless
- * transfers, the values are exchanged again only after the data on one of the two nodes has
- * changed.
+ * transfers, the values are exchanged again only after a disconnect, or after the data on one of
+ * the two nodes has changed.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { latestReducer, newestOf } from '../../../model/reducer.ts'
@@ -27,18 +27,18 @@ type Digests = NonNullable<SyncRequest['lasting']>
 /** How long releases 0.3 and 0.4 keep a tombstone. */
 const tombstoneRetentionMs = 86_400_000
 
-/** What has been exchanged in one channel with a peer of release 0.3 or 0.4. */
+/** What this node has exchanged with a peer of release 0.3 or 0.4, for one state channel. */
 interface ExchangeRecord {
-  /** The hash of the channel's values that the peer sent in its last sync request. */
+  /** The hash of one state channel's values that the peer sent in its last sync request. */
   digest: number
   /**
-   * A fingerprint of both nodes' data when this node last requested all of the channel's values.
-   * The values are not requested again until the fingerprint changes.
+   * A fingerprint of both nodes' data when this node last requested all of the state channel's
+   * values from the peer. The values are not requested again until the fingerprint changes.
    */
   stateAtLastFetch?: string
   /**
-   * A fingerprint of both nodes' data when this node last sent all of the channel's values. The
-   * values are not sent again until the fingerprint changes.
+   * A fingerprint of both nodes' data when this node last sent all of the state channel's values to
+   * the peer. The values are not sent again until the fingerprint changes.
    */
   stateAtLastSend?: string
 }
@@ -62,9 +62,10 @@ export class DigestExchange {
   }
 
   /**
-   * Returns the channel digests for a sync request to a member that may run release 0.3 or 0.4. If
-   * neither node's data has changed since the last fetch, returns the digest that the member itself
-   * sent. The member then sees no difference, and sends no values.
+   * Returns a digest (hash) of each state channel's values, for a sync request to a member that may
+   * run release 0.3 or 0.4. If neither node's data has changed since this node last fetched the
+   * values, it echoes the member's own digest instead. The member then sees no difference, and
+   * sends no values.
    */
   digestsForRequest(member: Member): Digests {
     if (this.#merkleCapableMembers.has(member)) return []
@@ -126,8 +127,8 @@ export class DigestExchange {
   }
 
   /**
-   * Computes a channel's digest as releases 0.3 and 0.4 do. In those releases, a channel with too
-   * many tombstones leaves all tombstones out of its digest.
+   * Computes the digest (hash) of a state channel's values as releases 0.3 and 0.4 do. In those
+   * releases, a channel with too many tombstones leaves all tombstones out of its digest.
    */
   #digestOf(channel: string, registers: Registers): number {
     const retentionCutoffMs = this.deps.clock.wallMs() - tombstoneRetentionMs

@@ -1,7 +1,8 @@
 /**
  * Back-pressure for bulk writes. A node's changes are delivered in order, so an urgent change, such
- * as a ringing phone, queues behind all earlier changes. On a slow link the delay can be long,
- * unless the bulk writer waits for the link to catch up after each batch.
+ * as a ringing phone, queues behind all earlier changes. On a slow link that delay can be long.
+ * Code that writes many keys therefore calls `Drain.wait` after each batch, to let the other nodes
+ * catch up.
  *
  * How this node waits depends on the receiving member:
  *
@@ -32,9 +33,9 @@ const exemptionMs = 60_000
 const pollIntervalMs = { near: 2, far: 40 }
 
 /**
- * `wait` returns immediately if fewer `changes` are pending, fewer `bytes` were gossiped since the
- * last wait, and no member is across a WAN link. So small a backlog causes no noticeable delay on a
- * LAN.
+ * A backlog of outgoing changes that is too small to cause a noticeable delay on a LAN. If no
+ * member is across a WAN link, `wait` returns immediately when fewer than `changes` are pending and
+ * fewer than `bytes` were gossiped since it last waited.
  */
 const negligibleBacklog = { changes: 100, bytes: 16 * 1024 }
 
@@ -105,9 +106,10 @@ export class Drain {
     const pingedAt = this.#pingedAt.get(member)
     if (pingedAt === undefined) return
 
-    // The failure detector sends pings too, and the reply to an earlier ping does not show that the
-    // neighbour has caught up. Work out when the answered ping was sent, and ignore the reply if
-    // that was before this class sent its own ping.
+    // This class pings a neighbour after a batch of writes, to learn when the batch has arrived.
+    // The failure detector sends pings too, and the reply to one of its earlier pings proves
+    // nothing about the batch. Work out when the answered ping was sent, and ignore the reply if
+    // that was before this class sent its own.
     const sentAt = Math.ceil(this.deps.clock.now() - roundTripMs)
     if (sentAt >= Math.floor(pingedAt)) this.#pingedAt.delete(member)
   }

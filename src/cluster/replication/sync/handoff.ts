@@ -1,9 +1,9 @@
 /**
  * Before this node stops, hands its lasting values (which must outlive their author) over to other
- * nodes. Publishing a value does not guarantee that another node has it: gossip announces a large
- * batch without sending the contents, and a receiver that has missed one update skips the following
- * updates. This node therefore keeps running until its peers acknowledge the values, or the handoff
- * times out.
+ * nodes. Broadcasting a value through gossip does not guarantee that another node has it: gossip
+ * announces a large batch without sending the contents, and a receiver that has missed one update
+ * skips the following updates. This node therefore keeps running, and syncing with its neighbours,
+ * until they acknowledge the values or a timeout expires.
  */
 import { setMaxListeners } from 'node:events'
 import {
@@ -77,9 +77,10 @@ export class Handoff {
     const neighbours = memberlist.neighbours()
     if (neighbours.length === 0) return acks.unacknowledgedCount > 0 && this.#expectsNeighbour()
 
-    // One permanent server that has acknowledged all writes is enough, because anti-entropy spreads
-    // the writes from there. Temporary nodes persist nothing and may be stopping too. So if no
-    // permanent server has acknowledged the writes, wait for every neighbour.
+    // Decide whether the stopping node must still wait. One permanent server that has acknowledged
+    // all writes is enough, because anti-entropy spreads the writes from there. A temporary node is
+    // not enough, because it persists nothing and may be stopping too. So if no permanent server
+    // has acknowledged the writes, wait for every neighbour.
     const upToDate = neighbours.filter((member) => this.#hasAcknowledgedAll(member))
     if (upToDate.some(({ description }) => description?.isTemporary === false)) return false
     return neighbours.some((member) => member.status !== 'left' && !upToDate.includes(member))

@@ -1,6 +1,8 @@
 /**
- * Exchanges lasting values (which outlive their author) in a sync. Each channel has a Merkle tree
- * with three levels: root, groups and buckets. Comparing two trees takes two requests:
+ * Finds and transfers the lasting values (which outlive their author) that differ between two nodes
+ * during a sync. The values of each state channel, such as `shared_db`, are hashed into a Merkle
+ * tree with three levels: root, groups and buckets. Comparing two nodes' trees (a Merkle diff)
+ * takes two requests:
  *
  * 1. The requester sends its root checksum. If that differs, the responder returns its group
  *    checksums.
@@ -114,8 +116,9 @@ export class LastingExchange {
   }
 
   /**
-   * Step 1 of the Merkle diff, on the responder. For each channel whose root checksum differs from
-   * the requester's, returns the checksums of the next level (the groups).
+   * Compares the root checksums of a requester's Merkle trees with this node's. For each state
+   * channel whose root differs, returns the checksums of the next level (the groups). This is the
+   * responder's first step in comparing the trees.
    */
   compareRootChecksums(remote: RootChecksums): GroupChecksums {
     for (const { channel } of remote) this.lasting.openChannel(channel)
@@ -129,8 +132,9 @@ export class LastingExchange {
   }
 
   /**
-   * Step 2 of the Merkle diff, on the requester. For each group (subtree) whose checksum differs
-   * from the responder's, returns the checksums of its leaves (the buckets).
+   * Compares the group (subtree) checksums of a responder's Merkle trees with this node's. For each
+   * group that differs, returns the checksums of its leaves (the buckets), which this node sends in
+   * its second request.
    */
   compareGroups(remote: GroupChecksums): BucketChecksums {
     return remote.flatMap(({ channel, mark, sums }) => {
@@ -149,8 +153,9 @@ export class LastingExchange {
   }
 
   /**
-   * The last step of the Merkle diff, on the responder. Returns the contents of the buckets that
-   * differ from the requester's: their values and tombstones, and which writes are obsolete.
+   * Compares the leaf (bucket) checksums of a requester's Merkle trees with this node's. Returns
+   * the contents of the buckets that differ, as chunks of the sync response: their values and
+   * tombstones, and which writes are obsolete.
    */
   partsFor(remote: BucketChecksums): ResponseParts {
     const partLists = remote.flatMap(({ channel, mark, groups }) => {

@@ -1,6 +1,6 @@
 /**
  * Decides whether a sync runs a Merkle diff (a comparison of two nodes' Merkle trees that transfers
- * the differing values) when a channel's checksums differ.
+ * the differing values) when the nodes' checksums of a state channel, such as `shared_db`, differ.
  *
  * Writes that are still in flight also make checksums differ. A diff would send those writes again,
  * in both directions and along with all other values in the same leaves, just when the link is
@@ -46,8 +46,8 @@ const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat
 export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
 /**
- * A difference between this node's and one neighbour's checksums in one channel. The Merkle diff
- * that would repair it has been postponed, because writes in flight may be the only cause.
+ * A difference between this node's and one neighbour's checksums of one state channel. The Merkle
+ * diff that would repair it has been postponed, because writes in flight may be the only cause.
  */
 interface PostponedDifference {
   readonly groups: ChecksumDifferences
@@ -55,7 +55,7 @@ interface PostponedDifference {
   nextSampleAt: number
 }
 
-/** The change counter of each channel's Merkle tree at one moment, by channel name. */
+/** The change counter of each state channel's Merkle tree at one moment, by channel name. */
 type ChangeNumbers = ReadonlyMap<string, number>
 
 export class MerkleDiffPolicy {
@@ -121,8 +121,8 @@ export class MerkleDiffPolicy {
   }
 
   /**
-   * Given the channels whose checksums differ in a response, returns those that need a Merkle diff
-   * now.
+   * Given the state channels whose checksums differ in a sync response, returns those whose Merkle
+   * trees must be compared now rather than in a later sync.
    */
   selectChannelsToDiff(
     member: Member,

@@ -1,6 +1,7 @@
 /**
- * Decides when this node syncs, and with which peer. Syncs (anti-entropy) fetch whatever gossip did
- * not deliver, and are sufficient on their own to make a connected cluster converge.
+ * Schedules this node's background syncs: it decides when each one runs, and with which peer. In a
+ * sync (anti-entropy), this node asks one peer for whatever the gossip broadcasts did not deliver.
+ * Syncs are sufficient on their own to make a connected cluster converge.
  */
 import type { Cancel, Clock } from '../../environment.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
@@ -167,10 +168,10 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#runningSince.has(peer)) return true
 
-    // Let a sync with a far (WAN) peer skip the queue if the failure detector is waiting for it.
-    // Before declaring an indirectly connected member dead, the detector waits for a sync with the
-    // neighbour that relays the member's messages. Queueing behind a sync on a saturated link could
-    // keep a dead member's states visible for many seconds.
+    // Before declaring an indirectly connected member dead, the failure detector waits for a sync
+    // with the neighbour that relays the member's messages. If that neighbour is far (WAN), its
+    // sync could queue behind another one on a saturated link, and the dead member's states would
+    // stay visible for many seconds. Let such a sync skip the queue.
     const { memberlist, detector } = this.deps
     if (this.#isFar(peer) && detector.isRelaySyncAwaited(peer)) return false
 
@@ -178,9 +179,10 @@ export class SyncScheduler {
       const member = memberlist.find(otherPeer)
       const link = member?.health.link
       const progressAt = Math.max(startedAt, member?.sync.lastResponsePartAt ?? startedAt)
-      // A queued sync waits until the running sync ends or stalls. Use the short (LAN) stall
-      // timeout unless both syncs are with far (WAN) peers. A sync with a LAN peer must not be held
-      // up for long by a WAN sync, which can take minutes.
+      // A queued sync waits until the running sync ends or has stalled, meaning that its response
+      // has stopped arriving. Unless both syncs are with far (WAN) peers, use the short LAN timeout
+      // to detect that. A sync with a LAN peer must not be held up for long by a WAN sync, which
+      // can take minutes.
       if (link === undefined || link.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearStallTimeoutMs
       }

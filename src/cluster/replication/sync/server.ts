@@ -1,9 +1,11 @@
 /**
- * The responding side of a sync (anti-entropy). A response is streamed in three sections:
+ * The responding side of a sync (anti-entropy), in which another node asks this node for the data
+ * that it has missed. The response is streamed in three sections:
  *
- * 1. A header.
+ * 1. A header, which summarizes what this node has.
  * 2. The lasting values (which outlive their author) that the requester may lack.
- * 3. The missing updates of each node's feed (log of changes).
+ * 3. The updates that the requester lacks from the feeds (logs of changes) of this node and of
+ *    other live nodes.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'

@@ -1,6 +1,7 @@
 /**
- * The state query that a consistency check adds to a sync, in order to compare the cluster state of
- * two nodes. Keys are hashed into slots, and each slot has a checksum.
+ * Answers the query that a consistency check (`Node.check`) adds to a sync request, to find out
+ * whether two nodes show the same value for every key. Keys are hashed into slots. The result has a
+ * checksum for each slot, and the values in any slots that the query names.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { toComparableString, digestSlotOf } from '../../../model/state-digest.ts'
@@ -10,7 +11,8 @@ export type StateQuery = NonNullable<SyncRequest['inquiry']>
 export type StateQueryResult = NonNullable<SyncResponse['shown']>
 
 /**
- * The maximum number of slots (hash buckets of keys) per channel whose values one query can list.
+ * The most slots (hash buckets of keys) per state channel whose values one query of a consistency
+ * check can list.
  */
 export const maxQuerySlots = 3
 
@@ -21,8 +23,8 @@ export const maxQuerySlots = 3
 export const maxQueryValueLength = 200
 
 /**
- * Answers a consistency check's query. For each queried channel that this node has, returns the
- * checksum of every slot (hash bucket of keys), and the values in the requested slots.
+ * Answers a consistency check's query. For each queried state channel that this node has, returns
+ * the checksum of every slot (hash bucket of keys), and the values in the requested slots.
  */
 export function runStateQuery(
   states: ReadonlyMap<string, ClusterState>,
