@@ -36,11 +36,13 @@ const asteriskFiles = {
 
 /**
  * Builds the packages of the given releases and of the current source. The earlier ones are left
- * uncompressed, because compression would take most of the time.
+ * uncompressed, because compression would take most of the time. They are built with today's
+ * libraries, two of which they import under aliases that no longer exist.
  */
 async function buildPackages(...releases: readonly Release[]): Promise<void> {
   const script = `mkdir "$3"; cd "$3"; git -C "$1" archive "$2" | tar -x
     sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
+    sed -i -E 's,@chainsafe/libp2p-(noise|yamux),@libp2p/\\1,' src/cluster/network/libp2p-node.ts
     ln -s "$1/node_modules"; npm run deb; mv *.deb "../$3.deb"`
   for (const release of releases) {
     await execFileAsync('sh', ['-ec', script, 'sh', root, revisions[release], release], {
