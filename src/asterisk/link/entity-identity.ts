@@ -64,9 +64,9 @@ export class EntityIdentity {
 
   /**
    * Restores the entity ID that the node last adopted from Asterisk. A standby server depends on
-   * this, because it has no running Asterisk to learn the ID from. The adopted ID is stored with
-   * the node's default ID as its key. A copy of the disk on another machine has a different default
-   * ID, and so does not inherit the adopted one.
+   * this, because it has no running Asterisk to learn the ID from. The adopted ID is stored under
+   * the ID that the node started with. If that ID comes from a MAC address, as it normally does, a
+   * copy of the disk on another machine does not inherit the adopted ID.
    */
   async restore(): Promise<void> {
     const { node, isEntityFixed, store } = this.options

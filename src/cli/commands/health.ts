@@ -83,7 +83,8 @@ export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | und
 
 /**
  * Inspects Asterisk's configuration and returns the problems found as conditions (alarms and
- * notes). This check runs in the CLI because the daemon is not allowed to read Asterisk's files.
+ * notes). This check runs in the CLI because the daemon's user normally cannot read
+ * Asterisk's files.
  */
 export async function findSetupConditions(
   { entity, name }: NodeInfo,

@@ -7,7 +7,7 @@ import { hasCaughtUp } from '../replication/sync/client.ts'
 import type { RoundTripReport } from '../views.ts'
 import type { InspectedNode } from './inspected.ts'
 
-/** A change that a member has not acknowledged within this time is left out of the measurement. */
+/** How long to keep asking a member to acknowledge a change before leaving that sample out. */
 const ackTimeoutMs = 2000
 
 export interface RoundTripMeasurement {
