@@ -136,11 +136,11 @@ export class VirtualLan {
 
   /** Returns whether packets between two hosts are dropped in at least one direction. */
   isCut(a: string, b: string): boolean {
-    return this.dropsPackets(a, b) || this.dropsPackets(b, a)
+    return this.drops(a, b) || this.drops(b, a)
   }
 
   /** @internal */
-  dropsPackets(from: string, to: string): boolean {
+  drops(from: string, to: string): boolean {
     return this.#partitionedPaths.size > 0 && this.#partitionedPaths.has(pathKeyOf(from, to))
   }
 
@@ -230,7 +230,7 @@ export class VirtualLan {
     )
     this.#lastDeliveryAtByPath.set(path, deliverAt)
     const send = (): void => {
-      if (!this.dropsPackets(from.name, to.name)) return this.host(to.name).run(onArrival)
+      if (!this.drops(from.name, to.name)) return this.host(to.name).run(onArrival)
       if (onLost === undefined) return
       if (from.isConnected(to) && to.isConnected(from)) {
         this.clock.after(partitionRetryIntervalMs, send)
@@ -240,7 +240,7 @@ export class VirtualLan {
   }
 
   /** @internal */
-  nextMessageId(): number {
+  nextMessage(): number {
     this.#messageCount += 1
     return this.#messageCount
   }
