@@ -51,14 +51,14 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'Math.max(clock.wallMs(), store.incarnation + 1)',
       replace: 'clock.wallMs()',
       servers: 3,
-      seed: 47,
+      seed: 48,
     },
     {
       name: 'a feed becomes active before it is complete',
       invariant: 4,
       find: 'isLive(member) && isUsable(member)',
       replace: 'isLive(member)',
-      seed: 2,
+      seed: 3,
     },
     {
       name: 'a newer heartbeat does not refute a suspicion',
@@ -149,14 +149,14 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
       servers: 3,
-      seed: 20,
+      seed: 24,
     },
     {
       name: 'the newest lasting value of another server is not persisted',
       invariant: 2,
       find: 'isOnlyOwn ? [] :',
       replace: 'true ? [] :',
-      seed: 2,
+      seed: 4,
     },
     {
       name: 'a node does not notice that it was restored from a snapshot',
@@ -180,7 +180,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: '!this.fullMembers().includes(self)',
       replace: 'true',
       servers: 3,
-      seed: 18,
+      seed: 24,
     },
     {
       name: 'a wrong clock is not reported',
@@ -367,7 +367,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 1,
       find: 'this.#registers.size < maxChannels',
       replace: 'this.deps.states.has(channel)',
-      seed: 36,
+      seed: 62,
     },
     {
       name: 'the TTL of a value starts when its message arrives',
@@ -388,7 +388,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 16,
       find: 'this.#bases = bases',
       replace: '',
-      seed: 42,
+      seed: 92,
     },
   ],
   joins: [
