@@ -13,6 +13,9 @@ import { ScriptedAsterisk } from './scripted-asterisk.ts'
 
 const latestDevices = ['Custom:night*']
 
+/** The time that the daemon allows for a planned restart, unless its last restart was slow. */
+export const plannedRestartMs = 15_000
+
 /**
  * A test server on loopback, consisting of a scripted Asterisk and a real node with its bridge. The
  * node can be stopped and started again.
@@ -79,11 +82,11 @@ export class BridgedServer {
 
   /**
    * Stops the bridge and the node. With `returns`, this is a planned restart, during which Asterisk
-   * and the other servers keep their states for a few seconds.
+   * and the other servers keep their states for `plannedRestartMs`.
    */
   async stopNode({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
     await this.bridge.stop({ returns })
-    await this.node.stop({ returnMs: returns ? 5000 : 0 })
+    await this.node.stop({ returnMs: returns ? plannedRestartMs : 0 })
   }
 }
 

@@ -2,7 +2,7 @@ import { rmSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { expectThroughout, sleep, until } from '../../support/wait.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
-import { startServers } from '../../support/bridge/bridged-server.ts'
+import { plannedRestartMs, startServers } from '../../support/bridge/bridged-server.ts'
 
 describe.concurrent('the bridge', () => {
   test('delivers every device state to the other Asterisks in order', async (t) => {
@@ -254,7 +254,8 @@ describe.concurrent('a node that stops', () => {
       await sleep(1000)
       await a.startNode()
     })()
-    await expectThroughout(7000, areLampsOn)
+    // Watch beyond the allowed time, after which only the new incarnation keeps the lamps on.
+    await expectThroughout(plannedRestartMs + 2000, areLampsOn)
     await restart
     expect(a.asterisk.refreshes).toEqual({
       'asterisk-devicestate': before['asterisk-devicestate'] + 1,
