@@ -176,7 +176,7 @@ async function compareUntilDecided(
 
       // Detect a member that refuses to store this node's feed (update log) because the feed
       // exceeds that member's entry limit. Such a member has no copy of the feed, but claims to
-      // have one in its sync requests, so that nobody sends the feed again. That claim
+      // have one in its sync requests, so that no peer sends the feed again. That claim
       // distinguishes it from a member that is still fetching the feed.
       const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
       const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')

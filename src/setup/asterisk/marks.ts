@@ -22,8 +22,8 @@ export const commentOutLine = (line: string): string => commentPrefix + line
 
 /**
  * Reverts the edits that the setup has tagged with a comment, and returns the resulting lines.
- * Returns undefined if the file should be deleted, because the setup created it and nobody has
- * added to it.
+ * Returns undefined if the file should be deleted, because the setup created it and the user has
+ * added nothing to it.
  */
 export function revertMarkedLines(lines: readonly string[]): string[] | undefined {
   const originalLines = lines
