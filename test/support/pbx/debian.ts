@@ -146,9 +146,14 @@ const rootOf = (suite: string, packages: readonly string[]): string =>
 
 /**
  * Returns the path of a Debian root file system with systemd and the given packages, and creates it
- * on first use. All tests share the directory, so they must not modify it.
+ * on first use. All tests share the directory, so they must not modify it. Without a `mirror`, the
+ * packages come from Debian's default mirrors.
  */
-export async function debianRoot(suite: string, packages: readonly string[] = []): Promise<string> {
+export async function debianRoot(
+  suite: string,
+  packages: readonly string[] = [],
+  mirror = '',
+): Promise<string> {
   const [allPackages, root] = [withSystemd(packages), rootOf(suite, packages)]
   if (existsSync(root)) return root
   mkdirSync(cacheDirectory, { recursive: true })
@@ -165,8 +170,10 @@ export async function debianRoot(suite: string, packages: readonly string[] = []
       ...excludeOptions,
       suite,
       temporaryDirectory,
+      ...(mirror === '' ? [] : [mirror]),
     ])
-    renameSync(temporaryDirectory, root)
+    // A parallel test file may have unpacked the same system in the meantime.
+    if (!existsSync(root)) renameSync(temporaryDirectory, root)
   } finally {
     rmSync(temporaryDirectory, { recursive: true, force: true })
   }
@@ -174,7 +181,23 @@ export async function debianRoot(suite: string, packages: readonly string[] = []
 }
 
 const pbxPackages = ['asterisk', 'iproute2']
-export const debianWithAsterisk = (suite: string): Promise<string> => debianRoot(suite, pbxPackages)
+
+/**
+ * Like `debianRoot`, with Asterisk. `ASTERISK_MIRROR` applies only to this system, because an
+ * archive of old Debian releases lacks the current ones.
+ */
+export async function debianWithAsterisk(suite: string): Promise<string> {
+  const mirror = process.env['ASTERISK_MIRROR'] ?? ''
+  try {
+    return await debianRoot(suite, pbxPackages, mirror)
+  } catch (cause) {
+    throw new Error(
+      `Debian ${suite} with Asterisk cannot be unpacked from ${mirror || 'the default mirror'}: ` +
+        'set ASTERISK_MIRROR to the URL of a mirror that has this release',
+      { cause },
+    )
+  }
+}
 
 /** Returns whether a root file system with Asterisk is available without a download. */
 export const hasAsterisk = (suite: string): boolean =>
