@@ -210,10 +210,10 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
 }
 
 describe('the daemon and its commands', () => {
-  test('produce the same output as release 0.8, apart from the listed fixes and rewordings', async (t) => {
-    const earlier = await import(await bundleRevision(revisions['0.8'], 'cli/program'))
+  test('produce the same output as release 0.9, apart from the listed fixes and rewordings', async (t) => {
+    const earlier = await import(await bundleRevision(revisions['0.9'], 'cli/program'))
     const [before, today] = await Promise.all([
-      record(t, await bundleRevision(revisions['0.8']), earlier.run),
+      record(t, await bundleRevision(revisions['0.9']), earlier.run),
       record(t, await bundle('src/cli/main.ts'), run),
     ])
 

@@ -96,6 +96,7 @@ const writtenAt = {
   '0.6': 1798568797984,
   '0.7': 1798656427596,
   '0.8': 1798693163115,
+  '0.9': 1798715362098,
 }
 
 /** Starts a node on the given data directory, with its wall clock set to `hours` after `time`. */
@@ -286,7 +287,28 @@ describe('stored data', () => {
     }
   })
 
-  test.for(['0.4', '0.5', '0.6', '0.7', '0.8'] as const)(
+  test('of 0.9 is read, with the lasting values and expiry times of other servers', async () => {
+    const [own, absent] = ['02:11:22:33:44:91', '02:11:22:33:44:92']
+    const data = dataOf('0.9')
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['0.9'], hours, data)
+      expect(node.entity).toBe(own)
+      expect(entriesOf(node)).toEqual({
+        'Custom:night': ['INUSE', 1798715360183, absent],
+        'Custom:door': ['RINGING', 1798715360140, own],
+        'Custom:job': ['INUSE', 1798715360149, own],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798715360189, absent],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798715360154, own],
+        'desk/2': ['retained', 1798715360194, absent],
+        'visitor/2': ['garage', 1798715360199, absent],
+        'desk/1': ['own ü', 1798715360164, own],
+        'visitor/1': ['lobby', 1798715360170, own],
+      })
+      expect(node.explain('shared_db', 'visitor/2').expiresAt).toBe(1798744160199)
+    }
+  })
+
+  test.for(['0.4', '0.5', '0.6', '0.7', '0.8', '0.9'] as const)(
     'of %s keeps its expiry times',
     async (release) => {
       const data = dataOf(release)
@@ -304,6 +326,7 @@ describe('stored data', () => {
     ['0.6', ['visitor/1', 'visitor/2']],
     ['0.7', ['visitor/1', 'visitor/2']],
     ['0.8', ['visitor/1', 'visitor/2']],
+    ['0.9', ['visitor/1', 'visitor/2']],
   ] as const)(
     'of %s keeps its deletions when a server returns that missed them',
     async ([release, visitors]) => {

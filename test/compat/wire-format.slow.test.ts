@@ -11,6 +11,7 @@ const releases: [Release, codecs: any, unknownFields: string[]][] = [
   ['0.6', await codecsOf('0.6'), ['stage']],
   ['0.7', await codecsOf('0.7'), []],
   ['0.8', await codecsOf('0.8'), []],
+  ['0.9', await codecsOf('0.9'), []],
 ]
 
 const message = today.Message.decode(new Uint8Array(32))

@@ -10,6 +10,7 @@ export const revisions = {
   '0.6': 'aa0db69',
   '0.7': 'c6ca89a',
   '0.8': '05ed2a6',
+  '0.9': '438307e',
 } as const
 export type Release = keyof typeof revisions
 

@@ -36,6 +36,7 @@ const programs = {
   'release 0.6': await bundleRevision('aa0db69'),
   'release 0.7': await bundleRevision('c6ca89a'),
   'release 0.8': await bundleRevision('05ed2a6'),
+  'release 0.9': await bundleRevision('438307e'),
 }
 type Program = keyof typeof programs
 

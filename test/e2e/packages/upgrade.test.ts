@@ -18,12 +18,9 @@ import { sleep } from '../../support/wait.ts'
 const directory = makeTempDirectory()
 const execFileAsync = promisify(execFile)
 
-/**
- * Dialplan hints for 300 devices: 100 to 199 belong to pbx1, 200 to 299 to pbx2, and the rest to
- * pbx3.
- */
+/** Dialplan hints for 400 devices: 100 to 199 belong to pbx1, 200 to 299 to pbx2, and so on. */
 const hints = Array.from(
-  { length: 300 },
+  { length: 400 },
   (_, index) => `exten => ${100 + index},hint,Custom:${100 + index}\n`,
 )
 const asteriskFiles = {
@@ -118,13 +115,13 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
 }
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
-  'an upgrade of the package from 0.6.0, 0.7.2 and 0.8.0',
+  'an upgrade of the package from 0.6.0, 0.7.2, 0.8.0 and 0.9.0',
   () => {
     test(
-      'changes none of 300 lamps on three servers, nor does a restart under load',
+      'changes none of 400 lamps on four servers, nor does a restart under load',
       { timeout: 900_000 },
       async (t) => {
-        const releases = ['0.6', '0.7', '0.8'] as const
+        const releases = ['0.6', '0.7', '0.8', '0.9'] as const
         await buildPackages(...releases)
         const { hosts } = new Lan(t, releases.length)
         const systems = await Promise.all(
@@ -133,20 +130,20 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         for (const system of systems) {
           await expect
             .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
-            .toBe('300')
+            .toBe('400')
         }
         const watchers = await Promise.all(systems.map(watchLamps))
 
         for (const system of systems) {
           await system.run('apt-get install -y /srv/today.deb </dev/null')
-          await expect.poll(() => system.run('lampfield check --others 2')).toContain('all agree')
+          await expect.poll(() => system.run('lampfield check --others 3')).toContain('all agree')
           expect(await system.run('lampfield status || true')).toContain(version)
           // Wait for more than 5 s, after which a restarted bridge withdraws the states it
           // considers stale.
           await sleep(7000)
           const counts = watchers.map((changedLamps) => changedLamps().length)
           expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([
-            0, 0, 0,
+            0, 0, 0, 0,
           ])
         }
 

@@ -1,5 +1,5 @@
 /**
- * Checks that every command, flag, setting, route, metric and export of releases 0.3.2 to 0.8.0
+ * Checks that every command, flag, setting, route, metric and export of releases 0.3.2 to 0.9.0
  * still exists. The tests in `test/compat` check their behaviour.
  */
 import { execFile, spawn } from 'node:child_process'
@@ -18,6 +18,7 @@ const releases = [
   await bundleRevision('aa0db69'),
   await bundleRevision('c6ca89a'),
   await bundleRevision('05ed2a6'),
+  await bundleRevision('438307e'),
 ]
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 

@@ -29,6 +29,7 @@ const release05 = await bundleRevision('999e915')
 const release06 = await bundleRevision('aa0db69')
 const release07 = await bundleRevision('c6ca89a')
 const release08 = await bundleRevision('05ed2a6')
+const release09 = await bundleRevision('438307e')
 
 /** A network namespace with a data directory, on which any release of the daemon can run. */
 class Host {
@@ -162,6 +163,8 @@ describe('a cluster of mixed releases', () => {
     ['the current release joins release 0.7', currentProgram, release07],
     ['release 0.8 joins the current release', release08, currentProgram],
     ['the current release joins release 0.8', currentProgram, release08],
+    ['release 0.9 joins the current release', release09, currentProgram],
+    ['the current release joins release 0.9', currentProgram, release09],
   ] as const)(
     'exchanges states and detects failures: %s',
     { timeout: 120_000 },
@@ -209,6 +212,7 @@ describe('a cluster of mixed releases', () => {
     ['0.6', release06],
     ['0.7', release07],
     ['0.8', release08],
+    ['0.9', release09],
   ] as const)(
     'keeps its states while three servers of %s are upgraded in turn',
     async ([, release], t) => {
@@ -301,6 +305,7 @@ describe('a cluster of mixed releases', () => {
     ['0.6', release06],
     ['0.7', release07],
     ['0.8', release08],
+    ['0.9', release09],
   ] as const)(
     'shares values, deletions and expiries with %s, across its upgrade',
     async ([, release], t) => {

@@ -12,11 +12,4 @@ interface TradeOff {
   readonly reason: string
 }
 
-export const tradeOffs: readonly TradeOff[] = [
-  {
-    cases: /^late-network (lan|subnets) /,
-    measure: 'readyMs',
-    maxValue: 6000,
-    reason: 'A restarted server waits for its network, and is no longer ready with stale values.',
-  },
-]
+export const tradeOffs: readonly TradeOff[] = []

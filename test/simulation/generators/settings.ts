@@ -50,7 +50,7 @@ export function withLaterReleases(
   releases: readonly Release[],
   { isMixed = false }: HistoryOptions,
 ): readonly Release[] {
-  return isMixed ? [...releases, '0.8'] : releases
+  return isMixed ? [...releases, '0.8', '0.9'] : releases
 }
 
 /**
