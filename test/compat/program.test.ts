@@ -368,10 +368,11 @@ core show help`
   test('keeps the parameters and events of the event stream', async () => {
     const query =
       'types=change,entry,member,alarm&channel=device_state&pattern=Custom:*&snapshot=true&gatherMs=0&lastEventId=none'
-    const { body } = await http(`/api/v1/events?${query}`)
+    // Keep the response: when it is garbage collected, `fetch` cancels its unread body.
+    const response = await http(`/api/v1/events?${query}`)
     await lampfield('set Custom:event INUSE')
     let read = ''
-    for await (const part of body!) {
+    for await (const part of response.body!) {
       if (/event: change[^]*\n\n/.test((read += Buffer.from(part).toString()))) break
     }
     const dataOf = (type: string): unknown =>

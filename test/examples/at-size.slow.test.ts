@@ -127,10 +127,10 @@ describe('the example', () => {
     )
     lampServer(node).listen()
 
-    const { body } = await fetch(`${await serverUrl()}/changes`)
+    const response = await fetch(`${await serverUrl()}/changes`)
     await node.set('device_state', 'PJSIP/last', 'BUSY')
     let events = ''
-    for await (const part of body!.pipeThrough(new TextDecoderStream())) {
+    for await (const part of response.body!.pipeThrough(new TextDecoderStream())) {
       events += part
       if (events.includes('BUSY')) break
     }

@@ -56,8 +56,8 @@ describe('the example', () => {
     const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
     expect(await (await fetch(base)).text()).toContain("new EventSource('/changes')")
     const leaving = new AbortController()
-    const { body } = await fetch(`${base}/changes`, { signal: leaving.signal })
-    const reader = body!.pipeThrough(new TextDecoderStream()).getReader()
+    const response = await fetch(`${base}/changes`, { signal: leaving.signal })
+    const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()
     const next = async (): Promise<unknown> =>
       JSON.parse((await reader.read()).value!.replace(/^data: /, ''))
     expect(await next()).toMatchObject({ key: 'PJSIP/alice', after: 'INUSE' })

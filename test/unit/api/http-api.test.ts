@@ -42,9 +42,9 @@ async function readEventsUntil(
   headers: Record<string, string> = {},
 ): Promise<string> {
   const controller = new AbortController()
-  const { body } = await fetchApi(path, { headers, signal: controller.signal })
+  const response = await fetchApi(path, { headers, signal: controller.signal })
   let received = ''
-  for await (const part of body!) {
+  for await (const part of response.body!) {
     received += Buffer.from(part).toString()
     if (received.includes(text)) break
   }
@@ -226,9 +226,9 @@ describe('an event stream', () => {
     const changes = setInterval(change, 50)
     t.onTestFinished(() => clearInterval(changes))
 
-    const { body } = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
+    const response = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
     let received = ''
-    for await (const part of body!) {
+    for await (const part of response.body!) {
       received += Buffer.from(part).toString()
       if (received.split('\n\n').length > 4) break
     }
