@@ -300,7 +300,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
   test('works with a memory cache that hides endpoints from their list', async () => {
     const sources = [
       'endpoint=config,pjsip.conf,criteria=type=endpoint',
-      'endpoint/cache=memory_cache',
+      // Without any option, `memory_cache` crashes Asterisk 22.
+      'endpoint/cache=memory_cache,maximum_objects=100',
       'endpoint=realtime,ps_endpoints',
     ]
     // Once the file has an endpoint, such as Lampfield's own, Asterisk lists only cached endpoints
