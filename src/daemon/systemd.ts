@@ -1,6 +1,7 @@
 /** Integration with systemd: the unit file, readiness and watchdog notifications, and journald. */
 import { spawn, spawnSync } from 'node:child_process'
-import { fstatSync, realpathSync } from 'node:fs'
+import { constants, fstatSync, realpathSync, statSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { maxTimerDelayMs, type Log, type LogLevel } from '../cluster/environment.ts'
 
@@ -75,12 +76,60 @@ export function systemdLosesNotifications(): boolean {
   return Number(version) < 246
 }
 
+/**
+ * Returns the paths of Node.js and of the script that run this CLI. The script's real path is used,
+ * because npx starts the script through a symlink in the npx cache.
+ */
+function programPaths(): [node: string, script: string] {
+  return [process.execPath, realpathSync(process.argv[1] ?? '')]
+}
+
+/**
+ * Returns a warning if file modes keep `user` from running this installation, as with a Node.js
+ * that nvm has installed below /root. A user that does not exist yet has the rights of "others".
+ */
+export function unitAccessWarning(user: string): string | undefined {
+  const idsOf = (flag: string): number[] => {
+    const output = spawnSync('id', [flag, '--', user], { encoding: 'utf8' }).stdout ?? ''
+    return output.match(/\d+/g)?.map(Number) ?? []
+  }
+  const [userId] = idsOf('-u')
+  if (userId === 0) return undefined
+  const groupIds = idsOf('-G')
+
+  /** Returns the outermost part of `path` that the user lacks a permission for. */
+  const findForbidden = (path: string, permission: number): string | undefined => {
+    const parent = dirname(path)
+    const forbiddenParent = parent === path ? undefined : findForbidden(parent, constants.X_OK)
+    if (forbiddenParent !== undefined) return forbiddenParent
+
+    const { uid, gid, mode } = statSync(path)
+    let userBits = mode
+    if (uid === userId) userBits = mode >> 6
+    else if (groupIds.includes(gid)) userBits = mode >> 3
+    return (userBits & permission) === 0 ? path : undefined
+  }
+
+  const [node, script] = programPaths()
+  for (const [file, permission] of [
+    [node, constants.X_OK],
+    [script, constants.R_OK],
+  ] as const) {
+    const forbidden = findForbidden(file, permission)
+    if (forbidden === undefined) continue
+    return (
+      `the service cannot run ${file}, because the user ${user} has no access to ${forbidden}: ` +
+      'install Node.js and Lampfield for all users, for example in /usr/local, and run this command again'
+    )
+  }
+  return undefined
+}
+
 /** Returns a systemd unit file that runs this installation of the daemon. */
 export function formatSystemdUnit(user: string, config: string | undefined): string {
-  // Builds a quoted command line that runs this CLI from the unit file. The script's real path is
-  // used, because npx starts the script through a symlink in the npx cache.
+  // Builds a quoted command line that runs this CLI from the unit file.
   const formatCommand = (...words: readonly string[]): string =>
-    [process.execPath, realpathSync(process.argv[1] ?? ''), ...words]
+    [...programPaths(), ...words]
       .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)
       .join(' ')
   const startCommand = formatCommand('start', ...(config === undefined ? [] : ['--config', config]))

@@ -6,6 +6,7 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { CommandError } from '../../user-io/command-error.ts'
+import { printWarning } from '../../user-io/terminal.ts'
 import { generateClusterKeyFile } from '../../daemon/configuration/cluster-key.ts'
 import {
   configurationError,
@@ -13,7 +14,7 @@ import {
   systemConfFile,
 } from '../../daemon/configuration/configuration.ts'
 import { bridgeSettingsOf } from '../../daemon/configuration/settings.ts'
-import { formatSystemdUnit } from '../../daemon/systemd.ts'
+import { formatSystemdUnit, unitAccessWarning } from '../../daemon/systemd.ts'
 import { command, type Command } from '../command.ts'
 
 export const configFlag = {
@@ -117,9 +118,13 @@ export const installationCommands: readonly Command[] = [
       '--user <name>': 'the user that the service runs as (default: lampfield)',
     },
     examples: ['systemd > /etc/systemd/system/lampfield.service'],
-    run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
-      void terminal.stdout.write(
+    async run({ options: { config, user = 'lampfield' }, terminal }) {
+      terminal.stdout.write(
         formatSystemdUnit(user, config === undefined ? undefined : resolve(config)),
-      ),
+      )
+
+      const warning = unitAccessWarning(user)
+      if (warning !== undefined) printWarning(terminal, warning)
+    },
   }),
 ]
