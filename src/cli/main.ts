@@ -1,5 +1,8 @@
 #!/usr/bin/env node
-/** Entry point of the `lampfield` executable. */
+/**
+ * Entry point of the `lampfield` command. The Debian package, which has its own Node.js, runs the
+ * bundle of this file directly. The npm package loads the bundle through `launcher.cjs`.
+ */
 import { openStandardOutput } from './output.ts'
 import { run } from './program.ts'
 
