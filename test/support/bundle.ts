@@ -16,6 +16,7 @@ import {
 import { join, parse } from 'node:path'
 import { promisify } from 'node:util'
 import { build, type Plugin } from 'esbuild'
+import { version } from '../../src/cluster/version.ts'
 
 const root = join(import.meta.dirname, '../..')
 const cacheDirectory = join(root, 'node_modules', '.cache')
@@ -69,10 +70,10 @@ async function buildForNode(
 }
 
 /**
- * Returns whether `file` was built after the last change to the given folders and to the
- * dependencies. Directories are checked too, so that deleting a source file counts as a change.
+ * Returns the time of the last change to the given folders and to the dependencies. Directories are
+ * checked too, so that deleting a source file counts as a change.
  */
-function isUpToDate(file: string, ...folders: readonly string[]): boolean {
+function lastChangeMs(...folders: readonly string[]): number {
   const pathsIn = (folder: string): string[] =>
     readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
       join(folder, name),
@@ -83,8 +84,7 @@ function isUpToDate(file: string, ...folders: readonly string[]): boolean {
     ...folders,
     ...folders.flatMap(pathsIn),
   ]
-  const changedAt = Math.max(...sources.map((path) => statSync(join(root, path)).ctimeMs))
-  return existsSync(file) && statSync(file).mtimeMs > changedAt
+  return Math.max(...sources.map((path) => statSync(join(root, path)).ctimeMs))
 }
 
 /**
@@ -94,7 +94,8 @@ function isUpToDate(file: string, ...folders: readonly string[]): boolean {
 export async function bundle(source: string): Promise<string> {
   // Write below node_modules, from where the bundle can resolve this package and classic-level.
   const outfile = join(cacheDirectory, `lampfield-${source.replaceAll('/', '-')}.mjs`)
-  return isUpToDate(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
+  const isUpToDate = existsSync(outfile) && statSync(outfile).mtimeMs > lastChangeMs('src', 'test')
+  return isUpToDate ? outfile : buildForNode(join(root, source), outfile)
 }
 
 /**
@@ -111,14 +112,15 @@ export function bundleVariant(source: string, name: string, plugins: Plugin[]): 
  */
 export async function buildDebianPackage(): Promise<string> {
   const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
-  const existingPackage = readdirSync(root).find(
-    (name) => name.endsWith(`_${architecture}.deb`) && isUpToDate(join(root, name), 'src'),
-  )
-  if (existingPackage !== undefined) return existingPackage
-  const startedAt = new Date()
-  const { stdout } = await promisify(execFile)('npm', ['run', 'deb'], { cwd: root })
-  const name = /in '(.+\.deb)'/.exec(stdout)![1]!
-  utimesSync(join(root, name), startedAt, startedAt)
+  const name = `lampfield_${version.replace('-', '~')}_${architecture}.deb`
+
+  // Test files that run in parallel take turns, so that only the first one builds. The package gets
+  // the time at which its build began, so that a change during the build makes it out of date.
+  const script = `[ -n "$(find "$1" -newermt "@$2" 2>/dev/null)" ] && exit
+    began=$(date +%s.%N); npm run deb; touch --date="@$began" "$1"`
+  const changedAt = (lastChangeMs('src') / 1000).toFixed(3)
+  const args = ['src/packaging', 'sh', '-ec', script, 'sh', name, changedAt]
+  await promisify(execFile)('flock', args, { cwd: root })
   return name
 }
 

@@ -24,7 +24,7 @@ const debianPackage = async (): Promise<string> => join(root, await buildDebianP
  * file of release 0.2.
  */
 async function buildPackages(directory: string): Promise<void> {
-  expect(example('install.md', 'npm run deb')).toBe('npm ci && npm run deb\n')
+  expect(example('install.md', 'npm run deb')).toBe('npm run deb\n')
   const file = await debianPackage()
   expect((await stat(file)).size).toBeLessThan(45_000_000)
   await copyFile(file, join(directory, 'first.deb'))
@@ -80,6 +80,11 @@ describe('the Debian package', () => {
           'systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js',
         ),
       ).toBe('active\nenabled\nno Node.js')
+      expect(
+        await system.run(
+          'cd / && md5sum --check /var/lib/dpkg/info/lampfield.md5sums --ignore-missing',
+        ),
+      ).toContain('usr/lib/lampfield/node: OK')
       expect(await system.run('lampfield --version')).toMatch(/^\d+\.\d+\.\d+\nNode\.js 24\./)
       expect(await system.run('lampfield members; lampfield devices')).toMatch(
         /02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/,
@@ -205,10 +210,10 @@ describe('the Debian package', () => {
       ).toBe(`${invite}\n${joinCommand}\n`)
       expect(example('asterisk.md', 'asterisk setup')).toBe(`${setupCommand}\n`)
 
-      const systems: DebianSystem[] = []
-      for (const [index, host] of lans.flatMap(({ hosts }) => hosts).entries()) {
+      const freshRoot = await debianWithAsterisk('bullseye')
+      const startServer = async (host: string, index: number): Promise<DebianSystem> => {
         const debian = join(directory, `pbx${index + 1}`)
-        await execFileAsync('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
+        await execFileAsync('cp', ['--archive', freshRoot, debian])
         await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
         await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
         // Configure Asterisk as a minimal PBX that uses PJSIP.
@@ -226,8 +231,9 @@ describe('the Debian package', () => {
         )
         const system = await DebianSystem.start(t, debian, host)
         await system.run(`cd /srv && ${install} -y </dev/null`)
-        systems.push(system)
+        return system
       }
+      const systems = await Promise.all(lans.flatMap(({ hosts }) => hosts).map(startServer))
       const [first, second, far, outsider] = systems as [
         DebianSystem,
         DebianSystem,
@@ -253,7 +259,7 @@ describe('the Debian package', () => {
       expect(
         await far.run('stat -c "%U %a" /etc/lampfield/cluster.key /etc/lampfield/lampfield.conf'),
       ).toBe('lampfield 600\nroot 644')
-      for (const system of [first, second, far]) await system.run(`${setupCommand} --yes`)
+      await Promise.all([first, second, far].map((system) => system.run(`${setupCommand} --yes`)))
 
       await far.run('asterisk -rx "devstate change Custom:door INUSE"')
       for (const system of [first, second]) {

@@ -1,0 +1,89 @@
+/**
+ * Tests what `npm run deb` and `npm run release` do before they build. The builds themselves are
+ * tested in `e2e/packages`.
+ */
+import { spawnSync } from 'node:child_process'
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import { root } from '../../support/manual-pages.ts'
+
+const directory = makeTempDirectory()
+
+// This npm "downloads" a file with the wrong content, which stops every build at its first step.
+writeFileSync(
+  join(directory, 'npm'),
+  '#!/bin/sh\nfor spec; do :; done\necho wrong >"$(echo "$spec" | tr @ -).tgz"\n',
+  { mode: 0o755 },
+)
+
+/** Commits a checkout of version 1.10.0, and runs a shell script in it. */
+function runInCheckout(changeLog: string, script: string) {
+  const checkout = mkdtempSync(join(directory, 'checkout-'))
+  mkdirSync(join(checkout, 'src/packaging'), { recursive: true })
+  for (const path of ['.gitignore', 'src/packaging/build']) {
+    cpSync(join(root, path), join(checkout, path))
+  }
+  writeFileSync(join(checkout, 'package.json'), '{ "version": "1.10.0" }')
+  writeFileSync(join(checkout, 'src/CHANGELOG.md'), changeLog)
+
+  const commit = `touch package-lock.json tsconfig.json LICENSE; git init -q 2>/dev/null; git add .
+    git -c user.name=test -c user.email=test@example.org commit -qm Test`
+  const { status, stderr } = spawnSync('sh', ['-ec', `${commit}\n${script}`], {
+    cwd: checkout,
+    env: { PATH: `${directory}:${process.env['PATH']}` },
+    encoding: 'utf8',
+  })
+  return { status, stderr, files: readdirSync(checkout) }
+}
+
+describe.runIf(hasPrerequisites('dpkg-deb', 'git'))('the build script', () => {
+  test('builds nothing from a download with the wrong hash', () => {
+    const { status, stderr } = runInCheckout('', 'src/packaging/build amd64')
+
+    expect(stderr).toMatch(/has the hash sha512-.*: no package was built\n$/)
+    expect(status).toBe(1)
+  })
+
+  test('leaves only packages of the current version', () => {
+    const script =
+      'touch lampfield_1.9.0_amd64.deb lampfield_1.9.0_arm64.deb lampfield_1.10.0_arm64.deb other.deb'
+    const { files } = runInCheckout('', `${script}; src/packaging/build amd64`)
+
+    expect(files.filter((name) => name.endsWith('.deb'))).toEqual([
+      'lampfield_1.10.0_arm64.deb',
+      'other.deb',
+    ])
+  })
+
+  test.for([
+    ['a changed file', 'echo >>LICENSE', ' M LICENSE'],
+    ['a new file', 'touch src/new.ts', '?? src/new.ts'],
+  ])('refuses a release from a tree with %s', ([, change, listed]) => {
+    const { status, stderr } = runInCheckout(
+      '## 1.10.0\n',
+      `${change}; src/packaging/build release`,
+    )
+
+    expect(stderr).toContain(`commit or remove these changes first:\n${listed}\n`)
+    expect(status).toBe(1)
+  })
+
+  test('refuses a release that has no section in the change log', () => {
+    const { status, stderr } = runInCheckout(
+      '## 1.10.0-rc.1\n## 1.1.0\n',
+      'src/packaging/build release',
+    )
+
+    expect(stderr).toContain('src/CHANGELOG.md has no section "## 1.10.0"')
+    expect(status).toBe(1)
+  })
+
+  test('begins a release although an earlier one and a cluster key are in the tree', () => {
+    const script = 'mkdir release; touch release/SHA256SUMS src/packaging/cluster.key'
+    const { stderr } = runInCheckout('## 1.10.0\n', `${script}; src/packaging/build release`)
+
+    expect(stderr).toContain('has the hash')
+  })
+})
