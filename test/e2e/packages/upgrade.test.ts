@@ -9,18 +9,30 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
 import { buildDebianPackage } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
+import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../../support/pbx/debian.ts'
 import { revisions, type Release } from '../../support/releases.ts'
 import { sleep } from '../../support/wait.ts'
 
+const allReleases = Object.keys(revisions) as Release[]
+const latestRelease = allReleases.at(-1)!
+/**
+ * The release that each server starts with. Every release has to be built first, so only the full
+ * level goes further back than the latest.
+ */
+const releases: readonly Release[] = isFullLevel
+  ? allReleases.slice(allReleases.indexOf('0.6'))
+  : [latestRelease, latestRelease]
+const lampCount = 100 * releases.length
+
 const directory = makeTempDirectory()
 const execFileAsync = promisify(execFile)
 
-/** Dialplan hints for 400 devices: 100 to 199 belong to pbx1, 200 to 299 to pbx2, and so on. */
+/** Dialplan hints for all devices: 100 to 199 belong to pbx1, 200 to 299 to pbx2, and so on. */
 const hints = Array.from(
-  { length: 400 },
+  { length: lampCount },
   (_, index) => `exten => ${100 + index},hint,Custom:${100 + index}\n`,
 )
 const asteriskFiles = {
@@ -32,16 +44,16 @@ const asteriskFiles = {
 }
 
 /**
- * Builds the packages of the given releases and of the current source. The earlier ones are left
+ * Builds the packages of the earlier releases and of the current source. The former are left
  * uncompressed, because compression would take most of the time. They are built with today's
  * libraries, two of which they import under aliases that no longer exist.
  */
-async function buildPackages(...releases: readonly Release[]): Promise<void> {
+async function buildPackages(): Promise<void> {
   const script = `mkdir "$3"; cd "$3"; git -C "$1" archive "$2" | tar -x
     sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
     sed -i -E 's,@chainsafe/libp2p-(noise|yamux),@libp2p/\\1,' src/cluster/network/libp2p-node.ts
     ln -s "$1/node_modules"; npm run deb; mv *.deb "../$3.deb"`
-  for (const release of releases) {
+  for (const release of new Set(releases)) {
     await execFileAsync('sh', ['-ec', script, 'sh', root, revisions[release], release], {
       cwd: directory,
     })
@@ -115,14 +127,13 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
 }
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
-  'an upgrade of the package from 0.6.0, 0.7.2, 0.8.0 and 0.9.0',
+  `an upgrade of the package on servers with ${releases.join(', ')}`,
   () => {
     test(
-      'changes none of 400 lamps on four servers, nor does a restart under load',
+      `changes none of ${lampCount} lamps, nor does a restart under load`,
       { timeout: 900_000 },
       async (t) => {
-        const releases = ['0.6', '0.7', '0.8', '0.9'] as const
-        await buildPackages(...releases)
+        await buildPackages()
         const { hosts } = new Lan(t, releases.length)
         const systems = await Promise.all(
           hosts.map((host, index) => startEarlierServer(t, host, index + 1, releases[index]!)),
@@ -130,21 +141,23 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         for (const system of systems) {
           await expect
             .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
-            .toBe('400')
+            .toBe(String(lampCount))
         }
         const watchers = await Promise.all(systems.map(watchLamps))
 
         for (const system of systems) {
           await system.run('apt-get install -y /srv/today.deb </dev/null')
-          await expect.poll(() => system.run('lampfield check --others 3')).toContain('all agree')
+          await expect
+            .poll(() => system.run(`lampfield check --others ${releases.length - 1}`))
+            .toContain('all agree')
           expect(await system.run('lampfield status || true')).toContain(version)
           // Wait for more than 5 s, after which a restarted bridge withdraws the states it
           // considers stale.
           await sleep(7000)
           const counts = watchers.map((changedLamps) => changedLamps().length)
-          expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([
-            0, 0, 0, 0,
-          ])
+          expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual(
+            releases.map(() => 0),
+          )
         }
 
         await restartUnderLoad(systems[0]!)
