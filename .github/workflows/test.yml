@@ -9,13 +9,13 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  node:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
-        node: [20, 22, 24]
+        node: [20, 22, 24, 26]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -26,43 +26,16 @@ jobs:
           cache: npm
       # Unset CI, so that tests that need root or Prometheus are reported as skipped instead of failing.
       - run: unset CI && npm ci && npm test
-      - run: unset CI && npm run test:slow
-        if: ${{ !cancelled() }}
-      # Install the benchmark's packages, so that the next steps also check its adapters for other products.
-      - run: npm ci --prefix bench
-        if: ${{ !cancelled() }}
-      - run: npm run check
-        if: ${{ !cancelled() }}
-      - run: npm run lint
-        if: ${{ !cancelled() }}
 
-  asterisk:
-    runs-on: ubuntu-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          fetch-depth: 0 # Some tests build earlier releases from the git history.
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 24
-          cache: npm
-      - run: sudo apt-get update && sudo apt-get install --yes acl debian-archive-keyring mmdebstrap nftables
-      - run: npm ci
-      # The test servers run in Linux namespaces, which need root. CI stays set, so that a missing tool fails the job.
-      - name: Test with the Asterisk of Debian 11
-        run: sudo --preserve-env=CI env "PATH=$PATH" npm run test:asterisk -- e2e/asterisk/
+  ci:
+    uses: ./.github/workflows/ci.yml
 
   debian:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v7
-      - uses: actions/setup-node@v7
-        with:
-          node-version: 24
-          cache: npm
-      - run: npm ci && npm run deb
+      - run: npm run deb
       - name: Install the package, and use its service
         run: |
           sudo apt-get install --yes ./lampfield_*.deb
@@ -76,3 +49,27 @@ jobs:
           name: debian-package
           path: lampfield_*.deb
           if-no-files-found: error
+
+  compose:
+    needs: debian
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    env:
+      COMPOSE_FILE: src/packaging/compose.yaml
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v7
+        with:
+          name: debian-package
+      - run: docker build -f src/packaging/Dockerfile -t lampfield .
+      - name: Generate the cluster key
+        working-directory: src/packaging
+        run: |
+          docker run --rm --user root --volume "$PWD:/out" lampfield keygen /out/cluster.key
+          sudo chgrp 4001 cluster.key && sudo chmod 440 cluster.key
+      - name: Start three nodes, and check that they agree
+        run: |
+          docker compose up --detach
+          timeout 120 sh -c 'until docker compose exec -T lampfield lampfield check --others 2; do sleep 2; done' </dev/null
+      - run: docker compose logs
+        if: ${{ failure() }}
