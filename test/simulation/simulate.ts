@@ -10,7 +10,7 @@ import { parseArgs } from 'node:util'
 import { Fingerprint } from './fingerprint.ts'
 import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
-import { simulate } from './generators/one-network.ts'
+import { simulateOneNetwork } from './generators/one-network.ts'
 import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
@@ -41,7 +41,7 @@ const simulators = {
   sites: simulateSites,
   scenes: simulateRareScenarios,
 }
-const [, run = simulate] =
+const [, run = simulateOneNetwork] =
   Object.entries(simulators).find(([name]) => values[name as keyof typeof simulators]) ?? []
 
 if (values.mixed && !(values.lasting || values.joins || values.topologies)) {

@@ -13,11 +13,12 @@ import { parseArgs } from 'node:util'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { DeviceState } from '../../../src/model/device-state.ts'
 import type { MailboxCounts } from '../../../src/model/mailbox.ts'
-import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 import { BridgeFingerprint } from '../bridge-fingerprint.ts'
+import { RandomHistory } from './random-history.ts'
+import type { HistoryOptions } from './settings.ts'
 
 const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
 const mailboxes = ['100@default', '101@default']
@@ -54,17 +55,14 @@ const formatValue = (value: unknown): string =>
 const formatCounts = (counts: Counts | undefined): string =>
   `${counts?.new ?? 0}/${counts?.old ?? 0}`
 
-interface HistoryOptions {
-  /** Prints each step of the history, and the debug log of the bridges. */
-  readonly isVerbose?: boolean
+interface BridgeOptions extends HistoryOptions {
   readonly onEffect?: (effect: string) => void
 }
 
-class BridgeHistory {
-  readonly #cluster: VirtualCluster
-  readonly #options: HistoryOptions
+class BridgeHistory extends RandomHistory {
+  declare readonly options: BridgeOptions
   readonly #sites: VirtualSite[] = []
-  readonly #isStorageShared: boolean
+  readonly #isStorageShared = this.chance(0.2)
   /** The changes made since all servers last agreed. */
   #changes: UserChange[] = []
   /**
@@ -84,20 +82,14 @@ class BridgeHistory {
   readonly #phoneStates = new Map<VirtualSite, Set<string>>()
   readonly #violations: string[] = []
 
-  constructor(seed: number, options: HistoryOptions) {
-    this.#cluster = new VirtualCluster({ seed })
-    this.#options = options
-    this.#isStorageShared = this.#chance(0.2)
-  }
-
   async run(): Promise<void> {
     await this.#createSites()
     for (let round = 0; round < 4; round++) {
       await this.#healAndCheck()
-      for (let steps = this.#pick([2, 4, 8, 16]); steps > 0; steps--) {
-        await this.#runRandomStep(this.#pick(this.#sites))
-        await this.#pass(
-          this.#chance(0.03) ? 40_000 : this.#cluster.random() * this.#pick([5, 100, 2000, 5000]),
+      for (let steps = this.pick([2, 4, 8, 16]); steps > 0; steps--) {
+        await this.#runRandomStep(this.pick(this.#sites))
+        await this.#passWithChecks(
+          this.chance(0.03) ? 40_000 : this.random() * this.pick([5, 100, 2000, 5000]),
         )
       }
     }
@@ -108,13 +100,13 @@ class BridgeHistory {
   async #createSites(): Promise<void> {
     const spool = this.#isStorageShared ? new Map<string, Counts>() : undefined
     const mailboxStorage = this.#isStorageShared ? 'shared' : 'separate'
-    for (const server of await this.#cluster.add(this.#pick([2, 2, 3]), {
+    for (const server of await this.add(this.pick([2, 2, 3]), {
       latestDevices: switches,
       channels: ['device_state', 'mwi', 'shared_db'],
       clusterKey: new Uint8Array(32),
     })) {
       await server.stop()
-      const version = this.#pick([16, 22] as const)
+      const version = this.pick([16, 22] as const)
       const site = new VirtualSite(
         server,
         {
@@ -126,17 +118,16 @@ class BridgeHistory {
       )
       const { asterisk } = site
       this.#sites.push(site)
-      site.onDebug = (line) => this.#log(site, `  ${line}`)
-      site.onEffect = (effect) =>
-        this.#options.onEffect?.(`${this.#cluster.clock.now()} ${server.name} ${effect}`)
-      for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--) {
+      site.onDebug = (line) => this.log(site.server.name, `  ${line}`)
+      site.onEffect = (effect) => this.options.onEffect?.(`${this.now} ${server.name} ${effect}`)
+      for (let phone = this.pick([1, 9, 40]); phone > 0; phone--) {
         asterisk.ownStates.set(this.#phoneOf(site, phone), 'NOT_INUSE')
       }
       for (const mailbox of mailboxes) asterisk.spool.set(mailbox, { new: 0, old: 0 })
-      asterisk.ownStates.set(switches[0]!, this.#pick(['INUSE', 'NOT_INUSE']))
+      asterisk.ownStates.set(switches[0]!, this.pick(['INUSE', 'NOT_INUSE']))
       const poll = (): void => {
         if (asterisk.isBooted) asterisk.poll()
-        this.#cluster.clock.after(10_000, poll)
+        this.clock.after(10_000, poll)
       }
       if (version > 16) poll()
     }
@@ -176,7 +167,7 @@ class BridgeHistory {
         bridge !== undefined,
         2,
         'the node stops',
-        () => (this.#markRecentChangesAtRisk(site), site.stopNode({ returns: this.#chance(0.5) })),
+        () => (this.#markRecentChangesAtRisk(site), site.stopNode({ returns: this.chance(0.5) })),
       ],
       [
         bridge !== undefined,
@@ -185,21 +176,20 @@ class BridgeHistory {
         () => (this.#killAsterisk(site), site.killNode({ power: true })),
       ],
       [bridge === undefined, 6, 'the node starts', () => this.#startNode(site)],
-      [true, 0.5, 'the server is cut off', () => this.#cluster.hub.partition([site.server.name])],
-      [true, 0.5, 'the network is mended', () => this.#cluster.hub.heal()],
+      [true, 0.5, 'the server is cut off', () => this.hub.partition([site.server.name])],
+      [true, 0.5, 'the network is mended', () => this.hub.heal()],
     ]
     const possible = steps.filter(([isPossible]) => isPossible)
-    let remainingWeight =
-      this.#cluster.random() * possible.reduce((sum, [, weight]) => sum + weight, 0)
+    let remainingWeight = this.random() * possible.reduce((sum, [, weight]) => sum + weight, 0)
     const [, , name, run] = possible.find(([, weight]) => (remainingWeight -= weight) < 0)!
-    this.#log(site, `${name} (${bridge?.status().link ?? 'no node'})`)
+    this.log(site.server.name, `${name} (${bridge?.status().link ?? 'no node'})`)
     await run()
   }
 
   // Actions of users and applications
 
   #setSwitch(site: VirtualSite): void {
-    const [device, state] = [this.#pick(switches), this.#pick<DeviceState>(['INUSE', 'NOT_INUSE'])]
+    const [device, state] = [this.pick(switches), this.pick<DeviceState>(['INUSE', 'NOT_INUSE'])]
     if (site.asterisk.ownStates.get(device) === state) return site.asterisk.set(device, state)
     this.#recordChange(site, device, state)
     // Write the AstDB key as well, as FreePBX's day/night feature code does.
@@ -215,13 +205,13 @@ class BridgeHistory {
    */
   #setUserSwitch(site: VirtualSite): void {
     const { asterisk } = site
-    const key = this.#pick(userKeys)
+    const key = this.pick(userKeys)
     const [kind, value] =
       key === 'DND/104'
-        ? (['dnd', this.#pick(['YES', ''])] as const)
-        : (['forwarding', this.#pick(['0301', '+49302', ''])] as const)
+        ? (['dnd', this.pick(['YES', ''])] as const)
+        : (['forwarding', this.pick(['0301', '+49302', ''])] as const)
     const lamp = `Custom:${key.replace('/', '')}`
-    const delayMs = this.#cluster.random() * this.#pick([0, 0, 20, 20, 100, 2000, 20_000])
+    const delayMs = this.random() * this.pick([0, 0, 20, 20, 100, 2000, 20_000])
     const isAnnounced =
       (asterisk.ownStates.get(lamp) === 'BUSY') !== (value !== '') &&
       delayMs <= 100 &&
@@ -240,25 +230,22 @@ class BridgeHistory {
     // Write the key first only if the lamp exists or follows at once, because the bridge cannot
     // know about a key that has never had a lamp.
     const [first, second] =
-      this.#chance(0.5) && (delayMs === 0 || asterisk.ownStates.has(lamp))
+      this.chance(0.5) && (delayMs === 0 || asterisk.ownStates.has(lamp))
         ? [setKey, setLamp]
         : [setLamp, setKey]
     first()
     if (delayMs === 0) return second()
-    this.#log(
-      site,
+    this.log(
+      site.server.name,
       `  ${first === setKey ? 'the lamp' : 'the key'} of ${key} follows in ${Math.round(delayMs)} ms`,
     )
     const halfChange = { site }
     this.#pendingHalfChanges.add(halfChange)
-    this.#cluster.clock.after(
-      delayMs,
-      () => this.#pendingHalfChanges.delete(halfChange) && second(),
-    )
+    this.clock.after(delayMs, () => this.#pendingHalfChanges.delete(halfChange) && second())
   }
 
   #useMailbox(site: VirtualSite): void {
-    const [mailbox, newMessages] = [this.#pick(mailboxes), this.#pick([0, 0, 1, 2, 3])]
+    const [mailbox, newMessages] = [this.pick(mailboxes), this.pick([0, 0, 1, 2, 3])]
     if (site.asterisk.spool.get(mailbox)!.new !== newMessages) {
       this.#recordChange(site, mailbox, `${newMessages}/0`)
     }
@@ -268,11 +255,11 @@ class BridgeHistory {
   #writeFromApplication(site: VirtualSite): void {
     const { node } = site
     const [key, state] = [
-      this.#pick([...switches, ...mailboxes, doorDevice, doorDevice]),
-      this.#pick<DeviceState>(['INUSE', 'NOT_INUSE']),
+      this.pick([...switches, ...mailboxes, doorDevice, doorDevice]),
+      this.pick<DeviceState>(['INUSE', 'NOT_INUSE']),
     ]
     if (key === doorDevice) {
-      return void (this.#chance(0.3)
+      return void (this.chance(0.3)
         ? node.unset('device_state', doorDevice)
         : node.set('device_state', doorDevice, state))
     }
@@ -288,7 +275,7 @@ class BridgeHistory {
   #simulateCalls(site: VirtualSite): void {
     const phone = this.#phoneOf(site, 1)
     const callStates = ['RINGING', 'INUSE', 'NOT_INUSE'] as const
-    for (let change = this.#pick([1, 2, 3, 30]); change > 0; change--) {
+    for (let change = this.pick([1, 2, 3, 30]); change > 0; change--) {
       const state =
         callStates[
           (callStates.indexOf(site.asterisk.ownStates.get(phone) as 'INUSE') + 1) %
@@ -311,11 +298,11 @@ class BridgeHistory {
       site,
       key,
       value,
-      atMs: this.#cluster.clock.now(),
+      atMs: this.now,
       isReceived,
       hasEntry: false,
     }
-    this.#log(site, `  ${key} = ${value}`)
+    this.log(site.server.name, `  ${key} = ${value}`)
     this.#changes.push(change)
     return change
   }
@@ -324,7 +311,7 @@ class BridgeHistory {
 
   #markRecentChangesAtRisk(site: VirtualSite): void {
     for (const change of this.#changes) {
-      if (change.site === site && this.#cluster.clock.now() - change.atMs < maxArrivalMs) {
+      if (change.site === site && this.now - change.atMs < maxArrivalMs) {
         change.isReceived = false
       }
     }
@@ -333,10 +320,7 @@ class BridgeHistory {
   #overload(site: VirtualSite): void {
     this.#markRecentChangesAtRisk(site)
     site.asterisk.isOverloaded = true
-    this.#cluster.clock.after(
-      this.#pick([1000, 8000, 35_000]),
-      () => (site.asterisk.isOverloaded = false),
-    )
+    this.clock.after(this.pick([1000, 8000, 35_000]), () => (site.asterisk.isOverloaded = false))
   }
 
   #killAsterisk(site: VirtualSite): void {
@@ -349,7 +333,7 @@ class BridgeHistory {
   }
 
   async #startAsterisk(site: VirtualSite): Promise<void> {
-    await site.asterisk.start(this.#cluster.random() * this.#pick([100, 5000]))
+    await site.asterisk.start(this.random() * this.pick([100, 5000]))
   }
 
   async #startNode(site: VirtualSite): Promise<void> {
@@ -386,7 +370,7 @@ class BridgeHistory {
         return
       }
       this.#checkedEntries.add(name)
-      this.#log(site, `  publishes ${key} = ${text} at ${time}`)
+      this.log(site.server.name, `  publishes ${key} = ${text} at ${time}`)
       // Entries with time 0 are a server's initial values at installation, which never override a
       // change.
       if (time === 0) return
@@ -414,19 +398,19 @@ class BridgeHistory {
    * converge.
    */
   async #healAndCheck(): Promise<void> {
-    this.#log(undefined, 'everything is mended')
-    this.#cluster.hub.heal()
+    this.log('everything is mended')
+    this.hub.heal()
     for (const site of this.#sites) {
       site.asterisk.isOverloaded = false
       if (!site.asterisk.isRunning) await this.#startAsterisk(site)
       if (site.bridge === undefined) await this.#startNode(site)
     }
-    await waitUntilAllAlive(this.#cluster, 60_000)
-    await waitUntil(this.#cluster, () => this.#pendingHalfChanges.size === 0, 20_000, 100)
-    await this.#pass(12_000)
+    await waitUntilAllAlive(this, 60_000)
+    await waitUntil(this, () => this.#pendingHalfChanges.size === 0, 20_000, 100)
+    await this.#passWithChecks(12_000)
     // Allow for transient differences: a mailbox poll briefly changes the local MWI lamp, and a BLF
     // lamp that disagrees with its AstDB key is corrected only after a few seconds.
-    const tookMs = await this.#cluster.until(() => this.#findDifferences().length === 0, 8000, 50)
+    const tookMs = await this.until(() => this.#findDifferences().length === 0, 8000, 50)
     assert(tookMs !== undefined, this.#findDifferences().join('; '))
     for (const key of [...switches, ...mailboxes, ...userKeys]) {
       const value = this.#valueOf(this.#sites[0]!.node, key)
@@ -531,33 +515,15 @@ class BridgeHistory {
     this.#violations.push(`${site.server.name} ${problem}`)
   }
 
-  // Randomness and time
-
-  async #pass(ms: number): Promise<void> {
-    await this.#cluster.pass(ms)
+  async #passWithChecks(ms: number): Promise<void> {
+    await this.pass(ms)
     assert(this.#violations.length === 0, `invariant 11: ${this.#violations[0]}`)
     this.#assertNoErrors()
-  }
-
-  #chance(probability: number): boolean {
-    return this.#cluster.random() < probability
-  }
-
-  #pick<Item>(items: readonly Item[]): Item {
-    return items[Math.floor(this.#cluster.random() * items.length)]!
-  }
-
-  #log(site: VirtualSite | undefined, text: string): void {
-    if (this.#options.isVerbose === true) {
-      process.stdout.write(
-        `${(this.#cluster.clock.now() / 1000).toFixed(3)} ${site?.server.name ?? ''} ${text}\n`,
-      )
-    }
   }
 }
 
 /** Runs the bridge history for a seed, and rejects if it violates an invariant. */
-export const simulate = (seed: number, options: HistoryOptions = {}): Promise<void> =>
+export const simulateBridge = (seed: number, options: BridgeOptions = {}): Promise<void> =>
   new BridgeHistory(seed, options).run()
 
 if (process.argv[1] === import.meta.filename) {
@@ -574,7 +540,7 @@ if (process.argv[1] === import.meta.filename) {
       const line = fingerprint?.add(effect)
       if (values.trace) process.stdout.write(`${line}\n`)
     }
-    await simulate(seed, { isVerbose: values.verbose, onEffect }).catch((error: Error) => {
+    await simulateBridge(seed, { isVerbose: values.verbose, onEffect }).catch((error: Error) => {
       failedCount++
       process.stdout.write(
         `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,

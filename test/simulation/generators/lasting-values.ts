@@ -7,19 +7,18 @@
  * lost or restored from a backup.
  */
 import { createNode, defineChannel } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { interruptSync } from '../../support/sync-faults.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { keyIds, LastingOracle, settleMs, type LastingHost, type Write } from '../oracle/lasting.ts'
 import { splitKeyId } from '../oracle/tracked-server.ts'
-import { libraryOf, type Release } from '../../support/releases.ts'
+import { libraryOf } from '../../support/releases.ts'
+import { RandomHistory } from './random-history.ts'
 import {
   describeSettings,
   hasDisk,
-  settingsOf,
-  withLaterReleases,
+  releasesSince,
   type Choices,
-  type DrawSettings,
   type HistoryOptions,
 } from './settings.ts'
 
@@ -30,6 +29,7 @@ const notesChannel = defineChannel({
   lasting: true,
 })
 const dayMs = 86_400_000
+const stepCount = 40
 
 /**
  * The settings that servers draw from. The oracle needs both `shared_db` and `notes` on every
@@ -48,25 +48,28 @@ const choices: Choices = {
 /**
  * Runs the lasting-value history for a seed, and throws if it violates invariant 1, 12, 13 or 16.
  */
-export async function simulateLasting(
-  seed: number,
-  { steps = 40, ...options }: HistoryOptions & { readonly steps?: number } = {},
-): Promise<void> {
-  await new LastingHistory(seed, options).run(steps)
+export async function simulateLasting(seed: number, options: HistoryOptions = {}): Promise<void> {
+  await new LastingHistory(seed, options).run()
 }
 
 type WeightedAction = readonly [weight: number, (host: LastingHost) => unknown]
 
-class LastingHistory {
-  readonly #cluster: VirtualCluster
-  readonly #drawSettings: DrawSettings
-  readonly #isVerbose: boolean
+class LastingHistory extends RandomHistory {
   readonly #hosts: LastingHost[] = []
-  readonly #oracle: LastingOracle
-  /** The `deletionsMax` of all servers. A small limit makes them discard tombstones constantly. */
-  readonly #maxTombstones: number
   /** The earlier release that the last server runs at first, if any. */
-  readonly #earlierRelease: Release | undefined
+  readonly #earlierRelease = this.chance(0.3) ? this.pick(releasesSince('0.4')) : undefined
+  /**
+   * The `deletionsMax` of all servers. A small limit makes them discard tombstones constantly.
+   * Release 0.4 needs all tombstones: it stores values without their dot (write ID), so only the
+   * tombstone itself can supersede its copy.
+   */
+  readonly #maxTombstones = this.#earlierRelease === '0.4' ? 10_000 : this.pick([0, 2, 10_000])
+  readonly #oracle = new LastingOracle(
+    this.clock,
+    this.#hosts,
+    { forgetsDeletions: this.#maxTombstones <= 2 },
+    (...details) => this.log(...details),
+  )
   #relay: VirtualServer | undefined
 
   readonly #actions: readonly WeightedAction[] = [
@@ -74,11 +77,7 @@ class LastingHistory {
     [8, (host) => this.#delete(host)],
     [10, (host) => (host.isRunning ? this.#stopOrKill(host) : this.#start(host))],
     [2, () => this.#abortSignal()],
-    [
-      4,
-      ({ server }) =>
-        this.#cluster.hub.partition([server.name, this.#pick(this.#hosts).server.name]),
-    ],
+    [4, ({ server }) => this.hub.partition([server.name, this.pick(this.#hosts).server.name])],
     [3, () => this.#healAndCheck(settleMs)],
     [2, (host) => this.#skewClock(host)],
     [1, () => this.#correctClocks()],
@@ -89,39 +88,17 @@ class LastingHistory {
     [1, (host) => this.#replaceAllBut(host)],
   ]
 
-  constructor(seed: number, options: HistoryOptions) {
-    const cluster = new VirtualCluster({ seed })
-    this.#cluster = cluster
-    this.#drawSettings = settingsOf(seed, options)
-    this.#isVerbose = options.isVerbose ?? false
-
-    const releases = withLaterReleases(['0.4', '0.5', '0.6', '0.7'], options)
-    this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(releases) : undefined
-    // Keep all tombstones if release 0.4 takes part. It stores values without their dot (write ID),
-    // so only the tombstone itself can supersede its copy.
-    this.#maxTombstones = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
-    const forgetsDeletions = this.#maxTombstones <= 2
-    this.#oracle = new LastingOracle(
-      cluster.clock,
-      this.#hosts,
-      { forgetsDeletions },
-      (...details) => this.#log(...details),
-    )
-  }
-
-  async run(steps: number): Promise<void> {
-    const cluster = this.#cluster
-    const { random } = cluster
+  async run(): Promise<void> {
     const weightedActions = this.#actions.flatMap(([weight, action]) =>
       Array.from({ length: weight }, () => action),
     )
 
     await this.#addServers()
-    for (let step = 0; step < steps; step += 1) {
-      await this.#pick(weightedActions)(this.#pick(this.#hosts))
-      await cluster.pass(this.#pick([1, 50, 1500 * random(), 3000 * random()]))
+    for (let step = 0; step < stepCount; step += 1) {
+      await this.pick(weightedActions)(this.pick(this.#hosts))
+      await this.pass(this.pick([1, 50, 1500 * this.random(), 3000 * this.random()]))
       this.#oracle.checkStep()
-      checkInternalState(cluster)
+      checkInternalState(this)
     }
 
     for (const host of this.#hosts) {
@@ -131,31 +108,30 @@ class LastingHistory {
     }
     for (const { binding } of this.#oracle.boundWrites()) binding?.abort()
     await this.#healAndCheck(32_000)
-    this.#oracle.checkEnd(await cluster.letRun(this.#hosts[0]!.server.node.check()))
+    this.#oracle.checkEnd(await this.letRun(this.#hosts[0]!.server.node.check()))
   }
 
   async #addServers(): Promise<void> {
-    const cluster = this.#cluster
     const deletionsMax = this.#maxTombstones
-    const hasRelay = cluster.random() < 0.3
+    const hasRelay = this.chance(0.3)
     const names = Array.from(
-      { length: this.#pick([2, 3, 3, 4]) },
+      { length: this.pick([2, 3, 3, 4]) },
       (_, index) => `server${index + 1}`,
     )
-    for (const a of hasRelay ? names : []) for (const b of names) cluster.hub.firewall(a, b)
+    for (const a of hasRelay ? names : []) for (const b of names) this.hub.firewall(a, b)
 
     const servers: VirtualServer[] = []
     for (const name of names) {
       const options = {
         channels: ['shared_db', notesChannel],
         deletionsMax,
-        ...this.#drawSettings(choices),
+        ...this.drawSettings(choices),
       }
-      this.#log(name, describeSettings(options))
-      servers.push(...(await cluster.add(1, options)))
+      this.log(name, describeSettings(options))
+      servers.push(...(await this.add(1, options)))
     }
-    if (hasRelay) [this.#relay] = await cluster.add(1, { channels: ['device_state'], deletionsMax })
-    this.#log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
+    if (hasRelay) [this.#relay] = await this.add(1, { channels: ['device_state'], deletionsMax })
+    this.log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
 
     for (const server of servers) {
       const host: LastingHost = {
@@ -174,7 +150,7 @@ class LastingHistory {
       last.release = this.#earlierRelease
       await this.#start(last, { upgrade: 0 })
     }
-    await cluster.pass(1000)
+    await this.pass(1000)
   }
 
   // Writes
@@ -182,14 +158,14 @@ class LastingHistory {
   #set(host: LastingHost): void {
     if (!host.isRunning) return
     const { node, name } = host.server
-    const id = this.#pick(keyIds)
+    const id = this.pick(keyIds)
     const value = `v${this.#oracle.writes.length}`
     const replacedWrite = this.#oracle.shownBy(host, id)
 
     // Use no TTLs or signals if release 0.4 takes part, because it relays a value without them.
     const canExpire = this.#earlierRelease !== '0.4'
-    const ttlMs = canExpire ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
-    const binding = canExpire && this.#cluster.random() < 0.15 ? new AbortController() : undefined
+    const ttlMs = canExpire ? this.pick([undefined, undefined, 5000, 30_000]) : undefined
+    const binding = canExpire && this.chance(0.15) ? new AbortController() : undefined
     void node.set(...splitKeyId(id), value, { ttlMs, signal: binding?.signal })
 
     const { entries } = node.explain(...splitKeyId(id))
@@ -198,7 +174,7 @@ class LastingHistory {
   }
 
   #delete(host: LastingHost): void {
-    const id = this.#pick(keyIds)
+    const id = this.pick(keyIds)
     if (!host.isRunning) return
     const replacedWrite = this.#oracle.shownBy(host, id)
     // Earlier releases ignore the deletion of a key for which they have no value.
@@ -217,7 +193,7 @@ class LastingHistory {
     write: Omit<Write, 'at' | 'node' | 'expiresAt' | 'expiresTooEarly'>,
   ): void {
     const { name, node } = host.server
-    this.#log(
+    this.log(
       name,
       'writes',
       write.id,
@@ -231,16 +207,16 @@ class LastingHistory {
   }
 
   #abortSignal(): void {
-    this.#pick(this.#oracle.boundWrites())?.binding?.abort()
+    this.pick(this.#oracle.boundWrites())?.binding?.abort()
   }
 
   /** Overwrites one key often enough to trigger a compaction of the server's feed. */
   async #compact({ server, isRunning }: LastingHost): Promise<void> {
     if (!isRunning) return
-    this.#log(server.name, 'compacts its feed')
+    this.log(server.name, 'compacts its feed')
     for (let number = 0; number < 120; number += 1) {
       void server.node.set('notes', 'busy', String(number))
-      if (number % 30 === 0) await this.#cluster.pass(20)
+      if (number % 30 === 0) await this.pass(20)
     }
   }
 
@@ -248,28 +224,27 @@ class LastingHistory {
 
   async #start(host: LastingHost, { upgrade = 0.3 } = {}): Promise<void> {
     const { server } = host
-    if (this.#cluster.random() < upgrade) host.release = undefined
+    if (this.chance(upgrade)) host.release = undefined
     server.release = host.release === undefined ? createNode : await libraryOf(host.release)
-    this.#log(server.name, 'starts', host.release)
+    this.log(server.name, 'starts', host.release)
 
     this.#oracle.onResume()
     await server.start({}, (node) => this.#oracle.watch(host, node))
-    if (this.#cluster.random() < 0.3) interruptSync(server, this.#pick([1, 2, 3, 4, 5, 6]))
+    if (this.chance(0.3)) interruptSync(server, this.pick([1, 2, 3, 4, 5, 6]))
     host.isRunning = true
   }
 
   async #stopOrKill(host: LastingHost): Promise<void> {
     const { server } = host
-    const { random } = this.#cluster
     host.isRunning = false
-    if (random() < 0.5) await server.stop()
-    else server.kill({ power: random() < 0.5 })
-    await this.#cluster.pass(0)
+    if (this.chance(0.5)) await server.stop()
+    else server.kill({ power: this.chance(0.5) })
+    await this.pass(0)
     host.knownWrites = new Set([...host.knownWrites].filter(({ id }) => id.startsWith('shared_db')))
 
     if (!hasDisk(server.options)) return this.#replaceDisk(host, undefined)
 
-    const diskOutcome = this.#pick([
+    const diskOutcome = this.pick([
       'kept',
       'kept',
       'copied',
@@ -278,7 +253,7 @@ class LastingHistory {
       'damaged',
       'lost',
     ] as const)
-    this.#log(server.name, 'ends, and its disk is', diskOutcome)
+    this.log(server.name, 'ends, and its disk is', diskOutcome)
     if (diskOutcome === 'copied') {
       host.backup = { disk: new Map(server.disk), knownWrites: [...host.knownWrites] }
     }
@@ -299,7 +274,7 @@ class LastingHistory {
       if (host.isRunning) await this.#stopOrKill(host)
       this.#replaceDisk(host, undefined)
     }
-    this.#log('all disks are lost, except that of', survivor.server.name)
+    this.log('all disks are lost, except that of', survivor.server.name)
     for (const host of others) await this.#start(host)
   }
 
@@ -312,26 +287,26 @@ class LastingHistory {
   /** Simulates a corrupt record by deleting it, since the store skips records that are damaged. */
   #damageDisk(host: LastingHost): void {
     const { disk, name } = host.server
-    const record = this.#pick(
+    const record = this.pick(
       [...disk.keys()].filter((recordName) => recordName.includes('shared_db')),
     )
     const [value] = (disk.get(record) ?? []) as unknown[]
     this.#oracle.onDamage(value)
     disk.delete(record)
     host.knownWrites = new Set()
-    this.#log(name, 'loses the record', record)
+    this.log(name, 'loses the record', record)
   }
 
   /** Suspends a server while another one writes, so that the write is waiting when it resumes. */
   async #pause({ server, isRunning }: LastingHost): Promise<void> {
     if (!isRunning) return
-    const { hub } = this.#cluster
-    this.#log(server.name, 'is paused')
+    const { hub } = this
+    this.log(server.name, 'is paused')
     hub.pause(server.name)
-    this.#set(this.#pick(this.#hosts.filter((host) => host.server !== server)))
-    await this.#cluster.pass(this.#pick([2000, 8000, 40_000]))
+    this.#set(this.pick(this.#hosts.filter((host) => host.server !== server)))
+    await this.pass(this.pick([2000, 8000, 40_000]))
 
-    this.#log(server.name, 'continues')
+    this.log(server.name, 'continues')
     this.#oracle.onResume()
     hub.resume(server.name)
   }
@@ -341,33 +316,33 @@ class LastingHistory {
    * simulate.
    */
   async #skipThreeDays(): Promise<void> {
-    const { hub } = this.#cluster
+    const { hub } = this
     // During a partition, first let the broken connections time out. Otherwise the simulated TCP
     // would retransmit for three days.
-    const [first, ...others] = this.#cluster.servers.map(({ name }) => name)
+    const [first, ...others] = this.servers.map(({ name }) => name)
     const isPartitioned = others.some((other) => hub.isCut(first!, other))
-    await this.#cluster.pass(isPartitioned ? 6000 : 100)
+    await this.pass(isPartitioned ? 6000 : 100)
 
     const running = this.#hosts.filter(({ isRunning }) => isRunning).map(({ server }) => server)
     const names = [...running, ...(this.#relay ? [this.#relay] : [])].map(({ name }) => name)
 
     for (const name of names) hub.pause(name)
-    await this.#cluster.pass(3 * dayMs)
-    this.#log('three days have passed')
+    await this.pass(3 * dayMs)
+    this.log('three days have passed')
     for (const name of names) hub.resume(name)
   }
 
   #skewClock({ server }: LastingHost): void {
-    server.clockOffsetMs += this.#pick([-2 * dayMs, -300_000, 300_000, 2 * dayMs])
+    server.clockOffsetMs += this.pick([-2 * dayMs, -300_000, 300_000, 2 * dayMs])
     this.#oracle.onClockSet()
-    this.#log(server.name, 'has a clock that is wrong by', server.clockOffsetMs)
+    this.log(server.name, 'has a clock that is wrong by', server.clockOffsetMs)
   }
 
   #correctClocks(): void {
     if (this.#hosts.every(({ server }) => server.clockOffsetMs === 0)) return
     for (const { server } of this.#hosts) server.clockOffsetMs = 0
     this.#oracle.onClockSet()
-    this.#log('all clocks are right')
+    this.log('all clocks are right')
   }
 
   /**
@@ -375,17 +350,8 @@ class LastingHistory {
    * result.
    */
   async #healAndCheck(ms: number): Promise<void> {
-    this.#cluster.hub.heal()
-    await this.#cluster.pass(ms)
+    this.hub.heal()
+    await this.pass(ms)
     this.#oracle.checkAtRest()
-  }
-
-  #pick<T>(items: readonly T[]): T {
-    return items[Math.floor(this.#cluster.random() * items.length)]!
-  }
-
-  #log(...details: readonly unknown[]): void {
-    if (!this.#isVerbose) return
-    process.stdout.write(`${this.#cluster.clock.now().toFixed(1)} ${details.join(' ')}\n`)
   }
 }

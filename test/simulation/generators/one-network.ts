@@ -2,7 +2,7 @@
  * Generates random histories of servers on a single LAN. `npm run simulate` runs these by default.
  */
 import { deviceStates } from '../../../src/model/device-state.ts'
-import { entityIdOf, VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import { entityIdOf } from '../../../src/testing/virtual-cluster.ts'
 import { forgeUpdate, corruptRelayedUpdates } from '../../support/hostile-member.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { Oracle } from '../oracle/oracle.ts'
@@ -13,6 +13,8 @@ import {
   TrackedServer,
 } from '../oracle/tracked-server.ts'
 import { indirectSettleMs, lastingSettleMs, World } from '../oracle/world.ts'
+import { RandomHistory } from './random-history.ts'
+import type { HistoryOptions } from './settings.ts'
 
 const keys = [
   ...Array.from({ length: 6 }, (_, index) => [
@@ -39,54 +41,36 @@ const maxLastingBytes = 1000
  */
 const maxBytesPerIncarnation = 2 * 100
 const failureDetectionMs = 3000
-
-export interface SimulationOptions {
-  readonly size?: number
-  readonly steps?: number
-  readonly isVerbose?: boolean
-}
+const stepCount = 100
 
 /** Runs the single-LAN history for a seed, and throws as soon as an invariant is violated. */
-export async function simulate(
+export async function simulateOneNetwork(
   seed: number,
-  { size = 8, steps = 100, isVerbose = false }: SimulationOptions = {},
+  options: HistoryOptions = {},
 ): Promise<void> {
-  await new OneNetworkHistory(new VirtualCluster({ seed }), size, isVerbose).run(steps)
+  await new OneNetworkHistory(seed, options).run()
 }
 
-class OneNetworkHistory {
-  readonly #cluster: VirtualCluster
-  readonly #random: () => number
+class OneNetworkHistory extends RandomHistory {
   /** The initial number of servers. */
-  readonly #size: number
-  readonly #isVerbose: boolean
-  readonly #servers: TrackedServer[]
-  readonly #world: World
-  readonly #oracle: Oracle
+  readonly #size = this.options.size ?? 8
+  readonly #servers = Array.from(
+    { length: this.#size },
+    (_, index) => new TrackedServer(this, `server${index + 1}`, entityIdOf(index + 1)),
+  )
+  readonly #world = new World(this, this.#servers)
+  readonly #oracle = new Oracle(this.#world, (...details) => this.log(...details))
   #incarnationCount = 0
   #callCount = 0
   #hasLeaked = false
 
-  constructor(cluster: VirtualCluster, size: number, isVerbose: boolean) {
-    this.#cluster = cluster
-    this.#random = cluster.random
-    this.#size = size
-    this.#isVerbose = isVerbose
-    this.#servers = Array.from(
-      { length: size },
-      (_, index) => new TrackedServer(cluster, `server${index + 1}`, entityIdOf(index + 1)),
-    )
-    this.#world = new World(cluster, this.#servers)
-    this.#oracle = new Oracle(this.#world, (...details) => this.#log(...details))
-  }
-
-  async run(steps: number): Promise<void> {
-    const random = this.#random
+  async run(): Promise<void> {
+    const { random } = this
     for (const server of this.#servers) await this.#start(server)
-    for (let step = 0; step < steps; step += 1) {
-      await this.#runRandomAction(this.#pick(this.#servers))
-      await this.#pass(
-        this.#pick([random() * 5, random() * 1500, random() * 1500, random() < 0.1 ? 10_000 : 0]),
+    for (let step = 0; step < stepCount; step += 1) {
+      await this.#runRandomAction(this.pick(this.#servers))
+      await this.#passWithChecks(
+        this.pick([random() * 5, random() * 1500, random() * 1500, random() < 0.1 ? 10_000 : 0]),
       )
     }
 
@@ -99,32 +83,32 @@ class OneNetworkHistory {
   }
 
   async #runRandomAction(server: TrackedServer): Promise<void> {
-    const draw = this.#random()
+    const draw = this.random()
     if (draw < 0.7) {
-      const count = this.#pick([1, 1, 2, 3, 60, 200])
+      const count = this.pick([1, 1, 2, 3, 60, 200])
       for (let remaining = count; remaining > 0 && server.isRunning; remaining -= 1) {
         this.#setRandomValue(server)
       }
     } else if (draw < 0.715) {
       if (!server.isRunning) return
-      await (this.#hasLeaked || this.#random() < 0.7
+      await (this.#hasLeaked || this.chance(0.7)
         ? this.#makeCalls(server)
         : this.#leakEntries(server))
     } else if (draw < 0.74) {
-      if (server.isRunning) this.#set(server, this.#pick(keys), undefined)
+      if (server.isRunning) this.#set(server, this.pick(keys), undefined)
       // Advance the clock, so that later writes get a different timestamp than the withdrawn value.
-      await this.#pass(2)
+      await this.#passWithChecks(2)
     } else if (draw < 0.85) {
       if (server.status === 'suspended') this.#resume(server)
       else if (server.status === 'down') await this.#start(server)
-      else if (this.#random() < 0.2) this.#suspend(server)
+      else if (this.chance(0.2)) this.#suspend(server)
       else await this.#endIncarnation(server)
     } else if (draw < 0.88) {
       this.#skewClock(server)
     } else if (draw < 0.885 && this.#servers.length === this.#size) {
       await this.#copyDisk(server)
     } else if (draw < 0.9 && server.isRunning) {
-      forgeUpdate(server.virtual, this.#pick(this.#servers).virtual, 'PJSIP/0').catch(() => {})
+      forgeUpdate(server.virtual, this.pick(this.#servers).virtual, 'PJSIP/0').catch(() => {})
     } else {
       this.#changeNetwork(server)
     }
@@ -133,14 +117,14 @@ class OneNetworkHistory {
   // Final checks of each history
 
   async #healAll(): Promise<void> {
-    const { hub } = this.#cluster
+    const { hub } = this
     this.#world.recordNetworkChange()
     hub.heal()
     hub.loss = 0
     for (const server of this.#servers) if (server.status === 'suspended') this.#resume(server)
     this.#world.recordNetworkChange()
 
-    await this.#pass(indirectSettleMs + 2000)
+    await this.#passWithChecks(indirectSettleMs + 2000)
     this.#oracle.checkAtRest()
   }
 
@@ -150,10 +134,10 @@ class OneNetworkHistory {
   async #checkClocks(): Promise<void> {
     const live = this.#world.running
     if (live.length === 0) return
-    const server = this.#pick(live)
+    const server = this.pick(live)
     const { node, virtual } = server
     const report = node.check()
-    await this.#pass(5000)
+    await this.#passWithChecks(5000)
     const reportedNames = (await report).alarms.flatMap(
       (alarm) => /^The clock of (\w+)/.exec(alarm)?.[1] ?? [],
     )
@@ -179,7 +163,7 @@ class OneNetworkHistory {
     const id = 'device_state Custom:night'
     for (const value of ['INUSE', 'NOT_INUSE']) {
       this.#set(server, id, value)
-      await this.#pass(200)
+      await this.#passWithChecks(200)
       this.#oracle.checkAtRest()
 
       const { entries } = server.node.explain(...splitKeyId(id))
@@ -214,23 +198,23 @@ class OneNetworkHistory {
    */
   async #checkSilentFailure(): Promise<void> {
     if (this.#world.running.length < 2) return
-    const failing = this.#pick(this.#world.running)
+    const failing = this.pick(this.#world.running)
     this.#set(failing, 'device_state PJSIP/0', 'RINGING')
-    await this.#pass(this.#random() * 1000)
+    await this.#passWithChecks(this.random() * 1000)
     void failing.node.check()
-    await this.#pass(50)
+    await this.#passWithChecks(50)
 
-    this.#log(failing.name, 'ends: power failure')
+    this.log(failing.name, 'ends: power failure')
     this.#oracle.recordStop(failing)
     failing.virtual.kill({ power: true })
-    await this.#pass(failureDetectionMs)
+    await this.#passWithChecks(failureDetectionMs)
 
     for (const viewer of this.#world.running) {
       const { entries } = viewer.node.explain('device_state', 'PJSIP/0')
       const isCounted = entries.some(({ name, counted }) => name === failing.name && counted)
       if (isCounted) this.#oracle.fail(5, viewer, `${failing.name} still counts`)
     }
-    await this.#pass(2000)
+    await this.#passWithChecks(2000)
   }
 
   /**
@@ -239,19 +223,19 @@ class OneNetworkHistory {
    */
   async #addNewcomer(): Promise<TrackedServer> {
     const live = this.#world.running
-    const areHostile = this.#random() < 0.5
+    const areHostile = this.chance(0.5)
     if (areHostile) for (const { virtual } of live) corruptRelayedUpdates(virtual)
 
-    const newcomer = new TrackedServer(this.#cluster, 'newcomer', entityIdOf(this.#size + 2))
+    const newcomer = new TrackedServer(this, 'newcomer', entityIdOf(this.#size + 2))
     this.#servers.push(newcomer)
     await this.#start(newcomer)
-    await this.#pass(3000)
+    await this.#passWithChecks(3000)
     const bytes = newcomer.node.stats()['bytes_in']!
 
     // If two servers share an entity ID, the newcomer may sync with the ignored one first. It then
     // has lasting values that the other servers need time to learn.
     if (new Set(live.map(({ entity }) => entity)).size < live.length) {
-      await this.#pass(lastingSettleMs)
+      await this.#passWithChecks(lastingSettleMs)
     }
     this.#oracle.checkAtRest()
 
@@ -271,33 +255,33 @@ class OneNetworkHistory {
    * rollback. This is slow to simulate.
    */
   async #rollBackBehindPartition(server: TrackedServer): Promise<void> {
-    const { hub } = this.#cluster
+    const { hub } = this
     this.#set(server, 'device_state PJSIP/0', 'RINGING')
-    await this.#pass(100)
+    await this.#passWithChecks(100)
     hub.partition([server.name])
     await this.#rollBackToSnapshot(server)
     this.#set(server, 'device_state PJSIP/0', 'INUSE')
-    await this.#pass(60_000)
+    await this.#passWithChecks(60_000)
 
     this.#world.recordNetworkChange()
     hub.heal()
     this.#world.recordNetworkChange()
-    await this.#pass(indirectSettleMs)
+    await this.#passWithChecks(indirectSettleMs)
     this.#oracle.checkAtRest()
   }
 
   // Actions
 
-  async #pass(ms: number): Promise<void> {
-    await this.#cluster.clock.advance(ms, () => this.#oracle.check())
+  async #passWithChecks(ms: number): Promise<void> {
+    await this.clock.advance(ms, () => this.#oracle.check())
     // Check once more, because in a small cluster no timer may have fired during this time.
     this.#oracle.check()
-    checkInternalState(this.#cluster)
+    checkInternalState(this)
   }
 
   #set(server: TrackedServer, id: string, value: unknown): void {
     const [channel, key] = splitKeyId(id)
-    this.#log(server.name, 'sets', id, JSON.stringify(value))
+    this.log(server.name, 'sets', id, JSON.stringify(value))
     void (value === undefined
       ? server.node.unset(channel, key)
       : server.node.set(channel, key, value))
@@ -305,21 +289,21 @@ class OneNetworkHistory {
   }
 
   #setRandomValue(server: TrackedServer): void {
-    const id = this.#pick(keys)
+    const id = this.pick(keys)
     const value = id.startsWith('mwi')
-      ? { newMessages: Math.floor(this.#random() * 4), oldMessages: 0 }
-      : this.#pick(deviceStates)
+      ? { newMessages: Math.floor(this.random() * 4), oldMessages: 0 }
+      : this.pick(deviceStates)
     this.#set(server, id, value)
   }
 
   /** Sets and then withdraws a burst of per-call devices, whose names are never used again. */
   async #makeCalls(server: TrackedServer): Promise<void> {
-    this.#log(server.name, 'makes calls')
+    this.log(server.name, 'makes calls')
     const names = Array.from({ length: 150 }, () => this.#nextCallDevice())
-    server.burstTimes.push(this.#cluster.clock.now())
+    server.burstTimes.push(this.now)
     // Ignore rejections, because another server may just have filled the cluster's entry limit.
     for (const name of names) server.node.set('device_state', name, 'INUSE').catch(() => {})
-    await this.#pass(2)
+    await this.#passWithChecks(2)
     for (const name of names) {
       if (server.status === 'running') void server.node.unset('device_state', name)
     }
@@ -330,19 +314,19 @@ class OneNetworkHistory {
    * server fills its own share. No other entry may be affected.
    */
   async #leakEntries(server: TrackedServer): Promise<void> {
-    this.#log(server.name, 'reaches the limit of entries')
+    this.log(server.name, 'reaches the limit of entries')
     this.#hasLeaked = true
     const names = Array.from({ length: 2 * maxEntries }, () => this.#nextCallDevice())
-    const second = this.#pick(this.#servers.filter(({ status }) => status === 'running'))
+    const second = this.pick(this.#servers.filter(({ status }) => status === 'running'))
     for (const [{ node, burstTimes }, count] of [
       [server, names.length],
       [second, 100],
     ] as const) {
-      burstTimes.push(this.#cluster.clock.now())
+      burstTimes.push(this.now)
       for (const name of names.slice(0, count)) {
         node.set('device_state', name, 'INUSE').catch(() => {})
       }
-      await this.#pass(1500)
+      await this.#passWithChecks(1500)
     }
     for (const { node } of [server, second]) {
       for (const name of names) void node.unset('device_state', name)
@@ -351,37 +335,30 @@ class OneNetworkHistory {
 
   /** Sets a server's wall clock to a wrong time, even while its node is running. */
   #skewClock(server: TrackedServer): void {
-    server.virtual.clockOffsetMs =
-      this.#random() < 0.4
-        ? Math.round((this.#random() - 0.7) * 1e8)
-        : Math.round((this.#random() - 0.5) * 7.2e6)
-    this.#log(server.name, 'has a clock that is wrong by', server.virtual.clockOffsetMs)
+    server.virtual.clockOffsetMs = this.chance(0.4)
+      ? Math.round((this.random() - 0.7) * 1e8)
+      : Math.round((this.random() - 0.5) * 7.2e6)
+    this.log(server.name, 'has a clock that is wrong by', server.virtual.clockOffsetMs)
   }
 
   #start(server: TrackedServer): Promise<void> {
     this.#incarnationCount += 1
-    server.virtual.workMs = this.#pick([0, 0.1, 1])
-    this.#log(server.name, 'starts, and works', server.virtual.workMs, 'ms at a time')
+    server.virtual.workMs = this.pick([0, 0.1, 1])
+    this.log(server.name, 'starts, and works', server.virtual.workMs, 'ms at a time')
     return this.#oracle.start(server)
   }
 
   async #endIncarnation(server: TrackedServer): Promise<void> {
-    const endKind = this.#pick([
-      'crash',
-      'power failure',
-      'stop',
-      'restart',
-      'return to a snapshot',
-    ])
-    this.#log(server.name, 'ends:', endKind)
+    const endKind = this.pick(['crash', 'power failure', 'stop', 'restart', 'return to a snapshot'])
+    this.log(server.name, 'ends:', endKind)
     if (endKind === 'restart') return this.#restart(server)
     if (endKind === 'return to a snapshot') return this.#rollBackToSnapshot(server)
     this.#oracle.recordStop(server)
     if (endKind === 'stop') await server.virtual.stop()
     else server.virtual.kill({ power: endKind === 'power failure' })
     // Let the last writes of the process reach the disk before it may be wiped.
-    await this.#pass(0)
-    if (this.#random() < 0.4) server.virtual.disk.clear()
+    await this.#passWithChecks(0)
+    if (this.chance(0.4)) server.virtual.disk.clear()
   }
 
   /** Performs a planned restart, during which no other server may see a device state change. */
@@ -393,11 +370,11 @@ class OneNetworkHistory {
     )
     this.#oracle.recordStop(server, 4000)
     await server.virtual.stop({ returnMs: 4000 })
-    await this.#pass(this.#random() * 2500)
+    await this.#passWithChecks(this.random() * 2500)
     await this.#oracle.start(server, () => {
       for (const [id, value] of values) this.#set(server, id as string, value)
     })
-    await this.#pass(1000)
+    await this.#passWithChecks(1000)
   }
 
   /**
@@ -407,67 +384,55 @@ class OneNetworkHistory {
   async #rollBackToSnapshot(server: TrackedServer): Promise<void> {
     this.#oracle.recordStop(server)
     server.virtual.kill()
-    await this.#pass(500)
+    await this.#passWithChecks(500)
     server.virtual.isSetBack = true
     await this.#start(server)
     server.virtual.isSetBack = false
   }
 
   #suspend(server: TrackedServer): void {
-    this.#log(server.name, 'is suspended')
-    this.#cluster.hub.pause(server.name)
+    this.log(server.name, 'is suspended')
+    this.hub.pause(server.name)
     server.status = 'suspended'
-    server.suspendedAt = this.#cluster.clock.now()
+    server.suspendedAt = this.now
     this.#world.recordNetworkChange()
   }
 
   #resume(server: TrackedServer): void {
-    this.#log(server.name, 'continues')
+    this.log(server.name, 'continues')
     server.status = 'running'
-    server.resumedAt = this.#cluster.clock.now()
+    server.resumedAt = this.now
     this.#world.recordNetworkChange()
-    this.#cluster.hub.resume(server.name)
+    this.hub.resume(server.name)
   }
 
   /** Starts another server from a copy of this one's disk, which gives both the same entity ID. */
   #copyDisk({ entity, virtual }: TrackedServer): Promise<void> {
-    const copy = new TrackedServer(this.#cluster, `server${this.#servers.length + 1}`, entity)
+    const copy = new TrackedServer(this, `server${this.#servers.length + 1}`, entity)
     for (const [name, value] of virtual.disk) copy.virtual.disk.set(name, value)
-    this.#log(copy.name, 'is a copy of', virtual.name)
+    this.log(copy.name, 'is a copy of', virtual.name)
     this.#servers.push(copy)
     return this.#start(copy)
   }
 
   #changeNetwork(server: TrackedServer): void {
     this.#world.recordNetworkChange()
-    const kind = this.#pick(['cut', 'partition', 'heal', 'heal', 'loss'])
+    const kind = this.pick(['cut', 'partition', 'heal', 'heal', 'loss'])
     const others = this.#servers
-      .filter((other) => other !== server && this.#random() < 0.5)
+      .filter((other) => other !== server && this.chance(0.5))
       .map(({ name }) => name)
     if (kind === 'cut') {
-      for (const other of others.slice(0, 1)) this.#cluster.hub.cut(server.name, other)
-    } else if (kind === 'partition') this.#cluster.hub.partition(others)
-    else if (kind === 'heal') this.#cluster.hub.heal()
-    else this.#cluster.hub.loss = this.#pick([0, 0.02, 0.02, 0.3])
-    this.#log('network:', kind, server.name, others, this.#cluster.hub.loss)
-    if (kind === 'heal') this.#world.healTimes.push(this.#cluster.clock.now())
+      for (const other of others.slice(0, 1)) this.hub.cut(server.name, other)
+    } else if (kind === 'partition') this.hub.partition(others)
+    else if (kind === 'heal') this.hub.heal()
+    else this.hub.loss = this.pick([0, 0.02, 0.02, 0.3])
+    this.log('network:', kind, server.name, others, this.hub.loss)
+    if (kind === 'heal') this.#world.healTimes.push(this.now)
     this.#world.recordNetworkChange()
   }
 
   #nextCallDevice(): string {
     this.#callCount += 1
     return `${callDevicePrefix}${this.#callCount}`
-  }
-
-  #pick<T>(items: readonly T[]): T {
-    return items[Math.floor(this.#random() * items.length)]!
-  }
-
-  #log(...details: readonly unknown[]): void {
-    if (!this.#isVerbose) return
-    const formatted = details.map((item) =>
-      typeof item === 'object' ? JSON.stringify(item) : item,
-    )
-    process.stdout.write(`${this.#world.now.toFixed(1)} ${formatted.join(' ')}\n`)
   }
 }

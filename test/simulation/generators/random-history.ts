@@ -47,9 +47,10 @@ export class RandomHistory extends VirtualCluster {
   }
 
   log(...details: readonly unknown[]): void {
-    if (this.options.isVerbose === true) {
-      process.stdout.write(`${this.now.toFixed(1)} ${details.join(' ')}\n`)
-    }
+    if (this.options.isVerbose !== true) return
+
+    const words = details.map((item) => (typeof item === 'object' ? JSON.stringify(item) : item))
+    process.stdout.write(`${this.now.toFixed(1)} ${words.join(' ')}\n`)
   }
 
   /** Creates a logger for a node, which prints only with `--verbose`. */

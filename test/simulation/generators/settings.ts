@@ -3,12 +3,14 @@
  */
 import type { NodeOptions } from 'lampfield'
 import { seededRandom } from '../../../src/testing/virtual-clock.ts'
-import type { Release } from '../../support/releases.ts'
+import { revisions, type Release } from '../../support/releases.ts'
 
 export interface HistoryOptions {
   readonly isVerbose?: boolean
   /** Whether each server draws its own settings. By default, all servers use the same ones. */
   readonly isMixed?: boolean
+  /** The initial number of servers, in a history on a single LAN. */
+  readonly size?: number
 }
 
 /**
@@ -42,15 +44,10 @@ export function settingsOf(seed: number, { isMixed = false }: HistoryOptions): D
   })
 }
 
-/**
- * Appends the releases that only `--mixed` histories use. Extending the normal list would change
- * the history of each seed, which the mutants and regression tests rely on.
- */
-export function withLaterReleases(
-  releases: readonly Release[],
-  { isMixed = false }: HistoryOptions,
-): readonly Release[] {
-  return isMixed ? [...releases, '0.8', '0.9'] : releases
+/** Returns all earlier releases from `oldest` on, so that a new release joins the histories. */
+export function releasesSince(oldest: Release): Release[] {
+  const releases = Object.keys(revisions) as Release[]
+  return releases.slice(releases.indexOf(oldest))
 }
 
 /**

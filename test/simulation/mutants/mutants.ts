@@ -16,10 +16,6 @@ export interface Mutant {
   /** The number of servers to simulate, if it differs from the simulator's default. */
   readonly servers?: number
   /**
-   * The seed at which the search starts, because it has caught this mutant before. Defaults to 1.
-   */
-  readonly seed?: number
-  /**
    * For a bug that few histories reach: substrings of the path and title of the test that catches
    * it.
    */
@@ -43,7 +39,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 3,
       find: ': incarnationDifference > 0',
       replace: ': incarnationDifference < 0',
-      seed: 2,
     },
     {
       name: 'a restarted node trusts a clock that was set back',
@@ -51,14 +46,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'Math.max(clock.wallMs(), store.incarnation + 1)',
       replace: 'clock.wallMs()',
       servers: 3,
-      seed: 48,
     },
     {
       name: 'a feed becomes active before it is complete',
       invariant: 4,
       find: 'isLive(member) && isUsable(member)',
       replace: 'isLive(member)',
-      seed: 3,
     },
     {
       name: 'a newer heartbeat does not refute a suspicion',
@@ -77,7 +70,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 10,
       find: 'isRestart ? health.lastEvidenceAt',
       replace: 'false ? health.lastEvidenceAt',
-      seed: 12,
     },
     {
       name: 'compaction loses entries',
@@ -90,7 +82,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 7,
       find: 'this.#writeCount >',
       replace: 'false && this.#writeCount >',
-      seed: 8,
     },
     {
       name: 'only the last value of each key in a commit is published',
@@ -105,14 +96,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace:
         "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' }); else if (true) return;",
       servers: 3,
-      seed: 29,
     },
     {
       name: 'updates are applied without verifying their hash',
       invariant: 6,
       find: 'return length === head.length &&',
       replace: 'return true ||',
-      seed: 5,
     },
     {
       name: 'signatures are not checked',
@@ -120,7 +109,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'if (message.peer === neighbour) return true',
       replace: 'return true',
       servers: 3,
-      seed: 9,
     },
     {
       name: 'a new value can be older than the one that it replaces',
@@ -134,7 +122,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'this.#switchingFeeds.length === 0 ? feed.asSingletonList',
       replace: 'true ? feed.asSingletonList',
       servers: 3,
-      seed: 8,
     },
     {
       name: 'an acknowledged value is not persisted',
@@ -149,14 +136,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
       servers: 3,
-      seed: 24,
     },
     {
       name: 'the newest lasting value of another server is not persisted',
       invariant: 2,
       find: 'isOnlyOwn ? [] :',
       replace: 'true ? [] :',
-      seed: 4,
     },
     {
       name: 'a node does not notice that it was restored from a snapshot',
@@ -164,7 +149,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'this.#recoverFromRollback(header)',
       replace: '',
       servers: 3,
-      seed: 19,
     },
     {
       name: 'entries from before a snapshot restore take effect again',
@@ -172,7 +156,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: '&& Buffer.compare(head.hash, announced.hash) === 0',
       replace: '',
       servers: 3,
-      seed: 4,
     },
     {
       name: 'a server can add keys beyond the entry limit',
@@ -180,14 +163,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: '!this.fullMembers().includes(self)',
       replace: 'true',
       servers: 3,
-      seed: 24,
     },
     {
       name: 'a wrong clock is not reported',
       invariant: 3,
       find: 'Math.abs(clockOffsetMs) <= maxClockOffsetMs',
       replace: 'true',
-      seed: 2,
     },
     {
       name: 'the local feed leaks the iterator of a compacted segment',
@@ -245,14 +226,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'if (this.isInStep) this.#dispatchReport(key, { value, isLive: true }) else',
       replace:
         "if (this.isInStep || key.startsWith('PJSIP/')) this.#dispatchReport(key, { value, isLive: true }); if (!this.isInStep)",
-      seed: 8,
     },
     {
       name: 'a poll of an empty voicemail spool is treated as a change',
       invariant: 11,
       find: "isFromSharedStorage: mailboxStorage !== 'separate'",
       replace: 'isFromSharedStorage: true',
-      seed: 3,
     },
     {
       name: 'the echo of a switch from Asterisk is treated as a change',
@@ -273,7 +252,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 10,
       find: 'toleratedOutageMs + 3000 + (handshakeRoundTrips + 4) * roundTripMs',
       replace: '0',
-      seed: 6,
     },
     {
       name: 'a silent far server is never dropped',
@@ -288,21 +266,18 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 1,
       find: 'if (!isTrusted || !feed.isComplete)',
       replace: 'if (true)',
-      seed: 4,
     },
     {
       name: 'the feed of a standby is not relayed',
       invariant: 14,
       find: 'isLive(member) && member.feed.canBeRelayed',
       replace: 'member.feed.isActive && member.feed.canBeRelayed',
-      seed: 3,
     },
     {
       name: 'the only link between two groups is not added to the gossip mesh',
       invariant: 8,
       find: 'network.graft?.(evidence.from)',
       replace: 'void 0',
-      seed: 4,
     },
     {
       name: 'each stall of a node restarts its failure timeouts',
@@ -316,7 +291,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: "if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
       replace:
         "const any = context.others().find((each) => isLive(each) && each.restartDeadline !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, context).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
-      seed: 3,
     },
     {
       name: 'a change that needs no forwarding is not signed, so it cannot be relayed later',
@@ -324,14 +298,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'view: memberlist.viewDigest, ...message',
       replace:
         'view: memberlist.viewDigest, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
-      seed: 2,
     },
     {
       name: 'both servers of a pair have a vote',
       invariant: 14,
       find: 'if (partner === undefined) return 1',
       replace: 'return 1',
-      seed: 11,
     },
   ],
   lasting: [
@@ -340,14 +312,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 12,
       find: "loser.kind === 'deletion' || isSameWrite(loser, winner)",
       replace: 'true',
-      seed: 2,
     },
     {
       name: 'a new write can be older than a discarded tombstone',
       invariant: 13,
       find: '?? 0, horizon)',
       replace: '?? 0)',
-      seed: 89,
     },
     {
       name: 'the TTL is not stored with the entry',
@@ -360,35 +330,30 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 13,
       find: 'expiresAt - this.#bases.earliest',
       replace: 'expiresAt - this.#bases.local',
-      seed: 103,
     },
     {
       name: 'a node relays only its own channels',
       invariant: 1,
       find: 'this.#registers.size < maxChannels',
       replace: 'this.deps.states.has(channel)',
-      seed: 62,
     },
     {
       name: 'the TTL of a value starts when its message arrives',
       invariant: 16,
       find: 'const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)',
       replace: 'const expiresAt = clock.wallMs() + ttl.ms',
-      seed: 15,
     },
     {
       name: 'a restart moves the expiry time',
       invariant: 16,
       find: 'expiresAtOf(ttl, entry.time, estimatePersistedExpiry(ttl, persisted))',
       replace: 'this.deps.clock.wallMs() + ttl.ms',
-      seed: 30,
     },
     {
       name: 'expiry is not recomputed when a clock is corrected',
       invariant: 16,
       find: 'this.#bases = bases',
       replace: '',
-      seed: 92,
     },
   ],
   joins: [
@@ -403,7 +368,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 12,
       find: 'registers.isDotSuperseded(metadata)',
       replace: 'false',
-      seed: 86,
     },
     {
       name: 'a sync with another new server makes a node ready',
@@ -416,14 +380,12 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 19,
       find: "seeds === 'dialling' || sources.some(isAwaitingDataFrom) ? 'fetching'",
       replace: "false ? 'fetching'",
-      seed: 2,
     },
     {
       name: 'a new server does not get the values that outlived their servers',
       invariant: 1,
       find: 'if (buckets.length > 0) await',
       replace: 'if (false) await',
-      seed: 2,
     },
   ],
   scenes: [
@@ -450,7 +412,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 5,
       find: 'health.lastGossipedHeartbeat > suspicion.heartbeat',
       replace: 'health.heartbeat > suspicion.heartbeat',
-      seed: 4,
     },
     {
       name: 'a response from a relay drops the states of servers behind a WAN outage',
@@ -550,19 +511,4 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       test: { file: 'limits-and-restarts', title: 'fills its share' },
     },
   ],
-}
-
-/**
- * Adds the seeds that catch the mutants of one kind to `seeds`, so that the regular test run would
- * catch similar bugs too.
- */
-export function withMutantSeeds(
-  seeds: readonly number[],
-  kind: SimulationKind,
-  size = 8,
-): number[] {
-  const mutants = mutantsByKind[kind].filter(
-    ({ servers = 8 }) => kind !== 'network' || servers === size,
-  )
-  return [...new Set([...seeds, ...mutants.map(({ seed = 1 }) => seed)])]
 }

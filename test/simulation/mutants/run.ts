@@ -4,15 +4,22 @@
  *
  * Usage: `npm run simulate:faults -- [numbers of the mutants]`
  */
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { readFile, realpath } from 'node:fs/promises'
+import { availableParallelism } from 'node:os'
 import { dirname } from 'node:path'
+import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import type { OnLoadArgs, OnLoadResult, Plugin } from 'esbuild'
 import { bundleVariant } from '../../support/bundle.ts'
 import { mutantsByKind, type Mutant, type SimulationKind } from './mutants.ts'
 
-const maxHistories = 200
+/**
+ * The search for a history that catches a mutant tries the seeds from 1 to this bound. A change to
+ * a timer or a generator changes the history of every seed, so the bound is generous: a mutant that
+ * one history in a hundred catches escapes the search with a probability of 2 in a billion.
+ */
+const maxSeed = 2000
 
 /**
  * Pins `import.meta.dirname` in support/bundle.ts to its source location. The bundled simulator
@@ -54,55 +61,20 @@ function compilePattern(find: string): RegExp {
   return new RegExp(parts.join('\\s*'), 'g')
 }
 
-type Variant = 'mutant' | 'control'
-
 interface RunResult {
   readonly hasPassed: boolean
   readonly output: string
 }
 
-async function runProgram(program: string, args: string[], env = {}): Promise<RunResult> {
+async function runNode(args: string[], env = {}): Promise<RunResult> {
   try {
     const options = { env: { ...process.env, NO_COLOR: '1', ...env } }
-    const { stdout } = await promisify(execFile)(program, args, options)
+    const { stdout } = await promisify(execFile)(process.execPath, args, options)
     return { hasPassed: true, output: stdout }
   } catch (failure) {
     const { stdout, stderr } = failure as { stdout: string; stderr: string }
     return { hasPassed: false, output: `${stdout}\n${stderr}` }
   }
-}
-
-function runTest({ find, replace, test }: Mutant, variant: Variant): Promise<RunResult> {
-  const config = 'test/simulation/mutants/vitest.config.ts'
-  const env =
-    variant === 'mutant' ? { PATTERN: compilePattern(find).source, REPLACEMENT: replace } : {}
-  return runProgram(
-    'npx',
-    ['vitest', 'run', '--config', config, test!.file, '-t', test!.title],
-    env,
-  )
-}
-
-/**
- * Runs the simulator from the mutant's seed. The mutated build runs until a history fails, while
- * the unmodified control build runs only that one seed.
- */
-async function runHistories(
-  kind: SimulationKind,
-  mutant: Mutant,
-  variant: Variant,
-): Promise<RunResult> {
-  const { servers, seed = 1 } = mutant
-  // Resolve symlinks, because the bridge simulator only starts if `process.argv[1]` is its real
-  // path.
-  return runProgram(process.execPath, [
-    await realpath(await (variant === 'mutant' ? buildMutant(kind, mutant) : buildControl(kind))),
-    `${variant === 'mutant' ? maxHistories : 1}`,
-    `${seed}`,
-    '--first',
-    ...(kind === 'network' || kind === 'bridge' ? [] : [`--${kind}`]),
-    ...(servers === undefined ? [] : ['--servers', `${servers}`]),
-  ])
 }
 
 const simulatorPathOf = (kind: SimulationKind): string =>
@@ -119,7 +91,11 @@ function buildControl(kind: SimulationKind): Promise<string> {
   return controlBuilds[simulator]
 }
 
-async function buildMutant(kind: SimulationKind, { find, replace }: Mutant): Promise<string> {
+async function buildMutant(
+  kind: SimulationKind,
+  { find, replace }: Mutant,
+  name: string,
+): Promise<string> {
   const filter = kind === 'bridge' ? /src\/asterisk\/.*\.ts$/ : /src\/(cluster|model)\/.*\.ts$/
   const pattern = compilePattern(find)
   let matchCount = 0
@@ -136,7 +112,7 @@ async function buildMutant(kind: SimulationKind, { find, replace }: Mutant): Pro
     setup: (bundler) => bundler.onLoad({ filter }, applyMutation),
   }
 
-  const program = await bundleVariant(simulatorPathOf(kind), 'mutant', [
+  const program = await bundleVariant(simulatorPathOf(kind), name, [
     withoutLibp2p,
     mutation,
     preserveBundleDirname,
@@ -147,39 +123,102 @@ async function buildMutant(kind: SimulationKind, { find, replace }: Mutant): Pro
   return program
 }
 
-const runVariant = (kind: SimulationKind, mutant: Mutant, variant: Variant): Promise<RunResult> =>
-  kind === 'tests' ? runTest(mutant, variant) : runHistories(kind, mutant, variant)
+/** Returns the arguments with which Node.js runs `count` histories in a build of the simulator. */
+async function simulatorArguments(
+  program: string,
+  { kind, mutant: { servers } }: Job,
+  { firstSeed, count }: { firstSeed: number; count: number },
+): Promise<string[]> {
+  return [
+    // Resolve symlinks, because the bridge simulator only starts if `process.argv[1]` is its real
+    // path.
+    await realpath(program),
+    `${count}`,
+    `${firstSeed}`,
+    ...(kind === 'network' || kind === 'bridge' ? [] : [`--${kind}`]),
+    ...(servers === undefined ? [] : ['--servers', `${servers}`]),
+  ]
+}
 
-/** Cached results of control runs, shared by mutants that the same history or test catches. */
-const controlResults = new Map<string, RunResult>()
+interface Job {
+  readonly number: number
+  readonly kind: SimulationKind
+  readonly mutant: Mutant
+}
+
+/** A failure of the mutated code, and the command that repeats the same run without the mutant. */
+interface Detection {
+  readonly reason: string
+  readonly controlArguments: string[]
+}
+
+/** Runs histories on a mutated build until one violates an invariant. */
+async function searchHistories(job: Job, buildName: string): Promise<Detection | undefined> {
+  const program = await buildMutant(job.kind, job.mutant, buildName)
+  const args = await simulatorArguments(program, job, { firstSeed: 1, count: maxSeed })
+  const search = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+
+  for await (const line of createInterface(search.stdout)) {
+    const [reason, seed] = /^seed (\d+): invariant.*/.exec(line) ?? []
+    if (reason === undefined) continue
+
+    search.kill()
+    const control = await buildControl(job.kind)
+    const seeds = { firstSeed: Number(seed), count: 1 }
+    return { reason, controlArguments: await simulatorArguments(control, job, seeds) }
+  }
+  return undefined
+}
+
+/** Runs the mutant's own test on mutated sources. */
+async function runTest({ find, replace, test }: Mutant): Promise<Detection | undefined> {
+  const vitest = ['node_modules/vitest/vitest.mjs', 'run']
+  const config = 'test/simulation/mutants/vitest.config.ts'
+  const args = [...vitest, '--config', config, test!.file, '-t', test!.title]
+
+  const env = { PATTERN: compilePattern(find).source, REPLACEMENT: replace }
+  const { output } = await runNode(args, env)
+  const [reason] = /^AssertionError: .*/m.exec(output) ?? []
+  return reason === undefined ? undefined : { reason, controlArguments: args }
+}
+
+/** The control runs by their arguments, shared by mutants that the same history catches. */
+const controlRuns: Record<string, Promise<RunResult>> = {}
 
 async function testMutant(
-  kind: SimulationKind,
-  mutant: Mutant,
+  job: Job,
+  buildName: string,
 ): Promise<{ isCaught: boolean; reason: string }> {
-  const { output } = await runVariant(kind, mutant, 'mutant')
-  const failure = kind === 'tests' ? /^AssertionError: .*/m : /^seed (\d+): invariant.*/m
-  const [reason, seed = 1] = failure.exec(output) ?? []
-  if (reason === undefined) return { isCaught: false, reason: 'NOT FOUND' }
+  const detection = await (job.kind === 'tests'
+    ? runTest(job.mutant)
+    : searchHistories(job, buildName))
+  if (detection === undefined) return { isCaught: false, reason: 'NOT FOUND' }
 
-  const id = JSON.stringify([kind, seed, mutant.servers, mutant.test])
-  const control =
-    controlResults.get(id) ?? (await runVariant(kind, { ...mutant, seed: Number(seed) }, 'control'))
-  controlResults.set(id, control)
+  const { reason, controlArguments } = detection
+  const control = await (controlRuns[controlArguments.join(' ')] ??= runNode(controlArguments))
   if (!control.hasPassed) return { isCaught: false, reason: `FAILS WITHOUT THE FAULT: ${reason}` }
-
-  const hasSeedChanged = Number(seed) !== (mutant.seed ?? 1)
-  return { isCaught: true, reason: hasSeedChanged ? `${reason} (update its seed)` : reason }
+  return { isCaught: true, reason }
 }
 
 const selectedNumbers = process.argv.slice(2).map(Number)
-const allMutants = Object.entries(mutantsByKind).flatMap(([kind, list]) =>
-  list.map((mutant) => ({ kind: kind as SimulationKind, mutant })),
-)
-for (const [index, { kind, mutant }] of allMutants.entries()) {
-  if (selectedNumbers.length > 0 && !selectedNumbers.includes(index + 1)) continue
+const queue: Job[] = Object.entries(mutantsByKind)
+  .flatMap(([kind, list]) => list.map((mutant) => ({ kind: kind as SimulationKind, mutant })))
+  .map((job, index) => ({ ...job, number: index + 1 }))
+  .filter(({ number }) => selectedNumbers.length === 0 || selectedNumbers.includes(number))
+const jobCount = queue.length
+let caughtCount = 0
 
-  const { isCaught, reason } = await testMutant(kind, mutant)
-  if (!isCaught) process.exitCode = 1
-  process.stdout.write(`${index + 1}. ${mutant.name} (invariant ${mutant.invariant}): ${reason}\n`)
+/** Tests mutants from the queue, one at a time. Each worker overwrites only its own build. */
+async function runWorker(worker: number): Promise<void> {
+  for (let job = queue.shift(); job !== undefined; job = queue.shift()) {
+    const { isCaught, reason } = await testMutant(job, `mutant${worker}`)
+    if (isCaught) caughtCount += 1
+
+    const { name, invariant } = job.mutant
+    process.stdout.write(`${job.number}. ${name} (invariant ${invariant}): ${reason}\n`)
+  }
 }
+
+await Promise.all(Array.from({ length: availableParallelism() }, (_, index) => runWorker(index)))
+process.stdout.write(`${caughtCount} of ${jobCount} mutants were caught\n`)
+process.exitCode = caughtCount === jobCount ? 0 : 1

@@ -5,8 +5,8 @@
 import type { NodeOptions } from 'lampfield'
 import { entityIdOf, type VirtualLine } from 'lampfield/testing'
 import type { RandomHistory } from '../random-history.ts'
-import { libraryOf, type Release } from '../../../support/releases.ts'
-import { describeSettings, withLaterReleases, type Choices } from '../settings.ts'
+import { libraryOf } from '../../../support/releases.ts'
+import { describeSettings, releasesSince, type Choices } from '../settings.ts'
 import { Host } from './host.ts'
 
 /**
@@ -175,13 +175,11 @@ export class Topology {
   async #assignEarlierReleases(): Promise<void> {
     const history = this.#history
     const hasPairs = this.hosts.some(({ partner }) => partner !== undefined)
-    const releases: Release[] = hasPairs
-      ? ['0.4', '0.5', '0.6', '0.7']
-      : ['0.2', '0.3', '0.4', '0.5', '0.6', '0.7']
+    const releases = releasesSince(hasPairs ? '0.4' : '0.2')
 
     for (const host of this.leaves) {
       if (host.partner !== undefined || !history.chance(0.3)) continue
-      host.release = history.pick(withLaterReleases(releases, history.options))
+      host.release = history.pick(releases)
       host.server.release = await libraryOf(host.release)
       history.log(host.name, 'has release', host.release)
     }
