@@ -4,20 +4,25 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { build } from 'esbuild'
-import type { AnyChannel, Node } from 'lampfield'
-import { assertReducerLaws, VirtualCluster } from 'lampfield/testing'
+import type { AnyChannel } from 'lampfield'
+import { assertReducerLaws } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { makeTempDirectory } from '../support/machine.ts'
-import { waitUntilAllAlive } from '../support/virtual-wait.ts'
+import { toTuple } from '../support/tuple.ts'
+import { startVirtualCluster } from '../support/virtual-cluster.ts'
 import { lampServer } from './lamp-page.ts'
 import { majority, services } from './own-reducer.ts'
 import { jobs, longestWait, report, summary } from './worker-load.ts'
 
 async function startCluster(...channels: AnyChannel[]) {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const servers = await cluster.add(3, channels.length > 0 ? { channels } : {})
-  await waitUntilAllAlive(cluster)
-  const nodes = servers.map(({ node }) => node) as [Node, Node, Node]
+  const [cluster, ...servers] = await startVirtualCluster(
+    3,
+    channels.length > 0 ? { channels } : {},
+  )
+  const nodes = toTuple(
+    3,
+    servers.map(({ node }) => node),
+  )
   const eventually = async (condition: () => boolean): Promise<void> =>
     expect(await cluster.until(condition, 30_000)).toBeDefined()
   return { servers, nodes, eventually }
@@ -32,7 +37,7 @@ describe('the example', () => {
     await report(a, 'mail', { jobs: 2, waitMs: 40 })
     await report(b, 'mail', { jobs: 3, waitMs: 900 })
     await eventually(() => summary(c)[0] === 'mail: 5 jobs, longest wait 900 ms')
-    servers[1]!.kill()
+    servers[1].kill()
     await eventually(() => summary(c)[0] === 'mail: 2 jobs, longest wait 40 ms')
   })
 

@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { hasPrerequisites } from './machine.ts'
+import { toTuple, type Tuple } from './tuple.ts'
 
 /** A scope in which to register cleanups: either one test, or all tests of a file. */
 export interface Lifetime {
@@ -74,6 +75,14 @@ export class Lan {
   #setSwitchPort(host: string, setting: string): void {
     ip(`-n ${this.#switch} link set port${this.hosts.indexOf(host)} ${setting}`)
   }
+}
+
+/** Creates a LAN that the test does not rewire, and returns its hosts. */
+export function createHosts<Count extends number>(
+  lifetime: Lifetime,
+  count: Count,
+): Tuple<string, Count> {
+  return toTuple(count, new Lan(lifetime, count).hosts)
 }
 
 /** Connects IPv4 LANs through a router, which does not forward multicast. */

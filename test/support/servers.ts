@@ -5,6 +5,7 @@ import { expect, type TestContext } from 'vitest'
 import type { NodeOptions } from '../../src/index.ts'
 import { bundle } from './bundle.ts'
 import type { ProcessContext, Task } from './server-process.ts'
+import { toTuple, type Tuple } from './tuple.ts'
 
 const program = await bundle('test/support/server-process.ts')
 
@@ -94,10 +95,10 @@ export class NodeProcess {
  * Starts one node per element of `options`, with the first as the seed, and waits until all have
  * joined.
  */
-export async function startCluster(
+export async function startCluster<const Options extends readonly NodeProcessOptions[]>(
   test: TestContext,
-  options: readonly NodeProcessOptions[],
-): Promise<NodeProcess[]> {
+  options: Options,
+): Promise<Tuple<NodeProcess, Options['length']>> {
   const first = await NodeProcess.start(test, options[0])
   const peers = await first.run(({ node }) => node.addresses())
   const servers = [
@@ -107,7 +108,7 @@ export async function startCluster(
     )),
   ]
   await Promise.all(servers.map((server) => server.until(hasJoined, servers.length)))
-  return servers
+  return toTuple<NodeProcess, Options['length']>(options.length, servers)
 }
 
 /**

@@ -15,6 +15,7 @@
  */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
@@ -22,7 +23,9 @@ import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', () => {
   const lifetime = fileLifetime()
-  let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+  let a: PbxServer
+  let b: PbxServer
+  let c: PbxServer
 
   const allShow = async (device: string, state: string, servers = [a, b, c]): Promise<boolean> =>
     (await Promise.all(servers.map((server) => server.device(device)))).every(
@@ -55,11 +58,10 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('three servers with
   }
 
   beforeAll(async () => {
-    ;[a, b, c] = (await startPbxServers(lifetime, [
-      plainAsterisk,
-      plainAsterisk,
-      plainAsterisk,
-    ])) as [PbxServer, PbxServer, PbxServer]
+    ;[a, b, c] = toTuple(
+      3,
+      await startPbxServers(lifetime, [plainAsterisk, plainAsterisk, plainAsterisk]),
+    )
     for (const server of [a, b, c]) {
       expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
     }

@@ -4,6 +4,7 @@
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { expectThroughout, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
@@ -59,9 +60,13 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   () => {
     const lifetime = fileLifetime()
     let outputs: string[] = []
-    let [a, b] = [] as unknown as [PbxServer, PbxServer]
+    let a: PbxServer
+    let b: PbxServer
     /** `caller` is connected to the first server, and the other three phones to the second. */
-    let [caller, callee, agent, colleague] = [] as unknown as [Phone, Phone, Phone, Phone]
+    let caller: Phone
+    let callee: Phone
+    let agent: Phone
+    let colleague: Phone
 
     const hangUp = (): Promise<void> => hangUpAll([a, b], [caller, callee, agent, colleague])
     const where = (phone: number): Promise<string> =>
@@ -75,20 +80,23 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     }
 
     beforeAll(async () => {
-      ;[a, b] = (await startPbxServers(lifetime, [
-        siteTemplate(
-          [100],
-          [101, 104],
-          trunk(secondServerName, '10.77.0.2'),
-          example('asterisk.md', 'member =>'),
-        ),
-        siteTemplate(
-          [101, 102, 103, 99_101],
-          [100, 104],
-          trunk('pbx1', '10.77.0.1'),
-          '[support]\nmember => PJSIP/102\n',
-        ),
-      ])) as [PbxServer, PbxServer]
+      ;[a, b] = toTuple(
+        2,
+        await startPbxServers(lifetime, [
+          siteTemplate(
+            [100],
+            [101, 104],
+            trunk(secondServerName, '10.77.0.2'),
+            example('asterisk.md', 'member =>'),
+          ),
+          siteTemplate(
+            [101, 102, 103, 99_101],
+            [100, 104],
+            trunk('pbx1', '10.77.0.1'),
+            '[support]\nmember => PJSIP/102\n',
+          ),
+        ]),
+      )
       for (const server of [a, b]) {
         await server.write(
           '/etc/lampfield/lampfield.conf',

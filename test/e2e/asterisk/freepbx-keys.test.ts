@@ -5,6 +5,7 @@
 import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { expectThroughout, sleep, until } from '../../support/wait.ts'
 import { freepbx, generatedFiles, type FreepbxOptions } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
@@ -91,7 +92,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   'BLF and feature keys on three servers with FreePBX',
   () => {
     const lifetime = fileLifetime()
-    let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+    let a: PbxServer
+    let b: PbxServer
+    let c: PbxServer
     const phones = new Map<number, Phone>()
     let dialplanBefore = new Map<string, Map<number, string>>()
     const phone = (number: number): Phone => phones.get(number)!
@@ -126,11 +129,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     }
 
     beforeAll(async () => {
-      ;[a, b, c] = (await startPbxServers(lifetime, [berlin, paris, rome].map(freepbx))) as [
-        PbxServer,
-        PbxServer,
-        PbxServer,
-      ]
+      ;[a, b, c] = toTuple(3, await startPbxServers(lifetime, [berlin, paris, rome].map(freepbx)))
       for (const [server, options] of [
         [a, berlin],
         [b, paris],

@@ -9,6 +9,7 @@ import {
   sipPublicationConfig,
 } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+import { toTuple } from '../../support/tuple.ts'
 
 const template = {
   ...plainAsterisk,
@@ -37,7 +38,8 @@ const setUp = (server: PbxServer): Promise<string> => server.run('lampfield aste
 
 describe.runIf(canRun)('two servers with SIP publication', () => {
   const lifetime = fileLifetime()
-  let [writer, reader] = [] as unknown as [PbxServer, PbxServer]
+  let writer: PbxServer
+  let reader: PbxServer
 
   const expectShared = async (state: string): Promise<void> => {
     await writer.console(`devstate change Custom:lamp ${state}`)
@@ -54,10 +56,7 @@ describe.runIf(canRun)('two servers with SIP publication', () => {
   }
 
   beforeAll(async () => {
-    ;[writer, reader] = (await startPbxServers(lifetime, [template, template])) as [
-      PbxServer,
-      PbxServer,
-    ]
+    ;[writer, reader] = toTuple(2, await startPbxServers(lifetime, [template, template]))
     await usePublication()
   })
 
@@ -132,7 +131,7 @@ secret = secret
 distribute_events = ${value}
 `
     const files = { ...plainAsterisk.files, 'xmpp.conf': xmppConf('yes') }
-    const [server] = (await startPbxServers(t, [{ ...plainAsterisk, files }])) as [PbxServer]
+    const [server] = toTuple(1, await startPbxServers(t, [{ ...plainAsterisk, files }]))
     const hasModule = (await server.console('module show like res_xmpp')).includes('res_xmpp.so')
     t.skip(!hasModule && 'ASTERISK_ROOT' in process.env, 'this Asterisk was built without res_xmpp')
 
@@ -152,7 +151,7 @@ describe.runIf(canRun)('servers with res_corosync', () => {
   test('migrate to Lampfield and back, with a warning while both run', async (t) => {
     t.skip(!hasCorosync(), corosyncRequirement)
     const servers = await startPbxServers(t, [plainAsterisk, plainAsterisk])
-    const [writer, reader] = servers as [PbxServer, PbxServer]
+    const [writer, reader] = toTuple(2, servers)
     const expectShared = async (state: string, messages: number): Promise<void> => {
       await writer.console(`devstate change Custom:lamp ${state}`)
       await writer.run(notifyMailboxCommand(messages, 0))
@@ -194,7 +193,7 @@ describe.runIf(canRun)('servers with res_corosync', () => {
 
   test('get no warning if the module runs without sharing states', async (t) => {
     t.skip(!hasCorosync(), corosyncRequirement)
-    const [server] = (await startPbxServers(t, [plainAsterisk])) as [PbxServer]
+    const [server] = toTuple(1, await startPbxServers(t, [plainAsterisk]))
     await startCorosync([server])
     await server.write('/etc/asterisk/res_corosync.conf', '[general]\n')
     await restartAsterisk(server)

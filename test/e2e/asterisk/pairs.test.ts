@@ -3,6 +3,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
@@ -29,7 +30,9 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
       'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floatingAddress}\n`,
     },
   }
-  let [a, b, other] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+  let a: PbxServer
+  let b: PbxServer
+  let other: PbxServer
 
   const untilOtherShows = (state: string, limitMs?: number): Promise<void> =>
     until(async () => (await other.device('Custom:phone')) === state, limitMs)
@@ -43,12 +46,15 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
   }
 
   beforeAll(async () => {
-    ;[a, b, other] = (await startPbxServers(
-      lifetime,
-      [standbyTemplate, standbyTemplate, plainAsterisk],
-      undefined,
-      false,
-    )) as [PbxServer, PbxServer, PbxServer]
+    ;[a, b, other] = toTuple(
+      3,
+      await startPbxServers(
+        lifetime,
+        [standbyTemplate, standbyTemplate, plainAsterisk],
+        undefined,
+        false,
+      ),
+    )
     await other.startAsterisk()
     await other.run('lampfield asterisk setup --yes')
     for (const server of [a, b]) {
@@ -139,7 +145,8 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     })
     return { ...template, files: { ...template.files, 'extensions_custom.conf': features } }
   }
-  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+  let a: PbxServer
+  let b: PbxServer
   let isSetUp = false
   let before = ''
   const phones = new Map<PbxServer, Phone[]>()
@@ -209,10 +216,10 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   }
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(lifetime, [
-      templateWith('10.77.0.2'),
-      templateWith('10.77.0.1'),
-    ])) as [PbxServer, PbxServer]
+    ;[a, b] = toTuple(
+      2,
+      await startPbxServers(lifetime, [templateWith('10.77.0.2'), templateWith('10.77.0.1')]),
+    )
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('pairs.md', 'follow = '))
       for (const number of numbers) {

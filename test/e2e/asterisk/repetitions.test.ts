@@ -4,6 +4,7 @@
  */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
@@ -34,7 +35,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   'two servers with 200 phones each',
   () => {
     const lifetime = fileLifetime()
-    let [a, b] = [] as unknown as [PbxServer, PbxServer]
+    let a: PbxServer
+    let b: PbxServer
 
     const untilBothShow = (device: string, state: string): Promise<void> =>
       until(async () => (await a.device(device)) === state && (await b.device(device)) === state)
@@ -48,10 +50,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
     }
 
     beforeAll(async () => {
-      ;[a, b] = (await startPbxServers(lifetime, [officeTemplate, officeTemplate])) as [
-        PbxServer,
-        PbxServer,
-      ]
+      ;[a, b] = toTuple(2, await startPbxServers(lifetime, [officeTemplate, officeTemplate]))
       for (const server of [a, b]) {
         await server.write('/etc/lampfield/lampfield.conf', '[reducers]\nlatest = Custom:night\n')
         await server.run('lampfield asterisk setup --yes')

@@ -8,6 +8,7 @@ import { statSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
@@ -39,7 +40,8 @@ const realtimeFiles = (more = ''): Files => ({
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', () => {
   const lifetime = fileLifetime()
-  let [server, other] = [] as unknown as [PbxServer, PbxServer]
+  let server: PbxServer
+  let other: PbxServer
   let hasChanSip = false
 
   async function restartAsterisk(): Promise<void> {
@@ -123,10 +125,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
   }
 
   beforeAll(async () => {
-    ;[server, other] = (await startPbxServers(lifetime, [plainAsterisk, plainAsterisk])) as [
-      PbxServer,
-      PbxServer,
-    ]
+    ;[server, other] = toTuple(2, await startPbxServers(lifetime, [plainAsterisk, plainAsterisk]))
     hasChanSip = (await server.console('module show like chan_sip')).includes('Running')
     await server.run('cp -a /etc/asterisk /var/tmp/')
     await Promise.all([

@@ -2,6 +2,7 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
@@ -33,13 +34,14 @@ const officeTemplate = (own: number, other: number): PbxTemplate => ({
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('shared values on two servers', () => {
   const lifetime = fileLifetime()
-  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+  let a: PbxServer
+  let b: PbxServer
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(lifetime, [officeTemplate(0, 1), officeTemplate(1, 0)])) as [
-      PbxServer,
-      PbxServer,
-    ]
+    ;[a, b] = toTuple(
+      2,
+      await startPbxServers(lifetime, [officeTemplate(0, 1), officeTemplate(1, 0)]),
+    )
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
     }

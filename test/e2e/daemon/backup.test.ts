@@ -12,6 +12,7 @@ import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 
 const directory = makeTempDirectory()
@@ -88,7 +89,7 @@ describe("the manual's page on backup", () => {
     'has working steps for backup, restore and new hardware',
     async (t) => {
       const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
-      const [pbx1, pbx2, spare] = machines as [Machine, Machine, Machine]
+      const [pbx1, pbx2, spare] = toTuple(3, machines)
       const runOnBoth = (script: string): Promise<unknown> =>
         Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
       const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
@@ -170,7 +171,7 @@ describe("the manual's page on backup", () => {
     'correctly says that deletions reach a new cluster only through a merged data directory',
     async (t) => {
       const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
-      const [production, testSystem] = machines as [Machine, Machine]
+      const [production, testSystem] = toTuple(2, machines)
       await production.run(`lampfield keygen /etc/lampfield/cluster.key
 printf '[general]\\ncluster = office\\nkey_file = cluster.key\\n' >/etc/lampfield/lampfield.conf
 systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2 real`)

@@ -9,6 +9,7 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { Lan } from '../../support/lan.ts'
+import { toTuple } from '../../support/tuple.ts'
 
 const directory = makeTempDirectory()
 const root = join(import.meta.dirname, '../../..')
@@ -75,11 +76,10 @@ async function startThreeProcesses(
 ): Promise<[ExampleProcess, ExampleProcess, ExampleProcess]> {
   const { hosts } = new Lan(context, 3)
   const file = await bundle(`test/examples/${name}.ts`)
-  return hosts.map((host) => new ExampleProcess(context, file, host)) as [
-    ExampleProcess,
-    ExampleProcess,
-    ExampleProcess,
-  ]
+  return toTuple(
+    3,
+    hosts.map((host) => new ExampleProcess(context, file, host)),
+  )
 }
 
 describe('the examples on three servers', () => {

@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
-import { ip, Lan } from '../../support/lan.ts'
+import { createHosts, ip } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { sleep, until } from '../../support/wait.ts'
@@ -47,7 +47,7 @@ describe('no error escapes into the application', () => {
     pid: number
     expectSurvives(key: string, injectFault: FaultInjector): Promise<void>
   }> {
-    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    const [localHost, remoteHost] = createHosts(t, 2)
     writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
     const dataDirectory = mkdtempSync(join(directory, 'data-'))
     const [server, other] = await Promise.all([
@@ -105,7 +105,7 @@ describe('no error escapes into the application', () => {
 
   test('when file descriptors run out while the node starts, or just after', async (t) => {
     if (!hasPrerequisites('prlimit')) t.skip()
-    const [host] = new Lan(t, 1).hosts as [string]
+    const [host] = createHosts(t, 1)
     const server = await NodeProcess.start(t, { host, mdns: true })
     execFileSync('prlimit', [`--pid=${await server.run(() => process.pid)}`, '--nofile=200:'])
     await server.run(async ({ node }) => {
@@ -136,7 +136,7 @@ describe('no error escapes into the application', () => {
   })
 
   test('when both the mDNS port and the listening port are in use', async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
+    const [host] = createHosts(t, 1)
     const server = await NodeProcess.start(t, { host, mdns: true })
     await server.run(async ({ node }) => {
       await node.stop()
@@ -229,7 +229,7 @@ describe('no handle outlives the stop', () => {
   }
 
   test('of a node whose name server is silent, which blocks no lookup of the application', async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
+    const [host] = createHosts(t, 1)
     writeEtcFiles(t, host, {
       'resolv.conf': 'nameserver 127.0.0.1\noptions timeout:30\n',
       hosts: '10.77.0.7 database.example\n',
@@ -250,10 +250,7 @@ describe('no handle outlives the stop', () => {
   })
 
   test('of a node with a silent peer, pending calls and stalled handshakes', async (t) => {
-    const [server, frozen] = (await startCluster(t, [
-      { heartbeatMs: 3000 },
-      { heartbeatMs: 3000 },
-    ])) as [NodeProcess, NodeProcess]
+    const [server, frozen] = await startCluster(t, [{ heartbeatMs: 3000 }, { heartbeatMs: 3000 }])
     frozen.signal('SIGSTOP')
     await server.run(async ({ node }) => {
       const net = process.getBuiltinModule('net')
@@ -284,11 +281,8 @@ describe('no handle outlives the stop', () => {
 
   test('of a node that probes the port of a server that has gone', async (t) => {
     if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
-    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
-    const [server, other] = (await startCluster(t, [
-      { host: localHost },
-      { host: remoteHost },
-    ])) as [NodeProcess, NodeProcess]
+    const [localHost, remoteHost] = createHosts(t, 2)
+    const [server, other] = await startCluster(t, [{ host: localHost }, { host: remoteHost }])
     ip(
       `netns exec ${remoteHost} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`,
     )
@@ -298,7 +292,7 @@ describe('no handle outlives the stop', () => {
   })
 
   test('of a node that has just sent its first mDNS query', async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
+    const [host] = createHosts(t, 1)
     const server = await NodeProcess.start(t, { host, mdns: true })
     expect(await server.run(handlesAfterStop)).toEqual([])
   })
@@ -326,7 +320,7 @@ describe('a peer is found by its name without getent', () => {
   }
 
   test('under the permission model of Node.js', async (t) => {
-    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    const [localHost, remoteHost] = createHosts(t, 2)
     writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
     const flags = process.allowedNodeEnvironmentFlags
     const nodeFlags = [
@@ -339,7 +333,7 @@ describe('a peer is found by its name without getent', () => {
   })
 
   test('if getent does not know ahosts', async (t) => {
-    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    const [localHost, remoteHost] = createHosts(t, 2)
     writeEtcFiles(t, localHost, { hosts: '10.77.0.2 other.example\n' })
     const getent = join(directory, 'getent')
     writeFileSync(getent, '#!/bin/sh\necho "Unknown database: $1" >&2\nexit 1\n', { mode: 0o755 })
@@ -356,7 +350,7 @@ describe('a peer is found by its name without getent', () => {
 
 describe('the lookup of peer names', () => {
   test('uses the search domain', async (t) => {
-    const [localHost, remoteHost] = new Lan(t, 2).hosts as [string, string]
+    const [localHost, remoteHost] = createHosts(t, 2)
     writeEtcFiles(t, localHost, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
     const other = await NodeProcess.start(t, { host: remoteHost })
     await other.run(() => {
@@ -391,7 +385,7 @@ describe('the lookup of peer names', () => {
   })
 
   test('spawns at most one process per turn of the event loop, for 200 names', async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
+    const [host] = createHosts(t, 1)
     const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
     writeEtcFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
     const server = await NodeProcess.start(t, { host })
@@ -418,7 +412,7 @@ describe('the lookup of peer names', () => {
 
 describe('a node whose cable is pulled', () => {
   test('suggests checking the cable', async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
+    const [host] = createHosts(t, 1)
     // Take the switch port down, which leaves the host's interface with an address but no carrier.
     ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)
     const server = await NodeProcess.start(t, { host, mdns: true })

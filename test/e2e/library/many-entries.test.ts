@@ -21,7 +21,7 @@ const hasAll = ({ node }: ProcessContext, count: number, state: string): boolean
 describe('a cluster with 100,000 entries', () => {
   test('never blocks the event loop for long', async (t) => {
     const servers = await startCluster(t, [{}, {}])
-    const [author, copy] = servers as [NodeProcess, NodeProcess]
+    const [author, copy] = servers
     const expectShortTurns = async (phase: string): Promise<void> => {
       const work = await Promise.all(
         servers.map((server) => server.run((context) => context.takeWork())),

@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { ip, Lan, connectByRouter } from '../../support/lan.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { sleep } from '../../support/wait.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { hasJoined, NodeProcess } from '../../support/servers.ts'
@@ -19,11 +20,10 @@ function createRoutedNetworks(t: TestContext) {
     (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
   )
   connectByRouter(t, lans)
-  return lans.map(({ hosts }) => hosts as [string, string]) as [
-    [string, string],
-    [string, string],
-    [string, string],
-  ]
+  return toTuple(
+    3,
+    lans.map(({ hosts }) => toTuple(2, hosts)),
+  )
 }
 
 const refusals = ({ warnings }: ProcessContext): string[] =>

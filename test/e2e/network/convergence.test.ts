@@ -102,13 +102,13 @@ describe('the convergence of real nodes', () => {
       { name: 'observer' },
       { name: 'third' },
     ])
-    await leader!.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
-    await observer!.until(
+    await leader.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
+    await observer.until(
       ({ node }) =>
         node.get('device_state', 'PJSIP/alice') === 'INUSE' &&
         node.leader('device_state')?.name === 'leader',
     )
-    await observer!.run(
+    await observer.run(
       () =>
         void setInterval(
           () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800),
@@ -116,9 +116,9 @@ describe('the convergence of real nodes', () => {
         ),
     )
     await sleep(5000)
-    leader!.signal('SIGSTOP')
-    await observer!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
-    for (const server of [observer!, third!]) {
+    leader.signal('SIGSTOP')
+    await observer.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
+    for (const server of [observer, third]) {
       await server.until(({ node }) => node.leader('device_state')?.name !== 'leader')
       const dead = await server.run(({ events }) =>
         events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])),

@@ -14,6 +14,7 @@ import { ApiClient } from '../../../src/api/client/client.ts'
 import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
 import { ip, Lan, connectByRouter } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { NodeProcess } from '../../support/servers.ts'
 
@@ -63,7 +64,7 @@ async function startDaemon(t: TestContext, host: string, program: Program): Prom
 function createTwoHosts(t: TestContext): [string, string] {
   const { hosts } = new Lan(t, 2)
   for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
-  return hosts as [string, string]
+  return toTuple(2, hosts)
 }
 
 const libp2pMdnsOnly = '@libp2p/mdns alone'
@@ -113,7 +114,10 @@ describe('mDNS discovery', () => {
       (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
     )
     connectByRouter(t, lans)
-    const [here, near, far] = lans.flatMap(({ hosts }) => hosts) as [string, string, string]
+    const [here, near, far] = toTuple(
+      4,
+      lans.flatMap(({ hosts }) => hosts),
+    )
     const server = await NodeProcess.start(t, { host: here, cluster: 'office', mdns: true })
 
     for (const host of [far, near]) {

@@ -77,8 +77,8 @@ describe('real nodes under faults', () => {
     await Promise.all(servers.map((server) => server.until(areNear)))
     // The check gives the first server newer evidence of the third than the second has. That
     // difference must not delay the detection.
-    await servers[0]!.run(async ({ node }) => void (await node.check()))
-    servers[2]!.signal('SIGKILL')
+    await servers[0].run(async ({ node }) => void (await node.check()))
+    servers[2].signal('SIGKILL')
     const killedAt = performance.now()
     await untilAllShow(servers.slice(0, 2), lampsOf(servers).slice(2), undefined)
     expect(performance.now() - killedAt).toBeLessThan(heartbeatMs)
@@ -88,10 +88,10 @@ describe('real nodes under faults', () => {
     const servers = await startCluster(t, [{}, {}, {}])
     await setLamps(servers, 'INUSE')
     await untilAllShow(servers, lampsOf(servers), 'INUSE')
-    servers[0]!.signal('SIGSTOP')
+    servers[0].signal('SIGSTOP')
     await setTimeout(10_000)
     const continuedAt = Date.now()
-    servers[0]!.signal('SIGCONT')
+    servers[0].signal('SIGCONT')
     await untilAllShow(servers, lampsOf(servers).slice(0, 1), 'INUSE')
     await setTimeout(5000)
     for (const server of servers) {
@@ -106,7 +106,7 @@ describe('real nodes under faults', () => {
 
   test('honour a planned restart that was announced while they were frozen', async (t) => {
     const servers = await startCluster(t, [{}, {}])
-    const [leaving, frozen] = servers as [NodeProcess, NodeProcess]
+    const [leaving, frozen] = servers
     await setLamps(servers, 'INUSE')
     await untilAllShow(servers, lampsOf(servers), 'INUSE')
     // Block the node's event loop, and then make it write before it reads the goodbye. The second
@@ -133,7 +133,7 @@ describe('real nodes under faults', () => {
   // The test timeout is below 40 s, after which the stream and socket timeouts would end the wait
   // anyway.
   test('stop even if a peer never responds to their goodbye', { timeout: 30_000 }, async (t) => {
-    const [leaving, frozen] = (await startCluster(t, [{}, {}])) as [NodeProcess, NodeProcess]
+    const [leaving, frozen] = await startCluster(t, [{}, {}])
     frozen.signal('SIGSTOP')
     await leaving.run(({ node }) => node.stop())
     expect(await leaving.run(({ node }) => node.status)).toBe('stopped')

@@ -56,10 +56,7 @@ describe('the identity of a server', () => {
 
   test('needs no repair after the loss of its data directory', async (t) => {
     const dataDirectory = join(await makeDirectory(t), 'data')
-    const [other, before] = (await startCluster(t, [{}, { dataDirectory }])) as [
-      NodeProcess,
-      NodeProcess,
-    ]
+    const [other, before] = await startCluster(t, [{}, { dataDirectory }])
     await before.run(setLamp, 'INUSE')
     await other.until(shows, 'INUSE')
     const entity = await before.run(({ node }) => node.entity)
@@ -84,11 +81,11 @@ describe('the identity of a server', () => {
         { name: 'other' },
         { name: 'original', dataDirectory: original },
       ])
-      await servers[1]!.run(setLamp, 'INUSE')
-      await servers[0]!.until(shows, 'INUSE')
-      const peers = await servers[0]!.run(({ node }) => node.addresses())
+      await servers[1].run(setLamp, 'INUSE')
+      await servers[0].until(shows, 'INUSE')
+      const peers = await servers[0].run(({ node }) => node.addresses())
       if (kind === 'with a copied data directory') await cp(original, copy, { recursive: true })
-      const entityId = await servers[1]!.run(({ node }) => node.entity)
+      const entityId = await servers[1].run(({ node }) => node.entity)
       const twin = await NodeProcess.start(t, {
         name: 'twin',
         peers,
@@ -110,7 +107,7 @@ describe('the identity of a server', () => {
       )
       const changes = ({ events }: ProcessContext): string[] =>
         events.flatMap(({ type, detail }) => (type === 'change' ? [detail.after] : []))
-      expect(await servers[0]!.run(changes)).toEqual(['INUSE', 'RINGING'])
+      expect(await servers[0].run(changes)).toEqual(['INUSE', 'RINGING'])
     },
   )
 })

@@ -9,6 +9,7 @@ import { cli } from '../../support/cli.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { addDockerBridge, ip, Lan } from '../../support/lan.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { hasJoined, NodeProcess, type NodeProcessOptions } from '../../support/servers.ts'
 
@@ -238,7 +239,7 @@ describe('an isolated server', () => {
     }
     const pendingResults = commands.map(async ([reason, flags, code, other, prepare], index) => {
       const { hosts } = new Lan(t, 2)
-      const [host, second] = hosts as [string, string]
+      const [host, second] = toTuple(2, hosts)
       await prepare?.(host)
       if (other !== undefined) await NodeProcess.start(t, { host: second, mdns: true, ...other })
       const data = ['--data-dir', join(directory, String(index))]

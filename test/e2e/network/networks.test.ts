@@ -9,8 +9,9 @@ import * as dns from 'dns-packet'
 import { describe, expect, test } from 'vitest'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
-import { createContainer, ip, Lan } from '../../support/lan.ts'
+import { createContainer, createHosts, ip, Lan } from '../../support/lan.ts'
 import { expectWithin, hasJoined, NodeProcess } from '../../support/servers.ts'
+import { toTuple } from '../../support/tuple.ts'
 
 const parent = makeTempDirectory()
 
@@ -67,7 +68,7 @@ describe('servers on real networks', () => {
   )
 
   test('discover a peer that only answers queries, as libp2p specifies', async (t) => {
-    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    const [here, there] = createHosts(t, 2)
     for (const host of [here, there]) ip(`-n ${host} route add default dev eth0`)
     const other = await NodeProcess.start(t, { host: there, cluster: 'office' })
     const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
@@ -153,7 +154,7 @@ describe('servers on real networks', () => {
 
   test('are discovered only on the interface that they listen on', async (t) => {
     const [phones, office] = [new Lan(t, 2), new Lan(t, 2, (number) => `10.78.0.${number}/24`)]
-    const [dualHomedHost, phone] = phones.hosts as [string, string]
+    const [dualHomedHost, phone] = toTuple(2, phones.hosts)
     // Give the first host an interface on both networks.
     ip(`-n ${office.hosts[0]} link set eth0 name eth1 netns ${dualHomedHost}`)
     // Use a /32 address, as many hosting providers do, so that the subnet cannot be derived from
@@ -224,10 +225,10 @@ describe('servers on real networks', () => {
     const containers = hosts.map((host) => createContainer(t, host))
     // Both containers would use the same data directory path, but here they share one file system.
     // Create the first directory at that path, and then move it aside.
-    const [directory, moved] = ['data', 'moved'].map((name) => join(parent, name)) as [
-      string,
-      string,
-    ]
+    const [directory, moved] = toTuple(
+      2,
+      ['data', 'moved'].map((name) => join(parent, name)),
+    )
     const before = await NodeProcess.start(t, { host: containers[0]!, dataDirectory: directory })
     await before.run(({ node }) => node.stop())
     await rename(directory, moved)

@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
-import { Lan } from '../../support/lan.ts'
+import { createHosts } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
@@ -37,7 +37,7 @@ describe('the number of listening ports', () => {
   test.runIf(hasPrerequisites('root', 'ip'))(
     'is one for a new data directory, across restarts',
     async (t) => {
-      const [host] = new Lan(t, 1).hosts as [string]
+      const [host] = createHosts(t, 1)
       for (let start = 0; start < 2; start++) {
         const { ports, log } = await startAndListPorts(currentProgram, host)
         expect(ports).toEqual([4001])
@@ -49,7 +49,7 @@ describe('the number of listening ports', () => {
   test.runIf(hasPrerequisites('root', 'ip'))(
     'stays two for a data directory of 0.5.0, until one is closed as the manual describes',
     async (t) => {
-      const [host] = new Lan(t, 1).hosts as [string]
+      const [host] = createHosts(t, 1)
       const before = await startAndListPorts(await bundleRevision('999e915'), host)
       expect(before.ports).toHaveLength(2)
 

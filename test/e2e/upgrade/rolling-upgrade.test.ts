@@ -17,6 +17,7 @@ import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { revisions } from '../../support/releases.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 import { ip, Lan } from '../../support/lan.ts'
 
@@ -172,7 +173,10 @@ describe('a cluster of mixed releases', () => {
       const { hosts } = new Lan(t, 2)
       const key = join(directory, `${hosts[0]}.key`)
       await cli(['keygen', key])
-      const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
+      const [a, b] = toTuple(
+        2,
+        hosts.map((host) => new Host(t, host, ['--key-file', key])),
+      )
       await a.start(waiting)
       // Write before the second node starts, so that it has to fetch these states with a sync.
       for (let number = 0; number < 50; number += 1) {
@@ -269,11 +273,12 @@ describe('a cluster of mixed releases', () => {
     'relays shared values through a node of %s',
     async (revision, t) => {
       const lan = new Lan(t, 3)
-      const [first, second, relayHost] = lan.hosts as [string, string, string]
+      const [first, second, relayHost] = toTuple(3, lan.hosts)
       lan.isolateFromEachOther([first, second])
-      const [a, b] = [first, second].map(
-        (host) => new Host(t, host, ['--peer', '10.77.0.3:4001']),
-      ) as [Host, Host]
+      const [a, b] = toTuple(
+        2,
+        [first, second].map((host) => new Host(t, host, ['--peer', '10.77.0.3:4001'])),
+      )
       const old = new Host(t, relayHost, ['--listen', '10.77.0.3:4001'])
       await old.start(await bundleRevision(revision))
       await Promise.all([a.start(currentProgram), b.start(currentProgram)])
@@ -309,7 +314,10 @@ describe('a cluster of mixed releases', () => {
   ] as const)(
     'shares values, deletions and expiries with %s, across its upgrade',
     async ([, release], t) => {
-      const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
+      const [old, upgraded] = toTuple(
+        2,
+        new Lan(t, 2).hosts.map((host) => new Host(t, host)),
+      )
       const expectBothShow = async (...keys: readonly string[]): Promise<void> => {
         for (const { client } of [old, upgraded]) {
           await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)

@@ -8,6 +8,7 @@ import type { Log } from '../../../src/cluster/environment.ts'
 import { createNode, type Node } from '../../../src/cluster/node.ts'
 import type { NodeOptions } from '../../../src/cluster/options.ts'
 import { freePort } from '../machine.ts'
+import { toTuple, type Tuple } from '../tuple.ts'
 import { sleep, until } from '../wait.ts'
 import { ScriptedAsterisk } from './scripted-asterisk.ts'
 
@@ -91,11 +92,11 @@ export class BridgedServer {
 }
 
 /** Starts a cluster of bridged servers, which are stopped when the test finishes. */
-export async function startServers(
+export async function startServers<Count extends number>(
   test: TestContext,
-  count: number,
+  count: Count,
   settings: Partial<AsteriskSettings> = {},
-): Promise<[BridgedServer, BridgedServer, BridgedServer]> {
+): Promise<Tuple<BridgedServer, Count>> {
   const servers: BridgedServer[] = []
   const peers = (): string[] =>
     servers.flatMap(({ node }) => (node?.status === 'running' ? node.addresses() : []))
@@ -117,5 +118,5 @@ export async function startServers(
   }
   await sleep(1000)
   for (const { bridge } of servers) await until(() => bridge.status().link === 'in step')
-  return servers as [BridgedServer, BridgedServer, BridgedServer]
+  return toTuple(count, servers)
 }

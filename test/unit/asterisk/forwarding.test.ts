@@ -6,6 +6,7 @@
 import { describe, expect, test } from 'vitest'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { toTuple } from '../../support/tuple.ts'
 
 /** Starts two servers, on both of which extension 104 forwards to 102. */
 async function startPair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
@@ -23,7 +24,7 @@ async function startPair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> 
     await site.startNode()
     sites.push(site)
   }
-  const [a, b] = sites as [VirtualSite, VirtualSite]
+  const [a, b] = toTuple(2, sites)
   await cluster.pass(10_000)
   a.asterisk.setSwitch('forwarding', '104', '102')
   await cluster.pass(11_000)

@@ -7,19 +7,20 @@ import { publishUserDevices } from '../../../src/asterisk/state/user-devices.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { VirtualCluster } from '../../../src/testing.ts'
+import { addServers } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 async function startTwoServers() {
   const cluster = new VirtualCluster({ seed: 1 })
-  const [home, other] = (await cluster.add(2)).map(({ node }) => node)
-  publishUserDevices(home!, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
-  publishUserDevices(other!, new Map(), silentLog)
+  const [{ node: home }, { node: other }] = await addServers(cluster, 2)
+  publishUserDevices(home, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
+  publishUserDevices(other, new Map(), silentLog)
   await waitUntilAllAlive(cluster)
   /** Publishes a device state as if the node's Asterisk had reported it, and lets it replicate. */
   const report = async (
     device: string,
     state: DeviceState | undefined,
-    node = home!,
+    node = home,
   ): Promise<void> => {
     await (state === undefined
       ? node.unset('device_state', device)
@@ -27,9 +28,9 @@ async function startTwoServers() {
     await cluster.pass(100)
   }
   return {
-    other: other!,
+    other,
     report,
-    stateOnOther: (device: string) => other!.get('device_state', device),
+    stateOnOther: (device: string) => other.get('device_state', device),
   }
 }
 

@@ -3,22 +3,17 @@
  * states of a standby pair.
  */
 import type { Node } from 'lampfield'
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
+import { addServers, startVirtualCluster } from '../../support/virtual-cluster.ts'
 
-async function startTwo(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2, { channels: ['device_state', 'shared_db'] })
-  await waitUntilAllAlive(cluster)
-  return [cluster, a!, b!]
-}
+const nodeOptions = { channels: ['device_state', 'shared_db'] }
 
 const jobStateOn = ({ node }: { node: Node }) => node.get('device_state', 'Custom:job')
 
 describe('a state with an abort signal', () => {
   test('is withdrawn only by the signal of its last write', async () => {
-    const [cluster, a, b] = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     const [first, second] = [new AbortController(), new AbortController()]
     await a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal })
     await a.node.set('device_state', 'Custom:job', 'BUSY', { signal: second.signal })
@@ -34,7 +29,7 @@ describe('a state with an abort signal', () => {
   })
 
   test('does not return after a restart', async () => {
-    const [, a] = await startTwo()
+    const [, a] = await startVirtualCluster(2, nodeOptions)
     await a.node.set('device_state', 'Custom:job', 'INUSE', {
       signal: new AbortController().signal,
     })
@@ -46,7 +41,7 @@ describe('a state with an abort signal', () => {
 
 describe('a state with a time to live', () => {
   test('expires unless it is refreshed', async () => {
-    const [cluster, a, b] = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     for (let round = 0; round < 3; round++) {
       await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
       await cluster.pass(29_000)
@@ -57,7 +52,7 @@ describe('a state with a time to live', () => {
   })
 
   test('no longer expires once it is set without one', async () => {
-    const [cluster, a, b] = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 1000 })
     await a.node.set('device_state', 'Custom:job', 'BUSY')
     a.kill()
@@ -67,7 +62,7 @@ describe('a state with a time to live', () => {
   })
 
   test('keeps its expiry time across restarts, even if the clock is set back', async () => {
-    const [cluster, a, b] = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     const restart = async (downMs: number): Promise<void> => {
       await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
       a.kill()
@@ -94,7 +89,7 @@ describe('a state with a time to live', () => {
   })
 
   test('expires without deleting a later lasting value of another server', async () => {
-    const [cluster, a, b] = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     for (const key of ['desk/1', 'desk/2']) await a.node.set('shared_db', key, 'a', { ttlMs: 5000 })
     await cluster.pass(100)
     a.kill()
@@ -108,7 +103,7 @@ describe('a state with a time to live', () => {
   })
 
   test.each([0, -1, Number.NaN, 25 * 86_400_000])('is refused if ttlMs is %d', async (ttlMs) => {
-    const [, a] = await startTwo()
+    const [, a] = await startVirtualCluster(2, nodeOptions)
     await expect(
       a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs }),
     ).rejects.toMatchObject({ code: 'invalid-argument' })
@@ -118,11 +113,11 @@ describe('a state with a time to live', () => {
 
 describe('a standby pair with one entity ID', () => {
   test('shows the states of its active server, with an alarm only if both are active', async () => {
-    const [cluster, a, other] = await startTwo()
-    const [b] = (await cluster.add(1, {
+    const [cluster, a, other] = await startVirtualCluster(2, nodeOptions)
+    const [b] = await addServers(cluster, 1, {
       channels: ['device_state', 'shared_db'],
       entityId: entityIdOf(1),
-    })) as [VirtualServer]
+    })
     await b.stop()
     await a.node.set('device_state', 'Custom:job', 'INUSE')
     await cluster.pass(5000)

@@ -6,7 +6,8 @@ import {
   corruptRelayedUpdates,
   withoutCompression,
 } from '../../support/hostile-member.ts'
-import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { waitUntil } from '../../support/virtual-wait.ts'
 
 const defaultDevice = 'PJSIP/alice'
 const stateOf = ({ node }: VirtualServer, device = defaultDevice): string | undefined =>
@@ -23,26 +24,21 @@ function recordStates({ node }: VirtualServer, device = defaultDevice): (string 
   return observedStates
 }
 
-async function createCluster(size: number): Promise<[VirtualCluster, ...VirtualServer[]]> {
-  const cluster = new VirtualCluster({ seed: 1 })
-  await cluster.add(size, { latestDevices: ['Custom:night'] })
-  await waitUntilAllAlive(cluster)
-  return [cluster, ...cluster.servers]
-}
+const nodeOptions = { latestDevices: ['Custom:night'] }
 
 describe('invariant 1: convergence', () => {
   test('both sides of a partition agree soon after it heals', async () => {
-    const [cluster, a, b, c] = await createCluster(3)
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     cluster.hub.partition(['server1'])
     await cluster.pass(15_000)
-    void a!.node.set('device_state', defaultDevice, 'RINGING')
-    void b!.node.set('device_state', defaultDevice, 'INUSE')
+    void a.node.set('device_state', defaultDevice, 'RINGING')
+    void b.node.set('device_state', defaultDevice, 'INUSE')
     await cluster.pass(1000)
-    expect([a, b, c].map((server) => stateOf(server!))).toEqual(['RINGING', 'INUSE', 'INUSE'])
+    expect([a, b, c].map((server) => stateOf(server))).toEqual(['RINGING', 'INUSE', 'INUSE'])
     cluster.hub.heal()
     await waitUntil(
       cluster,
-      () => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'),
+      () => [a, b, c].every((server) => stateOf(server) === 'RINGINUSE'),
       2000,
     )
   })
@@ -57,10 +53,10 @@ describe('invariant 2: independence of order', () => {
     ] as const
     const results = []
     for (const order of [reports, reports.toReversed()]) {
-      const [cluster, ...servers] = await createCluster(3)
+      const [cluster, ...servers] = await startVirtualCluster(3, nodeOptions)
       for (const [index, state, time] of order) {
         for (const device of [defaultDevice, 'Custom:night']) {
-          void servers[index]!.node.set('device_state', device, state, { time })
+          void servers[index].node.set('device_state', device, state, { time })
         }
         await cluster.pass(100)
       }
@@ -72,19 +68,19 @@ describe('invariant 2: independence of order', () => {
 
 describe('invariant 3: the last write wins', () => {
   test('after a lost disk, with a clock that is a day behind', async () => {
-    const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', defaultDevice, 'INUSE')
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
+    void a.node.set('device_state', defaultDevice, 'INUSE')
     await cluster.pass(100)
-    a!.kill()
-    a!.disk.clear()
-    a!.clockOffsetMs = -86_400_000
-    await a!.start()
-    void a!.node.set('device_state', defaultDevice, 'NOT_INUSE')
-    await waitUntil(cluster, () => stateOf(b!) === 'NOT_INUSE', 2000)
+    a.kill()
+    a.disk.clear()
+    a.clockOffsetMs = -86_400_000
+    await a.start()
+    void a.node.set('device_state', defaultDevice, 'NOT_INUSE')
+    await waitUntil(cluster, () => stateOf(b) === 'NOT_INUSE', 2000)
   })
 
   test('when servers with different clocks toggle one switch', async () => {
-    const [cluster, ...servers] = await createCluster(3)
+    const [cluster, ...servers] = await startVirtualCluster(3, nodeOptions)
     for (const [index, server] of servers.entries()) server.clockOffsetMs = index * -3_600_000
     for (const server of [...servers, ...servers]) {
       for (const state of ['INUSE', 'NOT_INUSE'] as const) {
@@ -102,29 +98,29 @@ describe('invariant 3: the last write wins', () => {
 
 describe('invariant 4: old values never return', () => {
   test('when a partition heals', async () => {
-    const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', defaultDevice, 'RINGING')
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
+    void a.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(100)
     cluster.hub.partition(['server1'])
     await cluster.pass(10_000)
-    const observedStates = recordStates(b!)
-    void a!.node.set('device_state', defaultDevice, 'INUSE')
+    const observedStates = recordStates(b)
+    void a.node.set('device_state', defaultDevice, 'INUSE')
     cluster.hub.heal()
     await cluster.pass(5000)
     expect(observedStates).toEqual(['INUSE'])
   })
 
   test('when a server stops soon after a restart', async () => {
-    const [cluster, a, b] = await createCluster(2)
-    void a!.node.set('device_state', defaultDevice, 'RINGING')
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
+    void a.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(1000)
     // Cut the power, so that the other node gets no notice that the old incarnation is gone.
-    a!.kill({ power: true })
-    await a!.start()
-    void a!.node.set('device_state', defaultDevice, 'INUSE')
-    await waitUntil(cluster, () => stateOf(b!) === 'INUSE', 1000)
-    const observedStates = recordStates(b!)
-    await a!.stop()
+    a.kill({ power: true })
+    await a.start()
+    void a.node.set('device_state', defaultDevice, 'INUSE')
+    await waitUntil(cluster, () => stateOf(b) === 'INUSE', 1000)
+    const observedStates = recordStates(b)
+    await a.stop()
     await cluster.pass(5000)
     expect(observedStates).toEqual([undefined])
   })
@@ -132,51 +128,51 @@ describe('invariant 4: old values never return', () => {
 
 describe('invariant 5: the entries of a dead server disappear', () => {
   test('after a crash or a power loss', async () => {
-    const [cluster, a, b, c] = await createCluster(3)
-    for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'INUSE')
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
+    for (const server of [a, b]) void server.node.set('device_state', server.name, 'INUSE')
     await cluster.pass(100)
-    a!.kill()
-    await waitUntil(cluster, () => stateOf(c!, 'server1') === undefined, 2000)
-    b!.kill({ power: true })
-    await waitUntil(cluster, () => stateOf(c!, 'server2') === undefined, 5000)
+    a.kill()
+    await waitUntil(cluster, () => stateOf(c, 'server1') === undefined, 2000)
+    b.kill({ power: true })
+    await waitUntil(cluster, () => stateOf(c, 'server2') === undefined, 5000)
   })
 
   test('on a slow server that is still catching up', async () => {
     for (let stopAfterMs = 0; stopAfterMs < 1000; stopAfterMs += 100) {
-      const [cluster, a, b] = await createCluster(2)
+      const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
       const devices = Array.from({ length: 300 }, (_, device) => `PJSIP/${device}`)
-      for (const device of devices) void a!.node.set('device_state', device, 'INUSE')
+      for (const device of devices) void a.node.set('device_state', device, 'INUSE')
       await cluster.pass(100)
-      b!.workMs = 1
+      b.workMs = 1
       cluster.hub.loss = 1
-      for (const device of devices) void a!.node.unset('device_state', device)
+      for (const device of devices) void a.node.unset('device_state', device)
       await cluster.pass(20)
       cluster.hub.loss = 0
-      void a!.node.set('device_state', defaultDevice, 'INUSE')
+      void a.node.set('device_state', defaultDevice, 'INUSE')
       await cluster.pass(stopAfterMs)
-      await a!.stop()
+      await a.stop()
       await cluster.pass(5000)
-      expect(b!.node.list('device_state').length, `after ${stopAfterMs} ms`).toBe(0)
+      expect(b.node.list('device_state').length, `after ${stopAfterMs} ms`).toBe(0)
     }
   })
 })
 
 describe('invariant 6: only the author changes its entries', () => {
   test('a forged message is ignored', async () => {
-    const [cluster, victim, attacker, c] = await createCluster(3)
-    void victim!.node.set('device_state', defaultDevice, 'RINGING')
+    const [cluster, victim, attacker, c] = await startVirtualCluster(3, nodeOptions)
+    void victim.node.set('device_state', defaultDevice, 'RINGING')
     await cluster.pass(100)
-    const observedStates = recordStates(c!)
-    await cluster.letRun(forgeUpdate(attacker!, victim!, defaultDevice))
+    const observedStates = recordStates(c)
+    await cluster.letRun(forgeUpdate(attacker, victim, defaultDevice))
     await cluster.pass(2000)
     expect(observedStates).toEqual([])
   })
 
   test('values that a relay has altered are ignored', async () => {
-    const [cluster, a, b] = await createCluster(2)
-    for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'RINGING')
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
+    for (const server of [a, b]) void server.node.set('device_state', server.name, 'RINGING')
     await cluster.pass(100)
-    corruptRelayedUpdates(b!)
+    corruptRelayedUpdates(b)
     cluster.hub.cut('server1', 'server3')
     const [c] = await cluster.add(1)
     await cluster.pass(5000)
@@ -188,9 +184,9 @@ describe('invariant 6: only the author changes its entries', () => {
 
 describe('invariant 7: memory is proportional to the live entries', () => {
   test('overwritten values are not sent to a new server', async () => {
-    const [cluster, a] = await createCluster(1)
+    const [cluster, a] = await startVirtualCluster(1, nodeOptions)
     for (let change = 0; change < 20_000; change += 1) {
-      void a!.node.set(
+      void a.node.set(
         'device_state',
         `PJSIP/${change % 100}`,
         change % 3 === 0 ? 'INUSE' : 'NOT_INUSE',
@@ -204,27 +200,27 @@ describe('invariant 7: memory is proportional to the live entries', () => {
   })
 
   test('removed keys are not sent to a new server', async () => {
-    const [cluster, a, b] = await createCluster(2)
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     for (let call = 0; call < 20_000; call += 1) {
-      void a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE')
-      if (call >= 10) void a!.node.unset('device_state', `AudioSocket/${call - 10}`)
+      void a.node.set('device_state', `AudioSocket/${call}`, 'INUSE')
+      if (call >= 10) void a.node.unset('device_state', `AudioSocket/${call - 10}`)
       if (call % 50 === 0) await cluster.pass(5)
     }
     cluster.hub.cut('server1', 'server3')
     const [c] = await cluster.add(1)
     await cluster.pass(3000)
-    for (const server of [b!, c!]) expect(server.node.list('device_state')).toHaveLength(10)
+    for (const server of [b, c!]) expect(server.node.list('device_state')).toHaveLength(10)
     expect(c!.node.stats()['bytes_in']).toBeLessThan(50_000)
   })
 })
 
 describe('invariant 8: an acknowledged write arrives', () => {
   test('across several compactions', async () => {
-    const [cluster, a, b] = await createCluster(2)
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     for (let device = 0; device < 500; device += 1) {
-      void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+      void a.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
     }
-    const observedStates = recordStates(b!)
+    const observedStates = recordStates(b)
     // 3,000 changes are enough to trigger several compactions. All writes use the same timestamp,
     // so each entry is identical to an earlier one and must be delivered anyway.
     const states = Array.from({ length: 3000 }, (_, change) =>
@@ -232,26 +228,26 @@ describe('invariant 8: an acknowledged write arrives', () => {
     )
     for (const state of states) {
       void (state === undefined
-        ? a!.node.unset('device_state', defaultDevice)
-        : a!.node.set('device_state', defaultDevice, state, { time: 1 }))
+        ? a.node.unset('device_state', defaultDevice)
+        : a.node.set('device_state', defaultDevice, state, { time: 1 }))
       await cluster.pass(20)
     }
     expect(observedStates.length).toBe(states.length)
   })
 
   test('on slow servers that join during a compaction', async () => {
-    const [cluster, a] = await createCluster(1)
+    const [cluster, a] = await startVirtualCluster(1, nodeOptions)
     let change = 0
     const writeChanges = async (rounds: number): Promise<void> => {
       for (let round = 0; round < rounds; round += 1) {
         for (let count = 0; count < 5; count += 1) {
-          void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
+          void a.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
         }
         await cluster.pass(20)
       }
     }
     for (let device = 0; device < 1000; device += 1) {
-      void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+      void a.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
     }
     // Add 30 servers in turn while the writes continue, so that some of them join during a
     // compaction.
@@ -296,22 +292,22 @@ describe('invariant 8: an acknowledged write arrives', () => {
   })
 
   test('again after a crash, for a Custom: device', async () => {
-    const [cluster, a, b] = await createCluster(2)
-    await a!.node.set('device_state', 'Custom:door', 'INUSE')
-    a!.kill()
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
+    await a.node.set('device_state', 'Custom:door', 'INUSE')
+    a.kill()
     await cluster.pass(3000)
-    expect(stateOf(b!, 'Custom:door')).toBeUndefined()
-    await a!.start()
-    await waitUntil(cluster, () => stateOf(b!, 'Custom:door') === 'INUSE', 1000)
+    expect(stateOf(b, 'Custom:door')).toBeUndefined()
+    await a.start()
+    await waitUntil(cluster, () => stateOf(b, 'Custom:door') === 'INUSE', 1000)
   })
 
   test('in order, without a direct connection', async () => {
-    const [cluster, a, , c] = await createCluster(3)
+    const [cluster, a, , c] = await startVirtualCluster(3, nodeOptions)
     cluster.hub.cut('server1', 'server3')
     await cluster.pass(10_000)
-    const observedStates = recordStates(c!)
+    const observedStates = recordStates(c)
     const states = ['RINGING', 'INUSE', 'ONHOLD', 'NOT_INUSE'] as const
-    for (const state of states) void a!.node.set('device_state', defaultDevice, state)
+    for (const state of states) void a.node.set('device_state', defaultDevice, state)
     await cluster.pass(500)
     expect(observedStates).toEqual(states)
   })
@@ -319,9 +315,9 @@ describe('invariant 8: an acknowledged write arrives', () => {
 
 describe('invariant 9: a stall causes no false verdict', () => {
   test('a suspended or overloaded server declares no healthy one dead', async () => {
-    const [cluster, a, b, c] = await createCluster(3)
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     const declaredDead: string[] = []
-    for (const { node } of [a!, b!, c!]) {
+    for (const { node } of [a, b, c]) {
       node.addEventListener(
         'member',
         ({ detail }) => void (detail.to === 'dead' && declaredDead.push(detail.name)),
@@ -332,7 +328,7 @@ describe('invariant 9: a stall causes no false verdict', () => {
     cluster.hub.pause('server2')
     await waitUntil(
       cluster,
-      () => a!.node.members().some(({ status }) => status === 'suspect'),
+      () => a.node.members().some(({ status }) => status === 'suspect'),
       5000,
     )
     cluster.hub.pause('server1')
@@ -340,30 +336,30 @@ describe('invariant 9: a stall causes no false verdict', () => {
     await cluster.pass(300_000)
     expect(declaredDead.splice(0)).toEqual(['server1', 'server1'])
     cluster.hub.resume('server1')
-    a!.workMs = 5
+    a.workMs = 5
     await cluster.pass(10_000)
     expect(declaredDead).toEqual([])
-    expect(a!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
+    expect(a.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
   })
 })
 
 describe('invariant 10: no flicker', () => {
   test('a planned restart changes no state on other servers', async () => {
-    const [cluster, a, b] = await createCluster(2)
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     const publishStates = async (): Promise<void> => {
       for (let device = 0; device < 3000; device += 1) {
-        void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+        void a.node.set('device_state', `PJSIP/${device}`, 'INUSE')
       }
     }
     await publishStates()
     await cluster.pass(1000)
     let changes = 0
-    b!.node.addEventListener('change', () => void (changes += 1))
-    await a!.stop({ returnMs: 5000 })
+    b.node.addEventListener('change', () => void (changes += 1))
+    await a.stop({ returnMs: 5000 })
     await cluster.pass(3000)
-    await a!.start({ prepare: publishStates })
+    await a.start({ prepare: publishStates })
     await cluster.pass(10_000)
     expect(changes).toBe(0)
-    expect(b!.node.list('device_state')).toHaveLength(3000)
+    expect(b.node.list('device_state')).toHaveLength(3000)
   })
 })

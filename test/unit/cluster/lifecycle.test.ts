@@ -1,6 +1,7 @@
 /** Tests API calls that are made while a node is starting or stopping. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 const neverResolve = (): Promise<void> => new Promise(() => {})
@@ -10,12 +11,7 @@ const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
     ({ code }: { readonly code: string }) => code,
   )
 
-async function startPair(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2, { latestDevices: ['*'] })
-  await waitUntilAllAlive(cluster)
-  return [cluster, a!, b!]
-}
+const nodeOptions = { latestDevices: ['*'] }
 
 describe('a node that stops', () => {
   test.for([
@@ -24,7 +20,7 @@ describe('a node that stops', () => {
   ] as const)(
     'rejects or delivers a concurrent write, with a handoff of %d ms',
     async ([handOverMs, outcome, value]) => {
-      const [cluster, { node }, other] = await startPair()
+      const [cluster, { node }, other] = await startVirtualCluster(2, nodeOptions)
       const stopped = node.stop({ handOverMs })
       const set = outcomeOf(node.set('device_state', 'Custom:late', 'INUSE'))
       await cluster.letRun(stopped)
@@ -34,7 +30,7 @@ describe('a node that stops', () => {
   )
 
   test('completes a late unset and a late watch without effect', async () => {
-    const [cluster, { node }] = await startPair()
+    const [cluster, { node }] = await startVirtualCluster(2, nodeOptions)
     await node.set('device_state', 'Custom:night', 'INUSE')
     const stopped = node.stop()
     const [unset, watched] = [node.unset('device_state', 'Custom:night'), node.watch().next()]
@@ -44,7 +40,7 @@ describe('a node that stops', () => {
   })
 
   test('rejects a running measurement of round trips', async () => {
-    const [cluster, server] = await startPair()
+    const [cluster, server] = await startVirtualCluster(2, nodeOptions)
     const outcome = outcomeOf(server.node.roundTrips({ changes: 1000 }))
     await cluster.pass(20)
     await server.stop()
@@ -52,7 +48,7 @@ describe('a node that stops', () => {
   })
 
   test('lets a short prepare finish', async () => {
-    const [cluster, server] = await startPair()
+    const [cluster, server] = await startVirtualCluster(2, nodeOptions)
     await server.stop()
     const { node } = server
     const calls = [
@@ -66,7 +62,7 @@ describe('a node that stops', () => {
   })
 
   test('has the status stopped even if its network fails to close', async () => {
-    const [, { node, network }] = await startPair()
+    const [, { node, network }] = await startVirtualCluster(2, nodeOptions)
     network.stop = () => Promise.reject(new Error('EIO'))
     await expect(node.stop()).rejects.toThrow('EIO')
     expect(node.status).toBe('stopped')
@@ -77,7 +73,7 @@ describe('a node that starts', () => {
   test.for(['the signal', 'stop'])(
     'can start again after %s has aborted a pending prepare',
     async (cause) => {
-      const [cluster, server] = await startPair()
+      const [cluster, server] = await startVirtualCluster(2, nodeOptions)
       await server.stop()
       const [{ node }, abort, outcomes] = [server, new AbortController(), [] as unknown[]]
       void outcomeOf(node.start({ signal: abort.signal, prepare: neverResolve })).then((outcome) =>

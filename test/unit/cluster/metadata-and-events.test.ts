@@ -5,16 +5,8 @@
 import type { MemberView, Node, NodeEvents } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { addServers, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
-
-type Servers = [VirtualServer, VirtualServer, VirtualServer]
-
-async function startServers(count: number, options = {}) {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const servers = (await cluster.add(count, options)) as Servers
-  await waitUntilAllAlive(cluster)
-  return { cluster, servers }
-}
 
 function recordEvents<TName extends keyof NodeEvents>({ node }: VirtualServer, name: TName) {
   const details: NodeEvents[TName][] = []
@@ -24,7 +16,7 @@ function recordEvents<TName extends keyof NodeEvents>({ node }: VirtualServer, n
 
 describe('the metadata of a server', () => {
   test('reaches a server that joins after a compaction, even if a field is a number', async () => {
-    const { cluster, servers } = await startServers(1)
+    const [cluster, ...servers] = await startVirtualCluster(1)
     const { node } = servers[0]
     node.introduce((() => ({ port: 8080 })) as never)
     for (let round = 0; round < 300; round += 1) {
@@ -39,7 +31,7 @@ describe('the metadata of a server', () => {
   })
 
   test('stays unchanged while the metadata callback throws', async () => {
-    const { cluster, servers } = await startServers(2)
+    const [cluster, ...servers] = await startVirtualCluster(2)
     let facts: Record<string, string> | undefined = { page: 'http://pbx1' }
     servers[0].node.introduce(() => facts ?? expect.unreachable('no facts'))
     facts = undefined
@@ -76,8 +68,7 @@ describe('the first member event of a server', () => {
   test.for(['before the start', 'in prepare'])(
     'shows the metadata that the server set %s',
     async (when) => {
-      const { cluster, servers } = await startServers(2)
-      const [viewer, joiner] = servers
+      const [cluster, viewer, joiner] = await startVirtualCluster(2)
       await joiner.stop()
       await cluster.pass(1000)
       const arrivals = recordArrivals(viewer.node)
@@ -90,8 +81,7 @@ describe('the first member event of a server', () => {
   )
 
   test('shows metadata that changed in prepare, even if the feed arrives in parts', async () => {
-    const { cluster, servers } = await startServers(2)
-    const [viewer, joiner] = servers
+    const [cluster, viewer, joiner] = await startVirtualCluster(2)
     await joiner.stop()
     await cluster.pass(1000)
     const arrivals = recordArrivals(viewer.node)
@@ -110,8 +100,7 @@ describe('the first member event of a server', () => {
   })
 
   test('shows its current metadata to a node that joins later', async () => {
-    const { cluster, servers } = await startServers(2)
-    const [viewer, other] = servers
+    const [cluster, viewer, other] = await startVirtualCluster(2)
     await viewer.stop()
     introduce(other.node)
     await cluster.pass(1000)
@@ -125,8 +114,7 @@ describe('the first member event of a server', () => {
 
 describe('a node', () => {
   test('reports a dead server that shares its host name, even after a restart', async () => {
-    const { cluster, servers } = await startServers(3, { name: 'freepbx' })
-    const [viewer, , failing] = servers
+    const [cluster, viewer, , failing] = await startVirtualCluster(3, { name: 'freepbx' })
     await cluster.pass(5000)
     failing.kill({ power: true })
     await cluster.pass(10_000)
@@ -142,7 +130,7 @@ describe('a node', () => {
   })
 
   test('raises an alarm once, although a number in its message keeps changing', async () => {
-    const { cluster, servers } = await startServers(1, { entriesMax: 100 })
+    const [cluster, ...servers] = await startVirtualCluster(1, { entriesMax: 100 })
     const alarms = recordEvents(servers[0], 'alarm')
     const [large] = await cluster.add(1)
     for (let number = 0; number < 260; number += 1) {
@@ -154,7 +142,7 @@ describe('a node', () => {
   })
 
   test('emits no change for the same mailbox counts in another field order', async () => {
-    const { cluster, servers } = await startServers(2)
+    const [cluster, ...servers] = await startVirtualCluster(2)
     await servers[0].node.set('mwi', '100@default', { newMessages: 1, oldMessages: 2 })
     await cluster.pass(100)
     const changes = servers.map((server) => recordEvents(server, 'change'))
@@ -165,7 +153,7 @@ describe('a node', () => {
   })
 
   test('starts as a standby after standBy was called while it was stopped', async () => {
-    const { cluster, servers } = await startServers(1)
+    const [cluster, ...servers] = await startVirtualCluster(1)
     const { node } = servers[0]
     await servers[0].stop()
     node.standBy(true)
@@ -179,7 +167,7 @@ describe('a node', () => {
   test('dials the peers that usePeers gave it before the start', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1 })
-    const [office, branch] = (await cluster.add(2)) as Servers
+    const [office, branch] = await addServers(cluster, 2)
     await branch.stop()
     await cluster.pass(5000)
     expect(office.node.members()).toHaveLength(1)
@@ -197,7 +185,7 @@ describe('a node', () => {
     // does so only at random.
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1 })
-    const servers = (await cluster.add(2, { peers: ['server1'] })) as Servers
+    const servers = await addServers(cluster, 2, { peers: ['server1'] })
     await cluster.pass(5000)
     const events = recordEvents(servers[0], 'member')
     servers[1].kill(killOptions)

@@ -4,6 +4,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { addServers } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
 const options = { latestDevices: ['Custom:night'] }
@@ -45,11 +46,7 @@ describe('a rolling update without persistent disks', () => {
 describe('a server that leaves', () => {
   test('is listed as left by a server that missed its goodbye', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [leaving, witness, absent] = (await cluster.add(3)) as [
-      VirtualServer,
-      VirtualServer,
-      VirtualServer,
-    ]
+    const [leaving, witness, absent] = await addServers(cluster, 3)
     await waitUntilAllAlive(cluster)
     cluster.hub.partition([leaving.name, witness.name], [absent.name])
     await waitUntil(cluster, () => memberStatusesOn(absent).join() === 'dead,self', 30_000, 100)
@@ -61,7 +58,7 @@ describe('a server that leaves', () => {
 
   test('waits no longer than handOverMs for a silent neighbour', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [leaving, silent] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
+    const [leaving, silent] = await addServers(cluster, 2)
     await waitUntilAllAlive(cluster)
     silent.kill({ power: true })
     void leaving.node.stop({ handOverMs: 500 })

@@ -1,10 +1,11 @@
 /** Tests the log lines and counters that a node produces when something fails. */
 import type { NodeOptions } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { GossipMessage } from '../../../src/cluster/feed/messages.ts'
 import { forgeUpdate } from '../../support/hostile-member.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
+import { toTuple } from '../../support/tuple.ts'
 
 /** Starts three servers. The first one uses `options`, and its log is collected in `lines`. */
 async function startWithLogCapture(options: NodeOptions = {}) {
@@ -21,7 +22,7 @@ async function startWithLogCapture(options: NodeOptions = {}) {
   await cluster.add(1, { log, ...options })
   await cluster.add(2)
   await cluster.pass(2000)
-  const [a, b, c] = cluster.servers as [VirtualServer, VirtualServer, VirtualServer]
+  const [a, b, c] = toTuple(3, cluster.servers)
   return { cluster, lines, a, b, c }
 }
 

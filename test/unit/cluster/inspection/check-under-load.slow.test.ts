@@ -3,6 +3,7 @@ import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { keepOnlyHeaders } from '../../../support/sync-faults.ts'
+import { toTuple } from '../../../support/tuple.ts'
 
 const channels = ['device_state', 'shared_db']
 
@@ -30,7 +31,7 @@ async function startSites(writesPerSecond: number, keyCount: number, options: No
   }
   for (const server of cluster.servers) keepWriting(server, 0)
   await cluster.pass(2000)
-  return cluster.servers as [VirtualServer, VirtualServer, VirtualServer]
+  return toTuple(3, cluster.servers)
 }
 
 /** Runs `count` overlapping checks, and returns the findings of those that failed. */

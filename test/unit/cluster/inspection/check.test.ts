@@ -2,13 +2,14 @@
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { failSyncs, keepOnlyHeaders } from '../../../support/sync-faults.ts'
+import { addServers } from '../../../support/virtual-cluster.ts'
 
 async function startPair(optionsOfFirst = {}) {
   const cluster = new VirtualCluster({ seed: 1 })
-  const [a] = await cluster.add(1, optionsOfFirst)
-  const [b] = await cluster.add(1)
+  const [a] = await addServers(cluster, 1, optionsOfFirst)
+  const [b] = await addServers(cluster, 1)
   await cluster.pass(3000)
-  return { cluster, a: a!, b: b! }
+  return { cluster, a, b }
 }
 
 async function runFailingCheck({ cluster, node }: VirtualServer): Promise<string[]> {

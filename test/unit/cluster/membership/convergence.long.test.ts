@@ -5,9 +5,10 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
+import { type Tuple } from '../../../support/tuple.ts'
+import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
-type Servers = [VirtualServer, VirtualServer, VirtualServer, VirtualServer, ...VirtualServer[]]
 const serverNames = (first: number, last: number): string[] =>
   Array.from({ length: last - first + 1 }, (_, index) => `server${first + index}`)
 const seesDeviceOf = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
@@ -36,11 +37,11 @@ function recordLostStates(servers: readonly VirtualServer[]): string[] {
  * Starts `count` servers, where only the pairs accepted by `isEdge` can connect. `isEdge` gets
  * zero-based indexes, the smaller one first.
  */
-async function startGraph(
-  count: number,
+async function startGraph<Count extends number>(
+  count: Count,
   isEdge: (a: number, b: number) => boolean,
   isForwarding = true,
-): Promise<VirtualCluster> {
+): Promise<[VirtualCluster, ...Tuple<VirtualServer, Count>]> {
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.isForwarding = isForwarding
   const names = serverNames(1, count)
@@ -49,21 +50,26 @@ async function startGraph(
       if (!isEdge(Math.min(a, b), Math.max(a, b))) cluster.hub.firewall(from, to)
     }
   }
-  for (const server of await cluster.add(count)) void publishOwnDevice(server)
-  return cluster
+  const servers = await addServers(cluster, count)
+  for (const server of cluster.servers) void publishOwnDevice(server)
+  return [cluster, ...servers]
 }
 
 /**
  * Starts a head office and branches that each have one server behind NAT. Every server publishes a
  * device named after itself.
  */
-async function startBranches(officeCount: number, branchCount: number, roundTripMs = 40) {
+async function startBranches<Offices extends number, Branches extends number>(
+  officeCount: Offices,
+  branchCount: Branches,
+  roundTripMs = 40,
+) {
   const cluster = new VirtualCluster({ seed: 1 })
   const wanLinks = serverNames(officeCount + 1, officeCount + branchCount).map((name) =>
     cluster.hub.line([name], { nat: true, roundTripMs }),
   )
-  const offices = (await cluster.add(officeCount)) as Servers
-  const branches = (await cluster.add(branchCount, { peers: ['server1'] })) as Servers
+  const offices = await addServers(cluster, officeCount)
+  const branches = await addServers(cluster, branchCount, { peers: ['server1'] })
   for (const server of cluster.servers) void publishOwnDevice(server)
   await cluster.pass(20_000)
   expect(allSeeEachOther(cluster.servers)).toBe(true)
@@ -126,8 +132,7 @@ describe('a partly connected cluster', () => {
   ])(
     'converges by anti-entropy alone in %s (invariants 1, 5 and 10)',
     async ([, count, isEdge]) => {
-      const cluster = await startGraph(count, isEdge, false)
-      const { servers } = cluster
+      const [cluster, ...servers] = await startGraph(count, isEdge, false)
       await waitUntil(cluster, () => allSeeEachOther(servers), 40_000, 100)
       await cluster.pass(5000)
       const lostStates = recordLostStates(servers)
@@ -153,11 +158,10 @@ describe('a partly connected cluster', () => {
 })
 
 describe('an overloaded server', () => {
-  test.for([2, 3, 12])(
+  test.for([2, 3, 12] as const)(
     'drops only the dead leader among %i, while it stalls 0.8 s of every 2 (invariant 9)',
     async (count) => {
-      const cluster = await startGraph(count, () => true)
-      const [leader, observer] = cluster.servers as Servers
+      const [cluster, leader, observer] = await startGraph(count, () => true)
       await cluster.pass(5000)
       const lostStates = recordLostStates(cluster.servers.slice(1))
       for (let round = 0; round < 9; round += 1) {
@@ -186,10 +190,8 @@ async function startBranchWithRelay(roundTripMs: number) {
   cluster.hub.line(['server2'], { nat: true, roundTripMs: 20 })
   const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true, roundTripMs })
   cluster.hub.firewall('server4', 'server1')
-  const servers = [
-    ...(await cluster.add(1)),
-    ...(await cluster.add(3, { peers: ['server1'] })),
-  ] as Servers
+  const [office] = await addServers(cluster, 1)
+  const servers = [office, ...(await addServers(cluster, 3, { peers: ['server1'] }))] as const
   for (const server of servers) void publishOwnDevice(server)
   await cluster.pass(30_000)
   expect(allSeeEachOther(servers)).toBe(true)
@@ -242,8 +244,7 @@ describe('the states of an unreachable branch (invariant 5)', () => {
 
 describe('a joining server', () => {
   test('gets the states of a server that is in a planned restart', async () => {
-    const cluster = await startGraph(3, () => true)
-    const [a, b, c] = cluster.servers as Servers
+    const [cluster, a, b, c] = await startGraph(3, () => true)
     await cluster.pass(5000)
     await a.stop({ returnMs: 30_000 })
     await b.stop({ returnMs: 5000 })
@@ -264,7 +265,7 @@ describe('a joining server', () => {
       cluster.hub.isForwarding = isForwarding
       for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
       await cluster.add(1)
-      const [busy] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+      const [busy] = await addServers(cluster, 1, { peers: ['server1'] })
       await cluster.pass(5000)
       for (let count = 0; count < changes; count += 1) {
         cluster.clock.after(
@@ -273,7 +274,7 @@ describe('a joining server', () => {
             void busy.node.set('device_state', busy.name, count % 2 === 0 ? 'RINGING' : 'INUSE'),
         )
       }
-      const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+      const [joiner] = await addServers(cluster, 1, { peers: ['server1'] })
       await waitUntil(cluster, () => joiner.node.hasJoined(), 10_000, 5)
       expect(seesDeviceOf(joiner, busy)).toBe(true)
     },
@@ -281,7 +282,7 @@ describe('a joining server', () => {
 
   test('joins although its only neighbour loses power right after the handshake (invariant 14)', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [first, joiner] = [...(await cluster.add(1)), ...(await cluster.add(1))] as Servers
+    const [first, joiner] = await addServers(cluster, 2)
     const onConnect = vi
       .spyOn(first.network.handlers!, 'onConnect')
       .mockImplementation(() => first.kill({ power: true }))
@@ -295,18 +296,19 @@ describe('a planned restart', () => {
     'of the head office and then a branch does not delay changes among %i servers',
     async (count) => {
       const { cluster, offices, branches } = await startBranches(1, count - 1)
+      const branch = branches[0]!
       const lostStates = recordLostStates(branches.slice(1))
-      for (const server of [offices[0], branches[0]]) {
+      for (const server of [offices[0], branch]) {
         await server.stop({ returnMs: 5000 })
         await startAndPublish(server)
         await cluster.pass(3000)
       }
       for (let round = 0; round < 20; round += 1) {
         const state = round % 2 === 0 ? 'RINGING' : 'INUSE'
-        void branches[0].node.set('device_state', branches[0].name, state)
+        void branch.node.set('device_state', branch.name, state)
         await cluster.pass(200)
         for (const { node } of cluster.servers) {
-          expect(node.get('device_state', branches[0].name)).toBe(state)
+          expect(node.get('device_state', branch.name)).toBe(state)
         }
         await cluster.pass(1300)
       }
@@ -316,7 +318,7 @@ describe('a planned restart', () => {
 
   test('is not mistaken for a crash when a ping after the goodbye finds the port closed (invariant 10)', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [survivor, restarting] = (await cluster.add(2)) as Servers
+    const [survivor, restarting] = await addServers(cluster, 2)
     await publishOwnDevice(restarting)
     await cluster.pass(5000)
     const lostStates = recordLostStates([survivor])
@@ -330,8 +332,7 @@ describe('a planned restart', () => {
   })
 
   test('is reported as suspect, then alive', async () => {
-    const cluster = await startGraph(2, () => true)
-    const [a, b] = cluster.servers as Servers
+    const [cluster, a, b] = await startGraph(2, () => true)
     await cluster.pass(5000)
     const statuses: string[] = []
     b.node.addEventListener('member', ({ detail }) => statuses.push(detail.to))
@@ -408,11 +409,9 @@ describe('a WAN link', () => {
     const options = { heartbeatMs: 60_000, mdns: false }
     const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true })
     cluster.hub.line(['server2'])
-    const [seedServer, office] = [
-      ...(await cluster.add(1, options)),
-      ...(await cluster.add(1, { ...options, peers: ['server1'] })),
-    ] as Servers
-    const branches = (await cluster.add(2, { ...options, peers: ['server1'] })) as Servers
+    const [seedServer] = await addServers(cluster, 1, options)
+    const [office] = await addServers(cluster, 1, { ...options, peers: ['server1'] })
+    const branches = await addServers(cluster, 2, { ...options, peers: ['server1'] })
     await cluster.pass(300_000)
     await seedServer.stop()
     wanLink.isOut = true
@@ -437,7 +436,7 @@ describe('check', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 2000 })
     await cluster.add(1)
-    const [branch] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+    const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
     const report = await cluster.letRun(branch.node.check())
     expect(report).toMatchObject({
       agreed: false,
@@ -446,8 +445,7 @@ describe('check', () => {
   })
 
   test('retries a relayed server that is briefly suspect', async () => {
-    const cluster = await startGraph(3, (a, b) => b === a + 1)
-    const [a, , c] = cluster.servers as Servers
+    const [cluster, a, , c] = await startGraph(3, (a, b) => b === a + 1)
     await cluster.pass(5000)
     cluster.hub.pause(c.name)
     await waitUntil(cluster, () => a.node.members()[2]!.status === 'suspect', 3000, 10)
@@ -458,8 +456,7 @@ describe('check', () => {
   })
 
   test('reports a neighbour that has states of a server unknown here (invariant 15)', async () => {
-    const cluster = await startGraph(3, (a, b) => b === a + 1)
-    const [a, b] = cluster.servers as Servers
+    const [cluster, a, b] = await startGraph(3, (a, b) => b === a + 1)
     await cluster.pass(5000)
     // Make the neighbour stop forwarding gossip and leave other servers' feeds out of its sync
     // responses, as releases before 0.5 can.

@@ -4,6 +4,8 @@
  */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { toTuple } from '../../../support/tuple.ts'
+import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 /**
@@ -14,7 +16,7 @@ async function startSites(officeCount: number, options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
   const offices = await cluster.add(officeCount)
   const wanLink = cluster.hub.line([`server${officeCount + 1}`], options)
-  const [branch] = (await cluster.add(1, { peers: ['server1'] })) as [VirtualServer]
+  const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
   for (const { node, name } of cluster.servers) void node.set('device_state', name, 'INUSE')
   return { cluster, offices, wanLink, branch }
 }
@@ -67,7 +69,7 @@ describe('failure detection across sites', () => {
       cluster.hub.line(['server3'], { roundTripMs: 150, nat: true })
       const slowLinkOptions = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
       const wanLink = cluster.hub.line(['server4', 'server5'], slowLinkOptions)
-      const [viewer] = (await cluster.add(3, { peers: ['server1'] })) as [VirtualServer]
+      const [viewer] = await addServers(cluster, 3, { peers: ['server1'] })
       await cluster.pass(30_000)
       wanLink.isFull = true
       await cluster.pass(saturatedMs)
@@ -110,7 +112,7 @@ describe('joining across sites', () => {
 
   test('waits for a known branch until it reconnects or times out', async () => {
     const { cluster, offices, wanLink, branch } = await startSites(1, { nat: true })
-    const [office] = offices as [VirtualServer]
+    const [office] = toTuple(1, offices)
     for (const outageMs of [6000, 60_000]) {
       await cluster.pass(20_000)
       wanLink.isOut = true

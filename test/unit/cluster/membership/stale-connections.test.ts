@@ -1,15 +1,16 @@
 /** Tests connections that only partly work or that deliver their messages late. */
 import type { Topology } from '@libp2p/interface'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { silentLog, systemClock } from '../../../../src/cluster/environment.ts'
 import { GossipStreams } from '../../../../src/cluster/network/workarounds/gossip-streams.ts'
 import { Telemetry } from '../../../../src/cluster/telemetry.ts'
+import { addServers } from '../../../support/virtual-cluster.ts'
 
 describe('a connection on which gossip stops while syncs work', () => {
-  test.for([2, 6])('is replaced in a cluster of %i', async (size) => {
+  test.for([2, 6] as const)('is replaced in a cluster of %i', async (size) => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [deaf, ...others] = (await cluster.add(size)) as [VirtualServer, ...VirtualServer[]]
+    const [deaf, ...others] = await addServers(cluster, size)
     await cluster.pass(3000)
 
     const handlers = deaf.network.handlers!
@@ -59,7 +60,7 @@ describe('a connection that has closed while gossipsub opened its stream', () =>
 describe("a delayed message from a server's previous incarnation", () => {
   test('raises no alarm for a duplicate entity ID', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [a, b] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
+    const [a, b] = await addServers(cluster, 2)
     await cluster.pass(3000)
     const alarms: string[] = []
     a.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
@@ -81,7 +82,7 @@ describe("a delayed message from a server's previous incarnation", () => {
 
   test('does not keep the cluster syncing if it is a goodbye', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [a, b] = (await cluster.add(5)) as [VirtualServer, VirtualServer]
+    const [a, b] = await addServers(cluster, 5)
     await cluster.pass(3000)
 
     const previousPeerId = b.node.peer

@@ -4,6 +4,7 @@
  */
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { addServers } from '../../../support/virtual-cluster.ts'
 
 const startAsStandby = (server: VirtualServer): Promise<void> =>
   server.start({ prepare: async () => server.node.standBy(true) })
@@ -12,12 +13,12 @@ const startAsStandby = (server: VirtualServer): Promise<void> =>
 async function startPair(prepare?: (cluster: VirtualCluster) => void, peers: string[] = []) {
   const cluster = new VirtualCluster({ seed: 1 })
   prepare?.(cluster)
-  const [x] = await cluster.add(1)
-  const [y] = await cluster.add(1, { peers })
-  const [active, standby] = await cluster.add(2, { entityId: entityIdOf(3), peers })
-  standby!.node.standBy(true)
+  const [x] = await addServers(cluster, 1)
+  const [y] = await addServers(cluster, 1, { peers })
+  const [active, standby] = await addServers(cluster, 2, { entityId: entityIdOf(3), peers })
+  standby.node.standBy(true)
   await cluster.pass(20_000)
-  return { cluster, x: x!, y: y!, active: active!, standby: standby! }
+  return { cluster, x, y, active, standby }
 }
 
 const describeMembers = ({ node }: VirtualServer): string[] =>

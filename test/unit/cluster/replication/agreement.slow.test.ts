@@ -3,25 +3,16 @@
  * them), and that `check` detects when they do not.
  */
 import type { Node } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
-import { waitUntilAllAlive } from '../../../support/virtual-wait.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
-type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
 const minuteMs = 60_000
 const hourMs = 60 * minuteMs
 
-async function startServers(count: number, options = {}) {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const servers = (await cluster.add(count, {
-    channels: [db, 'device_state'],
-    ...options,
-  })) as Servers
-  await waitUntilAllAlive(cluster)
-  return { cluster, servers }
-}
+const nodeOptions = { channels: [db, 'device_state'] }
 
 const valuesOn = (servers: readonly VirtualServer[], key: string): unknown[] =>
   servers.map(({ node }) => node.get(db, key))
@@ -50,7 +41,7 @@ async function setAndDelete(cluster: VirtualCluster, { node }: VirtualServer, co
 
 describe('the expiry time does not move (invariant 16)', () => {
   test('for a server that was paused while the value was set', async () => {
-    const { cluster, servers } = await startServers(3)
+    const [cluster, ...servers] = await startVirtualCluster(3, nodeOptions)
     const [author, paused] = servers
     cluster.hub.pause(paused.name)
     await author.node.set(db, 'site/night', 'on', { ttlMs: minuteMs })
@@ -62,7 +53,7 @@ describe('the expiry time does not move (invariant 16)', () => {
   })
 
   test('when a server boots with its clock a day ahead, which is corrected at once', async () => {
-    const { cluster, servers } = await startServers(2)
+    const [cluster, ...servers] = await startVirtualCluster(2, nodeOptions)
     const [author, clockAhead] = servers
     await author.node.set(db, 'site/night', 'on', { ttlMs: 8 * hourMs })
     await cluster.pass(1000)
@@ -77,7 +68,7 @@ describe('the expiry time does not move (invariant 16)', () => {
   })
 
   test('after a power cut in which one clock stood still', async () => {
-    const { cluster, servers } = await startServers(2)
+    const [cluster, ...servers] = await startVirtualCluster(2, nodeOptions)
     const [author, clockBehind] = servers
     await author.node.set(db, 'site/night', 'on', { ttlMs: hourMs })
     await cluster.pass(1000)
@@ -96,8 +87,7 @@ describe('the expiry time does not move (invariant 16)', () => {
 
 describe('a value that was replaced', () => {
   test('is not shown for a moment by a server that joins without its disk', async () => {
-    const { cluster, servers } = await startServers(2)
-    const [a, b] = servers
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     await a.node.set(db, 'site/mode', 'night')
     await cluster.pass(1000)
     await b.node.set(db, 'site/mode', 'day')
@@ -114,7 +104,7 @@ describe('a value that was replaced', () => {
   test.for([0, 10_000])(
     'under release 0.4 does not return when only %i later deletions are remembered',
     async (deletionsMax) => {
-      const { cluster, servers } = await startServers(3, { deletionsMax })
+      const [cluster, ...servers] = await startVirtualCluster(3, { ...nodeOptions, deletionsMax })
       const [loser, winner] = servers
       const today = loser.release
       for (const server of servers) await restartAs(server, await libraryOf('0.4'))
@@ -142,7 +132,7 @@ describe('a value that was replaced', () => {
 
 describe('a cluster with release 0.4', () => {
   test('comes to rest after one of 12,000 deleted keys is set again', async () => {
-    const { cluster, servers } = await startServers(2)
+    const [cluster, ...servers] = await startVirtualCluster(2, nodeOptions)
     const [today, earlier] = servers
     await restartAs(earlier, await libraryOf('0.4'))
     await setAndDelete(cluster, today, 12_000)
@@ -160,7 +150,10 @@ describe('a cluster with release 0.4', () => {
 
 describe('check', () => {
   test('names a key and both values where servers differ', async () => {
-    const { cluster, servers } = await startServers(2, { latestDevices: ['Custom:*'] })
+    const [cluster, ...servers] = await startVirtualCluster(2, {
+      ...nodeOptions,
+      latestDevices: ['Custom:*'],
+    })
     const [plain] = await cluster.add(1)
     await servers[0].node.set('device_state', 'Custom:night', 'INUSE')
     await cluster.pass(1000)
@@ -177,7 +170,7 @@ describe('check', () => {
   })
 
   test('agrees in a healthy cluster in which 200 lamps and some values keep changing', async () => {
-    const { cluster, servers } = await startServers(3)
+    const [cluster, ...servers] = await startVirtualCluster(3, nodeOptions)
     const change = (): void => {
       const { node } = servers[Math.floor(3 * cluster.random())]!
       const number = Math.floor(200 * cluster.random())
@@ -197,8 +190,7 @@ describe('check', () => {
 
 describe('a data directory of another cluster', () => {
   test('causes a warning that counts its values and tombstones', async () => {
-    const { cluster, servers } = await startServers(1, { cluster: 'test' })
-    const [testServer] = servers
+    const [cluster, testServer] = await startVirtualCluster(1, { ...nodeOptions, cluster: 'test' })
     for (const key of ['a/1', 'a/2', 'a/3']) await testServer.node.set(db, key, 'x')
     await testServer.node.unset(db, 'a/3')
     await testServer.stop()
@@ -216,7 +208,7 @@ describe('a data directory of another cluster', () => {
 
 describe('explain', () => {
   test('marks only the winning write as used', async () => {
-    const { cluster, servers } = await startServers(2)
+    const [cluster, ...servers] = await startVirtualCluster(2, nodeOptions)
     await servers[0].node.set(db, 'site/mode', 'night')
     await cluster.pass(100)
     await servers[1].node.set(db, 'site/mode', 'day')
@@ -227,7 +219,7 @@ describe('explain', () => {
   })
 
   test('shows the expiry time of a local entry that is not lasting, as list does', async () => {
-    const { servers } = await startServers(1)
+    const [, ...servers] = await startVirtualCluster(1, nodeOptions)
     const { node } = servers[0]
     await node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: minuteMs })
 

@@ -1,12 +1,13 @@
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { addServers } from '../../../support/virtual-cluster.ts'
 
 async function startSites(options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
   const channels = ['shared_db', 'device_state']
   const wanLink = cluster.hub.line(['server2'], options)
-  const [office] = (await cluster.add(1, { channels })) as [VirtualServer]
-  const [branch] = (await cluster.add(1, { channels, peers: ['server1'] })) as [VirtualServer]
+  const [office] = await addServers(cluster, 1, { channels })
+  const [branch] = await addServers(cluster, 1, { channels, peers: ['server1'] })
   await cluster.pass(15_000)
   return { cluster, wanLink, office, branch }
 }

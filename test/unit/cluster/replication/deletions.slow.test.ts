@@ -2,13 +2,13 @@
  * Checks that a deleted value never comes back, and that the expiry of one value never removes a
  * newer one. `simulation/generators/lasting-values.ts` tests this with random histories.
  */
-import { defineChannel, type NodeOptions } from 'lampfield'
+import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
-import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import { waitUntil } from '../../../support/virtual-wait.ts'
 
-type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
 const notes = defineChannel({
   name: 'notes',
@@ -17,12 +17,7 @@ const notes = defineChannel({
 })
 const dayMs = 86_400_000
 
-async function startThree(options: NodeOptions = {}): Promise<[VirtualCluster, ...Servers]> {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const servers = (await cluster.add(3, { channels: [db, 'mwi', notes], ...options })) as Servers
-  await waitUntilAllAlive(cluster)
-  return [cluster, ...servers]
-}
+const nodeOptions = { channels: [db, 'mwi', notes] }
 
 const valuesOn = (servers: readonly VirtualServer[], channel = db): unknown[] =>
   servers.map(({ node }) => node.get(channel, 'CF/104'))
@@ -30,7 +25,7 @@ const allUndefined = [undefined, undefined, undefined]
 
 describe('a deleted key stays deleted (invariant 12)', () => {
   test('when a server was off over a weekend', async () => {
-    const [cluster, a, b, c] = await startThree({ heartbeatMs: 60_000 })
+    const [cluster, a, b, c] = await startVirtualCluster(3, { ...nodeOptions, heartbeatMs: 60_000 })
     await c.node.set(db, 'CF/104', '0170')
     await cluster.pass(1000)
     await c.stop()
@@ -42,7 +37,7 @@ describe('a deleted key stays deleted (invariant 12)', () => {
   })
 
   test('when a clock is two days ahead for 3 s while a server reboots', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     await a.node.set(db, 'CF/104', '0170')
     await cluster.pass(1000)
     for (const server of [b, c]) server.kill()
@@ -56,7 +51,7 @@ describe('a deleted key stays deleted (invariant 12)', () => {
   })
 
   test('when a server missed 15,000 deletions, or starts from an old backup', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     const keys = Array.from({ length: 15_000 }, (_, number) => `CF/${number}`)
     for (const key of keys) void c.node.set(db, key, '0170')
     await waitUntil(cluster, () => a.node.snapshot(db).size === keys.length, 10_000, 100)
@@ -80,7 +75,7 @@ describe('a deleted key stays deleted (invariant 12)', () => {
 
 describe('a lasting value survives (invariant 13)', () => {
   test('the expiry of the value that it replaced behind a partition', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
     await cluster.pass(1000)
     cluster.hub.partition([b.name])
@@ -92,7 +87,7 @@ describe('a lasting value survives (invariant 13)', () => {
   })
 
   test('the expiry of the value that it replaced, whose author boots first', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
     await cluster.pass(1000)
     for (const server of [a, c]) server.kill()
@@ -107,7 +102,7 @@ describe('a lasting value survives (invariant 13)', () => {
   })
 
   test('when all servers but one lose their disks', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     await b.node.set(db, 'CF/104', '0170')
     await cluster.pass(1000)
     for (const server of [a, b, c]) server.kill()
@@ -127,7 +122,7 @@ describe('a lasting value with a time to live or an abort signal', () => {
   ])(
     'expires everywhere in %s, although its author %s (invariant 12)',
     async ([channel = '', authorFate]) => {
-      const [cluster, a, b, c] = await startThree()
+      const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
       await a.node.set(channel, 'CF/104', 'brief', { ttlMs: 30_000 })
       await cluster.pass(1000)
       a.kill()
@@ -144,7 +139,7 @@ describe('a lasting value with a time to live or an abort signal', () => {
   )
 
   test('is shown for its 30 s whether clocks are ahead, behind or jump', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     ;[b.clockOffsetMs, c.clockOffsetMs] = [300_000, -300_000]
     await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
     const expiryWallMs = cluster.clock.wallMs() + 30_000
@@ -171,7 +166,7 @@ describe('a lasting value with a time to live or an abort signal', () => {
   })
 
   test('is withdrawn by the next start of its author if it has a signal, even without persistence', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     await a.node.set(notes, 'CF/104', 'bound', { signal: new AbortController().signal })
     await cluster.pass(5000)
     a.kill()
@@ -183,7 +178,7 @@ describe('a lasting value with a time to live or an abort signal', () => {
   })
 
   test('is withdrawn by the next start of its author if it has a signal and a time to live', async () => {
-    const [cluster, a, b, c] = await startThree()
+    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
     await a.node.set(db, 'CF/104', 'bound', { signal: new AbortController().signal, ttlMs: dayMs })
     await cluster.pass(5000)
     a.kill()
@@ -216,7 +211,7 @@ describe('the values of a departed server', () => {
   test.for(['server3', entityIdOf(3)])(
     'are deleted from mailboxes by forget %s, even after a restart of the caller',
     async (name) => {
-      const [cluster, a, b, c] = await startThree()
+      const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
       await c.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
       await cluster.pass(2000)
       c.kill()
@@ -238,7 +233,10 @@ describe('a cluster with an earlier release', () => {
   test.for(['0.3', '0.4', '0.5', '0.6', '0.7', '0.8', '0.9'] as const)(
     'converges on values, deletions and expiries with %s',
     async (release) => {
-      const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
+      const [cluster, a, b, old] = await startVirtualCluster(3, {
+        ...nodeOptions,
+        channels: ['mwi'],
+      })
       await old.stop()
       old.release = await libraryOf(release)
       await old.start()

@@ -2,7 +2,6 @@
  * Checks that a node survives malformed messages from a faulty member. Holding the cluster key does
  * not make a member's messages valid.
  */
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import {
   GossipMessage,
@@ -14,17 +13,13 @@ import { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
 import { extendHashChain, emptyHash } from '../../../../src/cluster/feed/segment.ts'
 import { createIdentity } from '../../../../src/cluster/network/identity.ts'
 import { changeResponses, keepOnlyHeaders } from '../../../support/sync-faults.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
-async function startPair() {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [node, faulty] = await cluster.add(2, { channels: ['shared_db'], identity: createIdentity })
-  await cluster.pass(2000)
-  return { cluster, healthy: node!, faulty: faulty! }
-}
+const nodeOptions = { channels: ['shared_db'], identity: createIdentity }
 
 describe('a gossip message', () => {
   test('is dropped if its author has signed a malformed update', async () => {
-    const { cluster, healthy, faulty } = await startPair()
+    const [cluster, healthy, faulty] = await startVirtualCluster(2, nodeOptions)
     const author = createIdentity()
     const update = Uint8Array.of(255)
     const hash = extendHashChain(emptyHash, extendHashChain(emptyHash, update))
@@ -37,7 +32,7 @@ describe('a gossip message', () => {
   })
 
   test('is dropped if its peer ID contains no key', async () => {
-    const { cluster, healthy, faulty } = await startPair()
+    const [cluster, healthy, faulty] = await startVirtualCluster(2, nodeOptions)
     const message = new OwnFeed(createIdentity()).commit()
 
     faulty.network.publish(GossipMessage.encode({ ...message, peer: 'no key', view: 0 }))
@@ -51,14 +46,14 @@ describe('a sync response', () => {
     ['empty', [], 'syncs_failed'],
     ['undecodable', [Uint8Array.of(255)], 'dropped_undecodable'],
   ] as const)('is counted if it is %s', async ([, parts, counter]) => {
-    const { cluster, healthy } = await startPair()
+    const [cluster, healthy] = await startVirtualCluster(2, nodeOptions)
     changeResponses(healthy, () => parts)
     await cluster.pass(5000)
     expect(healthy.node.stats()[counter]).toBe(1)
   })
 
   test('loses only its malformed lasting values', async () => {
-    const { cluster, healthy, faulty } = await startPair()
+    const [cluster, healthy, faulty] = await startVirtualCluster(2, nodeOptions)
     const version = { entity: faulty.node.entity, value: 'x', time: 1 }
     const versions = {
       'bad/null': null,
@@ -84,7 +79,7 @@ describe('a sync response', () => {
 
 describe('a neighbour that announces updates and never delivers them', () => {
   test('causes no storm of syncs', async () => {
-    const { cluster, healthy, faulty } = await startPair()
+    const [cluster, healthy, faulty] = await startVirtualCluster(2, nodeOptions)
     const publish = faulty.network.publish.bind(faulty.network)
     faulty.network.publish = (data) =>
       publish(GossipMessage.encode({ ...GossipMessage.decode(data), updates: [] }))

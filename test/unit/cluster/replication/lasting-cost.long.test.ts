@@ -8,9 +8,9 @@ import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
-type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
 const bytesIn = (servers: readonly VirtualServer[]): number =>
   servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
@@ -38,7 +38,7 @@ describe('the sync of lasting values', () => {
       lasting: true,
     })
     const cluster = new VirtualCluster({ seed: 1 })
-    const [a, b, c] = (await cluster.add(3, { channels: [notes] })) as Servers
+    const [a, b, c] = await addServers(cluster, 3, { channels: [notes] })
     await writeValues(cluster, c, 'notes', 100_000)
     cluster.hub.partition([b.name])
     await c.node.set(notes, 'name/7', 'changed')
@@ -61,7 +61,7 @@ describe('the sync of lasting values', () => {
       const measureTraffic = async (count: number): Promise<number> => {
         const cluster = new VirtualCluster({ seed: 1 })
         if (roundTripMs > 0) cluster.hub.line(['server2'], { roundTripMs })
-        const [a, b, c] = (await cluster.add(3, { channels: [db], peers: ['server1'] })) as Servers
+        const [a, b, c] = await addServers(cluster, 3, { channels: [db], peers: ['server1'] })
         await writeValues(cluster, c, db, count)
         await c.stop()
         const before = bytesIn([a, b])
@@ -92,7 +92,7 @@ const keyCount = Number(process.env['NAMES'] ?? 150_000)
 describe('memory and disk (invariant 7)', () => {
   test('release the old segment after a compaction', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [{ node }] = (await cluster.add(1)) as Servers
+    const [{ node }] = await addServers(cluster, 1)
     async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
       for (let number = 0; number < count; number += 1) {
         void node.set('device_state', `PJSIP/${number}`, state)
@@ -113,7 +113,7 @@ describe('memory and disk (invariant 7)', () => {
 
   test(`stay flat while ${keyCount} keys come and go`, { timeout: 30 * keyCount }, async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [server] = (await cluster.add(1, { channels: [db] })) as Servers
+    const [server] = await addServers(cluster, 1, { channels: [db] })
     const sizes: (readonly [heap: number, disk: number])[] = []
     for (let number = 1; number <= keyCount; number += 1) {
       void server.node.set(db, `call/${number}`, 'x')
@@ -130,7 +130,7 @@ describe('memory and disk (invariant 7)', () => {
 
   test('grow by less than 100 bytes for each of 10,000 incarnations of another server', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
+    const [reader, writer] = await addServers(cluster, 2, { channels: [db] })
     await waitUntilAllAlive(cluster)
     for (let incarnation = 0; incarnation < 10_000; incarnation += 1) {
       // Restarts are slow because each one reads the whole disk. After the first 300, change the

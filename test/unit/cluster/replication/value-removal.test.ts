@@ -2,19 +2,12 @@
  * Tests the deletion, expiry and withdrawal of lasting values in combination with restarts,
  * timestamp ties and the entry limit.
  */
-import type { NodeOptions } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const channels = [db, 'device_state']
-
-async function startTwo(options: NodeOptions = {}) {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = (await cluster.add(2, { channels, ...options })) as [VirtualServer, VirtualServer]
-  await cluster.pass(1000)
-  return { cluster, a, b }
-}
 
 async function restartAll(cluster: VirtualCluster, downMs: number): Promise<void> {
   for (const server of cluster.servers) await server.stop()
@@ -25,7 +18,7 @@ async function restartAll(cluster: VirtualCluster, downMs: number): Promise<void
 
 describe('a value that has expired while its server was down', () => {
   test('does not return after unset when a server with a slow clock joins', async () => {
-    const { cluster, a, b } = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, { channels })
     await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
     await restartAll(cluster, 70_000)
     expect(await b.node.unset(db, 'visitor/1')).toBe(false)
@@ -37,7 +30,7 @@ describe('a value that has expired while its server was down', () => {
   })
 
   test('does not reappear because of the slow clock of a neighbour that has deleted it', async () => {
-    const { cluster, a, b } = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, { channels })
     await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
     await a.stop()
     await cluster.pass(100)
@@ -54,7 +47,7 @@ describe('a value that has expired while its server was down', () => {
   })
 
   test('does not count against entriesMax', async () => {
-    const { cluster, a } = await startTwo({ entriesMax: 100 })
+    const [cluster, a] = await startVirtualCluster(2, { channels, entriesMax: 100 })
     for (let incarnation = 0; incarnation < 12; incarnation += 1) {
       await restartAll(cluster, 70_000)
       for (let number = 0; number < 10; number += 1) {
@@ -67,7 +60,7 @@ describe('a value that has expired while its server was down', () => {
 
 describe('of two writes in one millisecond', () => {
   test('the expiry of the loser does not delete the winner', async () => {
-    const { cluster, a, b } = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, { channels })
     void a.node.set(db, 'site/mode', 'night', { ttlMs: 2000 })
     void b.node.set(db, 'site/mode', 'day')
 
@@ -78,7 +71,7 @@ describe('of two writes in one millisecond', () => {
 
 describe('tombstones', () => {
   test('do not push their server over entriesMax, so its lamps stay on', async () => {
-    const { cluster, a, b } = await startTwo({ entriesMax: 100 })
+    const [cluster, a, b] = await startVirtualCluster(2, { channels, entriesMax: 100 })
     for (let number = 0; number < 80; number += 1) await a.node.set(db, `desk/${number}`, 'x')
     for (let number = 0; number < 30; number += 1) {
       await b.node.set('device_state', `PJSIP/${number}`, 'INUSE')
@@ -98,7 +91,11 @@ describe('a lasting value with an abort signal', () => {
   test.for([{}, { returnMs: 5000 }, { handOverMs: 1000 }])(
     'is withdrawn when a node without a fixed entity ID stops with %j',
     async (options) => {
-      const { cluster, a, b } = await startTwo({ entityId: undefined, storage: undefined })
+      const [cluster, a, b] = await startVirtualCluster(2, {
+        channels,
+        entityId: undefined,
+        storage: undefined,
+      })
       await a.node.set(db, 'lock/1', 'held', { signal })
       await cluster.waitFor(() => b.node.get(db, 'lock/1') === 'held')
 
@@ -108,7 +105,7 @@ describe('a lasting value with an abort signal', () => {
   )
 
   test('stays during a planned restart of a node with a fixed entity ID', async () => {
-    const { cluster, a, b } = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, { channels })
     await a.node.set(db, 'lock/1', 'held', { signal })
     await a.stop({ returnMs: 5000 })
 
@@ -119,7 +116,7 @@ describe('a lasting value with an abort signal', () => {
 
 describe('a deletion', () => {
   test('is final after a restart, although its tombstone is forgotten (invariant 12)', async () => {
-    const { cluster, a, b } = await startTwo({ deletionsMax: 0 })
+    const [cluster, a, b] = await startVirtualCluster(2, { channels, deletionsMax: 0 })
     await b.node.set(db, 'CF/104', '0170')
     await cluster.pass(1000)
     await b.stop()
@@ -135,7 +132,7 @@ describe('a deletion', () => {
   })
 
   test('by a signal that is aborted behind a partition spares a later write (invariant 13)', async () => {
-    const { cluster, a, b } = await startTwo()
+    const [cluster, a, b] = await startVirtualCluster(2, { channels })
     const controller = new AbortController()
     await a.node.set(db, 'CF/104', 'bound', { signal: controller.signal })
     await cluster.pass(1000)
@@ -170,7 +167,10 @@ describe('own()', () => {
 
 describe('a value with a time to live', () => {
   test('is not returned by own() on the other server of a standby pair', async () => {
-    const { cluster, a, b } = await startTwo({ entityId: '02:00:00:00:00:01' })
+    const [cluster, a, b] = await startVirtualCluster(2, {
+      channels,
+      entityId: '02:00:00:00:00:01',
+    })
     await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
     await cluster.waitFor(() => b.node.get(db, 'visitor/1') === 'lobby')
     expect(b.node.own(db, 'visitor/1')).toBeUndefined()
