@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
+import { largeHeap } from './support/large-heap.ts'
 
 const source = join(import.meta.dirname, '..', 'src')
 
@@ -10,17 +11,6 @@ const slow = ['test/**/*.slow.test.ts']
 const long = ['test/**/*.long.test.ts']
 const e2e = ['test/e2e/**/*.test.ts']
 const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
-
-/**
- * V8 flags that start with a large heap, so that tests of large clusters spend less time in garbage
- * collection.
- */
-const largeHeap = [
-  '--min-semi-space-size=128',
-  '--max-semi-space-size=128',
-  '--initial-old-space-size=1536',
-  '--single-threaded-gc',
-]
 
 /**
  * Starts the tests of the largest clusters first. Otherwise they would run last and alone, leaving

@@ -1,14 +1,17 @@
 import { createNode } from 'lampfield'
 import { describe, expect, test } from 'vitest'
+import { atFullLevel, isFullLevel } from '../support/level.ts'
 import { libraryOf } from '../support/releases.ts'
 import { cases, compareReleases, tableHeading, formatRow } from './everyday/comparison.ts'
 
-/**
- * The cases to run. The ten-site meshes are the slowest, so each scenario runs on a mesh only once.
- */
-const sampledCases = cases.filter(
-  ({ name }) => !name.includes('mesh') || name.endsWith('80ms idle peer-off'),
-)
+const smallCases = cases.filter(({ name }) => !name.includes('mesh'))
+/** The ten-site meshes are the slowest networks, so each scenario runs on a mesh only once. */
+const meshCases = cases.filter(({ name }) => name.endsWith('mesh-80ms idle peer-off'))
+
+// The gate takes every seventh case, a stride that meets each scenario, network, load and absence.
+const sampledCases = isFullLevel
+  ? [...smallCases, ...meshCases]
+  : smallCases.filter((_, index) => index % 7 === 0)
 
 describe('the everyday comparison', () => {
   test.for(sampledCases)(
@@ -21,11 +24,13 @@ describe('the everyday comparison', () => {
     },
   )
 
-  test.for([
-    ['0.7', '0.6', 'job relay idle complete', 'lost'],
-    ['0.7', '0.6', 'start-new lan idle peer-frozen', 'readyMs'],
-    ['0.8', '0.7', 'late-network subnets idle complete', 'stale'],
-  ] as const)(
+  test.for(
+    atFullLevel(
+      ['0.7', '0.6', 'job relay idle complete', 'lost'],
+      ['0.7', '0.6', 'start-new lan idle peer-frozen', 'readyMs'],
+      ['0.8', '0.7', 'late-network subnets idle complete', 'stale'],
+    ),
+  )(
     'finds that %s is worse than %s in the case "%s"',
     async ([release, earlier, name, measure]) => {
       const testCase = cases.find((other) => other.name === name)!

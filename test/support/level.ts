@@ -3,3 +3,16 @@
  * repeat another test with more seeds, more servers or other releases.
  */
 export const isFullLevel: boolean = process.env['TEST_LEVEL'] === 'full'
+
+/**
+ * Returns the given test cases at the full level, and none in the gate. Unlike a skipped test, a
+ * case that is left out this way does not appear in the report.
+ */
+export const atFullLevel = <const Case>(...cases: Case[]): Case[] => (isFullLevel ? cases : [])
+
+/**
+ * Selects from a list of releases in ascending order. The gate tests the oldest and the latest, and
+ * the full level tests all.
+ */
+export const releasesAtLevel = <Item>(releases: readonly Item[]): Item[] =>
+  releases.filter((_, index) => isFullLevel || index === 0 || index === releases.length - 1)

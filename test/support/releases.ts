@@ -14,6 +14,12 @@ export const revisions = {
 } as const
 export type Release = keyof typeof revisions
 
+/** Returns all earlier releases from `oldest` on, in ascending order. */
+export function releasesSince(oldest: Release): Release[] {
+  const releases = Object.keys(revisions) as Release[]
+  return releases.slice(releases.indexOf(oldest))
+}
+
 /** Loads `createNode` from an earlier release, for use as the `release` of a virtual server. */
 export async function libraryOf(release: Release): Promise<typeof createNode> {
   return (

@@ -13,6 +13,7 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
 import { ip, Lan, connectByRouter } from '../../support/lan.ts'
+import { releasesAtLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
@@ -68,8 +69,8 @@ function createTwoHosts(t: TestContext): [string, string] {
 }
 
 const libp2pMdnsOnly = '@libp2p/mdns alone'
-const releases = (Object.keys(programs) as Program[]).filter(
-  (program) => program !== libp2pMdnsOnly,
+const releases = releasesAtLevel(
+  (Object.keys(programs) as Program[]).filter((program) => program !== libp2pMdnsOnly),
 )
 
 /**

@@ -15,22 +15,15 @@ import { entityIdOf, VirtualCluster } from '../../../src/testing.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
+import { atFullLevel, releasesAtLevel } from '../../support/level.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
-import { revisions } from '../../support/releases.ts'
+import { libraryOf, releasesSince, revisions, type Release } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 import { ip, Lan } from '../../support/lan.ts'
 
 const directory = makeTempDirectory()
 const currentProgram = await bundle('src/cli/main.ts')
-const release02 = await bundleRevision('0348c29')
-const release03 = await bundleRevision('c085828')
-const release04 = await bundleRevision('a9c76c5')
-const release05 = await bundleRevision('999e915')
-const release06 = await bundleRevision('aa0db69')
-const release07 = await bundleRevision('c6ca89a')
-const release08 = await bundleRevision('05ed2a6')
-const release09 = await bundleRevision('438307e')
 
 /** A network namespace with a data directory, on which any release of the daemon can run. */
 class Host {
@@ -45,8 +38,10 @@ class Host {
     this.client = new ApiClient(join(directory, host))
   }
 
-  /** Starts the given build of the daemon, and waits until its API responds. */
-  async start(program: string): Promise<void> {
+  /** Starts the given release of the daemon, and waits until its API responds. */
+  async start(release: Release | 'current'): Promise<void> {
+    const program =
+      release === 'current' ? currentProgram : await bundleRevision(revisions[release])
     const command = ['netns', 'exec', this.host, process.execPath, program, 'start']
     const flags = [
       '--data-dir',
@@ -149,24 +144,12 @@ class LampDivergenceMonitor {
 }
 
 describe('a cluster of mixed releases', () => {
-  test.for([
-    ['release 0.2 joins the current release', release02, currentProgram],
-    ['the current release joins release 0.2', currentProgram, release02],
-    ['release 0.3 joins the current release', release03, currentProgram],
-    ['the current release joins release 0.3', currentProgram, release03],
-    ['release 0.4 joins the current release', release04, currentProgram],
-    ['the current release joins release 0.4', currentProgram, release04],
-    ['release 0.5 joins the current release', release05, currentProgram],
-    ['the current release joins release 0.5', currentProgram, release05],
-    ['release 0.6 joins the current release', release06, currentProgram],
-    ['the current release joins release 0.6', currentProgram, release06],
-    ['release 0.7 joins the current release', release07, currentProgram],
-    ['the current release joins release 0.7', currentProgram, release07],
-    ['release 0.8 joins the current release', release08, currentProgram],
-    ['the current release joins release 0.8', currentProgram, release08],
-    ['release 0.9 joins the current release', release09, currentProgram],
-    ['the current release joins release 0.9', currentProgram, release09],
-  ] as const)(
+  test.for(
+    releasesAtLevel(releasesSince('0.2')).flatMap((release) => [
+      [`release ${release} joins the current release`, release, 'current'] as const,
+      [`the current release joins release ${release}`, 'current', release] as const,
+    ]),
+  )(
     'exchanges states and detects failures: %s',
     { timeout: 120_000 },
     async ([, joining, waiting], t) => {
@@ -208,18 +191,9 @@ describe('a cluster of mixed releases', () => {
     },
   )
 
-  test.for([
-    ['0.2', release02],
-    ['0.3', release03],
-    ['0.4', release04],
-    ['0.5', release05],
-    ['0.6', release06],
-    ['0.7', release07],
-    ['0.8', release08],
-    ['0.9', release09],
-  ] as const)(
+  test.for(releasesAtLevel(releasesSince('0.2')))(
     'keeps its states while three servers of %s are upgraded in turn',
-    async ([, release], t) => {
+    async (release, t) => {
       const lan = new Lan(t, 3)
       // Add a default route, because mDNS discovery in release 0.2 does not work without one.
       for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
@@ -246,7 +220,7 @@ describe('a cluster of mixed releases', () => {
         const startedAt = performance.now()
         // Stop the daemon with SIGUSR2, the signal that systemd sends for a restart.
         await host.stop('SIGUSR2')
-        await host.start(currentProgram)
+        await host.start('current')
         await until(() => seesOthersAlive(host))
         restartMs = Math.max(restartMs, performance.now() - startedAt)
       }
@@ -269,9 +243,9 @@ describe('a cluster of mixed releases', () => {
     },
   )
 
-  test.for(['0348c29', 'c085828'])(
+  test.for(['0.2', ...atFullLevel('0.3')] as const)(
     'relays shared values through a node of %s',
-    async (revision, t) => {
+    async (release, t) => {
       const lan = new Lan(t, 3)
       const [first, second, relayHost] = toTuple(3, lan.hosts)
       lan.isolateFromEachOther([first, second])
@@ -280,8 +254,8 @@ describe('a cluster of mixed releases', () => {
         [first, second].map((host) => new Host(t, host, ['--peer', '10.77.0.3:4001'])),
       )
       const old = new Host(t, relayHost, ['--listen', '10.77.0.3:4001'])
-      await old.start(await bundleRevision(revision))
-      await Promise.all([a.start(currentProgram), b.start(currentProgram)])
+      await old.start(release)
+      await Promise.all([a.start('current'), b.start('current')])
       await a.client.putValue('desk/104', '5001')
       await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
       await until(async () => (await b.client.value('desk/104'))?.value === '5001')
@@ -304,16 +278,9 @@ describe('a cluster of mixed releases', () => {
     },
   )
 
-  test.for([
-    ['0.4', release04],
-    ['0.5', release05],
-    ['0.6', release06],
-    ['0.7', release07],
-    ['0.8', release08],
-    ['0.9', release09],
-  ] as const)(
+  test.for(releasesAtLevel(releasesSince('0.4')))(
     'shares values, deletions and expiries with %s, across its upgrade',
-    async ([, release], t) => {
+    async (release, t) => {
       const [old, upgraded] = toTuple(
         2,
         new Lan(t, 2).hosts.map((host) => new Host(t, host)),
@@ -326,7 +293,7 @@ describe('a cluster of mixed releases', () => {
             .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
         }
       }
-      await Promise.all([old.start(release), upgraded.start(currentProgram)])
+      await Promise.all([old.start(release), upgraded.start('current')])
       for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
       await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
       await old.client.putValue('old/brief', 'x', 600_000)
@@ -338,23 +305,21 @@ describe('a cluster of mixed releases', () => {
       await upgraded.client.putValue('new/brief', 'x', 500)
       await expectBothShow('new/1', 'old/1')
       await old.stop('SIGUSR2')
-      await old.start(currentProgram)
+      await old.start('current')
       await expectBothShow('new/1', 'old/1')
     },
   )
 
-  test.for(Object.values(revisions))(
+  test.for(releasesAtLevel(releasesSince('0.2')))(
     'leaves no key on a node of %s that was withdrawn in a burst',
-    async (revision) => {
-      const earlier = (await import(
-        await bundleRevision(revision, 'index')
-      )) as typeof import('../../../src/index.ts')
+    async (release) => {
+      const createEarlierNode = await libraryOf(release)
       for (let seed = 1; seed <= 10; seed += 1) {
         const cluster = new VirtualCluster({ seed })
         const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
         const network = new VirtualNetwork(cluster.hub, 'earlier')
         const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
-        const reader = earlier.createNode({
+        const reader = createEarlierNode({
           name: 'earlier',
           entityId: entityIdOf(2),
           clock,

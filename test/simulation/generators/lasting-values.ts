@@ -12,15 +12,9 @@ import { interruptSync } from '../../support/sync-faults.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { keyIds, LastingOracle, settleMs, type LastingHost, type Write } from '../oracle/lasting.ts'
 import { splitKeyId } from '../oracle/tracked-server.ts'
-import { libraryOf } from '../../support/releases.ts'
+import { libraryOf, releasesSince } from '../../support/releases.ts'
 import { RandomHistory } from './random-history.ts'
-import {
-  describeSettings,
-  hasDisk,
-  releasesSince,
-  type Choices,
-  type HistoryOptions,
-} from './settings.ts'
+import { describeSettings, hasDisk, type Choices, type HistoryOptions } from './settings.ts'
 
 /** A lasting channel that is not persisted, so a node loses its values when it restarts. */
 const notesChannel = defineChannel({

@@ -3,7 +3,6 @@
  */
 import type { NodeOptions } from 'lampfield'
 import { seededRandom } from '../../../src/testing/virtual-clock.ts'
-import { revisions, type Release } from '../../support/releases.ts'
 
 export interface HistoryOptions {
   readonly isVerbose?: boolean
@@ -42,12 +41,6 @@ export function settingsOf(seed: number, { isMixed = false }: HistoryOptions): D
     channels: pick(channels),
     ...(random() < disklessShare ? { storage: undefined } : {}),
   })
-}
-
-/** Returns all earlier releases from `oldest` on, so that a new release joins the histories. */
-export function releasesSince(oldest: Release): Release[] {
-  const releases = Object.keys(revisions) as Release[]
-  return releases.slice(releases.indexOf(oldest))
 }
 
 /**

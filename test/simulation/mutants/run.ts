@@ -12,6 +12,7 @@ import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import type { OnLoadArgs, OnLoadResult, Plugin } from 'esbuild'
 import { bundleVariant } from '../../support/bundle.ts'
+import { largeHeap } from '../../support/large-heap.ts'
 import { mutantsByKind, type Mutant, type SimulationKind } from './mutants.ts'
 
 /**
@@ -130,6 +131,7 @@ async function simulatorArguments(
   { firstSeed, count }: { firstSeed: number; count: number },
 ): Promise<string[]> {
   return [
+    ...largeHeap,
     // Resolve symlinks, because the bridge simulator only starts if `process.argv[1]` is its real
     // path.
     await realpath(program),
@@ -156,7 +158,7 @@ interface Detection {
 async function searchHistories(job: Job, buildName: string): Promise<Detection | undefined> {
   const program = await buildMutant(job.kind, job.mutant, buildName)
   const args = await simulatorArguments(program, job, { firstSeed: 1, count: maxSeed })
-  const search = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+  const search = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'ignore'] })
 
   for await (const line of createInterface(search.stdout)) {
     const [reason, seed] = /^seed (\d+): invariant.*/.exec(line) ?? []

@@ -4,6 +4,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { isFullLevel } from '../../support/level.ts'
 import { addServers } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
@@ -11,15 +12,16 @@ const options = { latestDevices: ['Custom:night'] }
 const memberStatusesOn = ({ node }: VirtualServer): string[] =>
   [...new Set(node.members().map(({ status }) => status))].sort()
 
-const cases = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1])] as [
-  count: number,
-  seed: number,
-][]
+const seedCount = isFullLevel ? 50 : 2
+const cases = [
+  { count: 1, seed: 1 },
+  ...Array.from({ length: seedCount }, (_, index) => ({ count: 3, seed: index + 1 })),
+]
 
 describe('a rolling update without persistent disks', () => {
   test.each(cases)(
-    'loses no value in 30 rounds over %i servers on a lossy network (seed %i)',
-    async (count, seed) => {
+    'loses no value in 30 rounds over $count servers on a lossy network (seed $seed)',
+    async ({ count, seed }) => {
       const cluster = new VirtualCluster({ seed })
       const servers = await cluster.add(count, options)
       await waitUntilAllAlive(cluster)

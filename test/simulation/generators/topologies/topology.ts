@@ -5,8 +5,8 @@
 import type { NodeOptions } from 'lampfield'
 import { entityIdOf, type VirtualLine } from 'lampfield/testing'
 import type { RandomHistory } from '../random-history.ts'
-import { libraryOf } from '../../../support/releases.ts'
-import { describeSettings, releasesSince, type Choices } from '../settings.ts'
+import { libraryOf, releasesSince } from '../../../support/releases.ts'
+import { describeSettings, type Choices } from '../settings.ts'
 import { Host } from './host.ts'
 
 /**

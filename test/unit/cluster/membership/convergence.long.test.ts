@@ -5,6 +5,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
+import { atFullLevel } from '../../../support/level.ts'
 import { type Tuple } from '../../../support/tuple.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -77,7 +78,7 @@ async function startBranches<Offices extends number, Branches extends number>(
 }
 
 describe('a partly connected cluster', () => {
-  test.for([7, 18])(
+  test.for([7, ...atFullLevel(18)])(
     'converges over the one link between two sites of %i (invariants 1 and 14)',
     async (size) => {
       const cluster = new VirtualCluster({ seed: 1 })
@@ -292,7 +293,7 @@ describe('a joining server', () => {
 })
 
 describe('a planned restart', () => {
-  test.for([8, 25])(
+  test.for([8, ...atFullLevel(25)])(
     'of the head office and then a branch does not delay changes among %i servers',
     async (count) => {
       const { cluster, offices, branches } = await startBranches(1, count - 1)

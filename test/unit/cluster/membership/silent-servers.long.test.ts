@@ -1,10 +1,11 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { atFullLevel } from '../../../support/level.ts'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('failure detection on a LAN', () => {
-  test.for([10, 32] as const)(
+  test.for([10, ...atFullLevel(32)] as const)(
     'drops a silent server of %s within 3 s, with little traffic',
     async (count) => {
       await expectDropWithLittleTraffic(count)
@@ -58,7 +59,7 @@ describe('failure detection on a LAN', () => {
     await waitUntil(cluster, areFailedDropped, 6000, 10)
   })
 
-  test.for([10, 32])(
+  test.for([10, ...atFullLevel(32)])(
     'drops a silent server of %i within 3 s, even right after a check',
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
@@ -80,7 +81,7 @@ describe('failure detection on a LAN', () => {
     },
   )
 
-  test.for([10, 40])(
+  test.for([10, ...atFullLevel(40)])(
     'drops all others of %i within the stated time on an isolated server',
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })

@@ -4,6 +4,7 @@
  */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { atFullLevel } from '../../../support/level.ts'
 import { toTuple } from '../../../support/tuple.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -25,7 +26,7 @@ const seesDeviceOf = ({ node }: VirtualServer, { name }: VirtualServer): boolean
   node.get('device_state', name) !== undefined
 
 describe('failure detection across sites', () => {
-  test.for([3, 36])(
+  test.for([3, ...atFullLevel(36)])(
     'drops a silent near server of %i within 3 s, and a far one after 15 s (invariant 5)',
     async (count) => {
       const { cluster, offices, branch } = await startSites(count, { nat: true })
