@@ -49,7 +49,6 @@ export async function* sendSyncRequest(
 ): AsyncGenerator<Uint8Array> {
   const stream = await connection.newStream(protocol, {
     signal: AbortSignal.timeout(limits.stepTimeoutMs),
-    maxOutboundStreams: maxSyncStreams,
   })
 
   // Use an idle timeout instead of a total one, because a large response can take a long time on a
