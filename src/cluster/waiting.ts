@@ -101,16 +101,16 @@ export async function withCombinedSignal<Result>(
 }
 
 /**
- * Runs an application callback and waits for it to finish. The callback might never finish, so this
- * rejects with `aborted` as soon as one of the signals is aborted.
+ * Runs `work`, and rejects with `aborted` as soon as one of the signals is aborted. The work itself
+ * is not cancelled.
  */
-export async function runUnlessAborted(
+export async function runUnlessAborted<Result>(
   signals: readonly (AbortSignal | undefined)[],
-  work: () => Promise<void>,
-): Promise<void> {
+  work: () => Promise<Result>,
+): Promise<Result> {
   const settled = new AbortController()
   try {
-    await new Promise<void>((resolve, reject) => {
+    return await new Promise<Result>((resolve, reject) => {
       for (const signal of signals) {
         onAbort(signal, settled.signal, () => reject(abortedError(signal)))
       }
@@ -118,5 +118,31 @@ export async function runUnlessAborted(
     })
   } finally {
     settled.abort()
+  }
+}
+
+/**
+ * A task that runs once at a time. All callers that arrive during a run share the next run, so each
+ * caller gets the result of a run that started after its call.
+ */
+export class SharedTask<Result> {
+  #currentRun: Promise<Result> | undefined
+  #nextRun: Promise<Result> | undefined
+
+  constructor(private readonly work: () => Promise<Result>) {}
+
+  run(): Promise<Result> {
+    if (this.#nextRun !== undefined) return this.#nextRun
+    if (this.#currentRun === undefined) return this.#startRun()
+
+    const startRun = (): Promise<Result> => this.#startRun()
+    this.#nextRun = this.#currentRun.then(startRun, startRun)
+    return this.#nextRun
+  }
+
+  #startRun(): Promise<Result> {
+    this.#nextRun = undefined
+    this.#currentRun = this.work().finally(() => (this.#currentRun = undefined))
+    return this.#currentRun
   }
 }

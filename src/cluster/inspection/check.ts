@@ -49,16 +49,16 @@ export interface ClusterCheckResult {
 
 export async function checkCluster(
   node: InspectedNode,
-  signal: AbortSignal | undefined,
+  leaving: AbortSignal,
 ): Promise<ClusterCheckResult> {
   const { memberlist, knownServers } = node
-  const hasJoined = await waitForJoin(node, signal)
+  const hasJoined = await waitForJoin(node, leaving)
 
   const others = memberlist
     .servers()
     .filter((member) => member !== memberlist.self && member.status !== 'left')
   const comparisonResults = await Promise.all(
-    others.map((member) => checkMember(node, member, signal)),
+    others.map((member) => checkMember(node, member, leaving)),
   )
 
   const alarms = alarmSymptomsOf(node)
@@ -90,10 +90,30 @@ export async function checkCluster(
     })),
     alarms: formatConditions([...alarms, ...joiningSymptoms]),
   }
-  const differingResults = comparisonResults.filter(({ verdict }) => verdict === 'differs')
-  return {
-    report,
-    isReplicated: differingResults.every((result) => isPermanentDifference(node, result.findings)),
+  const isReplicated = comparisonResults.every((result, index) =>
+    isReplicationFinished(node, others[index]!, result, leaving),
+  )
+  return { report, isReplicated }
+}
+
+/** Whether `Node.settled` can stop waiting for a member, given the outcome of its comparison. */
+function isReplicationFinished(
+  node: InspectedNode,
+  member: Member,
+  { verdict, findings }: CheckOutcome,
+  leaving: AbortSignal,
+): boolean {
+  switch (verdict) {
+    case 'agrees':
+      return true
+    case 'differs':
+      return isPermanentDifference(node, findings)
+    case 'unreachable': {
+      // A failure that may lie with this node says nothing about the member: every member looks
+      // unreachable to a stopping node, and a sync can fail although the connection works.
+      const hasSyncFailed = findings.some(({ kind }) => kind === 'no-answer')
+      return !leaving.aborted && !(hasSyncFailed && member.isConnected)
+    }
   }
 }
 
@@ -118,11 +138,11 @@ function isPermanentDifference(
 
 async function waitForJoin(
   { readiness, settings: { clock } }: InspectedNode,
-  signal?: AbortSignal,
+  leaving: AbortSignal,
 ): Promise<boolean> {
   const deadline = clock.now() + limits.discoveryTimeoutMs + sampling.intervalMs
-  while (!readiness.hasJoined && clock.now() < deadline && signal?.aborted !== true) {
-    await sleep(clock, joinPollIntervalMs, signal)
+  while (!readiness.hasJoined && clock.now() < deadline && !leaving.aborted) {
+    await sleep(clock, joinPollIntervalMs, leaving)
   }
   return readiness.hasJoined
 }
@@ -130,13 +150,13 @@ async function waitForJoin(
 async function checkMember(
   node: InspectedNode,
   member: DescribedMember,
-  signal?: AbortSignal,
+  leaving: AbortSignal,
 ): Promise<MemberCheckResult> {
   const { entity, name } = member.description
   const abortController = new AbortController()
   const stateComparison = new StateComparison(node.replica.states, abortController.signal)
   try {
-    return { entity, name, ...(await compareUntilDecided(node, member, stateComparison, signal)) }
+    return { entity, name, ...(await compareUntilDecided(node, member, stateComparison, leaving)) }
   } finally {
     abortController.abort()
   }
@@ -150,7 +170,7 @@ async function compareUntilDecided(
   node: InspectedNode,
   member: Member,
   stateComparison: StateComparison,
-  signal?: AbortSignal,
+  leaving: AbortSignal,
 ): Promise<CheckOutcome> {
   const { clock } = node.settings
   const replicaComparison = new ReplicaComparison(node)
@@ -191,7 +211,7 @@ async function compareUntilDecided(
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
       const shouldAwaitLateUpdates =
-        mayBeLateUpdates && clock.now() < lateUpdateDeadline && signal?.aborted !== true
+        mayBeLateUpdates && clock.now() < lateUpdateDeadline && !leaving.aborted
       const needsConfirmation =
         findings.length === 0 &&
         stateComparison.hasKeyDifferences &&
@@ -205,7 +225,7 @@ async function compareUntilDecided(
     // because the member may be shutting down. If its goodbye message arrives during the pause, the
     // check reports the shutdown instead of the sync error.
     const isFailureFinal = member.isConnected || hasEnoughSamples
-    await sleep(clock, sampling.intervalMs, signal)
+    await sleep(clock, sampling.intervalMs, leaving)
     if (result.kind === 'failed' && isFailureFinal) {
       return unreachableOutcome(
         findUnreachableReason(member) ?? { kind: 'no-answer', error: result.reason },

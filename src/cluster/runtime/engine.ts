@@ -4,6 +4,7 @@
  * components concerned, such as the failure detector or the sync scheduler. A component never calls
  * into a higher layer, but queues an event for the engine to handle.
  */
+import { setMaxListeners } from 'node:events'
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
 import { deriveEntityId, type EntityId } from '../../model/entity-id.ts'
@@ -31,7 +32,7 @@ import {
 } from './self-description.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { RoundTripReport } from '../views.ts'
-import { throwIfAborted, withCombinedSignal } from '../waiting.ts'
+import { runUnlessAborted, SharedTask, throwIfAborted, withCombinedSignal } from '../waiting.ts'
 
 export interface LeaveOptions {
   readonly returnMs: number
@@ -59,6 +60,7 @@ export class Engine {
   readonly #selfDescription: SelfDescription
   readonly #reporter: Reporter
   readonly #leavingController = new AbortController()
+  readonly #sharedCheck = new SharedTask(() => this.#runCheck())
   #identity: IncarnationIdentity
   /**
    * The configured peer addresses. They come from the `peers` option, until `usePeers` replaces
@@ -83,6 +85,8 @@ export class Engine {
     this.#reporter = new Reporter(this.components, listeners)
     this.monitor = new Monitor(this.components, plugins, listeners, this.leaving)
     this.#peers = settings.peers
+    // Any number of calls may be waiting, and each of them listens to this signal.
+    setMaxListeners(0, this.leaving)
 
     const { peer } = this.components.memberlist.self
     this.#identity = {
@@ -240,14 +244,16 @@ export class Engine {
     return this.#runAndFlush(() => this.components.drain.wait())
   }
 
+  /** A check syncs with every member, so concurrent calls share one. */
   async check(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {
+    throwIfAborted(signal)
+    return runUnlessAborted([signal], () => this.#sharedCheck.run())
+  }
+
+  async #runCheck(): Promise<ClusterCheckResult> {
     // Commit pending changes first, so that the consistency check covers all earlier writes.
     this.#runAndFlush(() => this.components.gossip.commitAll())
-    const comparison = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
-      checkCluster(this.components, combinedSignal),
-    )
-    throwIfAborted(signal)
-    return comparison
+    return checkCluster(this.components, this.leaving)
   }
 
   /** Measures replication latency by toggling a temporary device, which is removed afterwards. */

@@ -1,0 +1,104 @@
+import { createNode } from 'lampfield'
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, test, vi } from 'vitest'
+import { changeResponses } from '../../../support/sync-faults.ts'
+
+async function startJoinedServers() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [writer, reader] = await cluster.add(2, { channels: ['shared_db'] })
+  await cluster.pass(5000)
+  return { cluster, writer: writer!, reader: reader! }
+}
+
+describe('settled', () => {
+  test('confirms each of 200 concurrent writes over a real connection', async (t) => {
+    const onWarning = vi.fn()
+    process.on('warning', onWarning)
+    t.onTestFinished(() => void process.off('warning', onWarning))
+
+    const options = { channels: ['shared_db'], mdns: false, listen: ['127.0.0.1:0'] } as const
+    await using reader = createNode(options)
+    await reader.start()
+    await using writer = createNode({ ...options, peers: reader.addresses() })
+    await writer.start()
+
+    const outcomes = await Promise.all(
+      Array.from({ length: 200 }, async (_, number) => {
+        await writer.set('shared_db', `desk/${number}`, 'taken')
+        const { agreed } = await writer.settled()
+        return `${agreed} ${reader.get('shared_db', `desk/${number}`)}`
+      }),
+    )
+
+    expect(new Set(outcomes)).toEqual(new Set(['true taken']))
+    expect(onWarning).not.toHaveBeenCalledWith(
+      expect.objectContaining({ name: 'MaxListenersExceededWarning' }),
+    )
+  })
+
+  test('shares the next check between the calls that arrive during a check', async () => {
+    const { cluster, writer } = await startJoinedServers()
+    const request = vi.spyOn(writer.network, 'request')
+
+    await cluster.letRun(Promise.all(Array.from({ length: 50 }, () => writer.node.settled())))
+
+    expect(request).toHaveBeenCalledTimes(2)
+  })
+
+  test('covers a write that was made while an earlier check was running', async () => {
+    const { cluster, writer, reader } = await startJoinedServers()
+    const earlierCheck = writer.node.check()
+
+    const valueWhenSettled = writer.node
+      .set('shared_db', 'desk/1', 'Ann')
+      .then(() => writer.node.settled())
+      .then(() => reader.node.get('shared_db', 'desk/1'))
+
+    expect(await cluster.letRun(valueWhenSettled)).toBe('Ann')
+    await cluster.letRun(earlierCheck)
+  })
+
+  test('aborts only the call whose signal was aborted, without waiting for the check', async () => {
+    const { cluster, writer } = await startJoinedServers()
+    const controller = new AbortController()
+    const aborted = writer.node.settled({ signal: controller.signal })
+    const other = writer.node.settled()
+    await cluster.pass(0)
+
+    controller.abort()
+
+    await expect(aborted).rejects.toMatchObject({ code: 'aborted' })
+    expect(await cluster.letRun(other)).toMatchObject({ agreed: true })
+  })
+
+  test('keeps waiting while its syncs with a connected member fail', async () => {
+    const { cluster, writer } = await startJoinedServers()
+    const recoversAt = cluster.clock.now() + 2000
+    changeResponses(writer, (parts) => {
+      if (cluster.clock.now() < recoversAt) throw new Error('too many streams')
+      return parts
+    })
+
+    expect(await cluster.letRun(writer.node.settled())).toMatchObject({ agreed: true })
+  })
+
+  test('does not keep waiting for a member that has lost power', async () => {
+    const { cluster, writer, reader } = await startJoinedServers()
+    reader.kill({ power: true })
+
+    const { members } = await cluster.letRun(writer.node.settled())
+
+    expect(members).toMatchObject([{ verdict: 'unreachable' }])
+  })
+
+  test('rejects if the node stops before a member has responded', async () => {
+    const { cluster, writer, reader } = await startJoinedServers()
+    cluster.hub.pause(reader.name)
+    const outcome = writer.node.settled().catch((error: unknown) => error)
+    await cluster.pass(10)
+
+    await writer.stop()
+
+    expect(await cluster.letRun(outcome)).toMatchObject({ code: 'not-running' })
+  })
+})
