@@ -288,6 +288,9 @@ export class Readiness {
  */
 function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
+  // An ignored feed never counts as missing, so nothing else would make this node wait for the
+  // lasting values of its author. Assume that there are some until a sync has completed.
+  const mayBeAhead = sync.mayHaveNewLastingValues || (feed.isIgnored && sync.stage === undefined)
   return {
     member,
     link: linkOf(member),
@@ -295,7 +298,7 @@ function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): Me
     // An interrupted sync may have fetched only some of the member's values. Keep waiting for the
     // rest while the member is connected, or merely suspected of having failed. Give up once the
     // member is dead, or reachable only through other nodes.
-    isAhead: sync.mayHaveNewLastingValues && (isConnected || status === 'suspect'),
+    isAhead: mayBeAhead && (isConnected || status === 'suspect'),
     isFeedMissing:
       !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),
   }
