@@ -29,7 +29,7 @@ export interface InspectedNode {
   readonly localWriter: Pick<LocalWriter, 'expiresAt'>
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
-  readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss' | 'persistsLastingValues'>
+  readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss'>
   /**
    * Sends sync requests, which consistency checks and latency measurements use to query other
    * nodes.

@@ -4,7 +4,7 @@
  * persistent. A lasting entry, which outlives this node, also gets a unique write ID. An entry is
  * removed again when its time to live runs out or its `AbortSignal` fires.
  */
-import { isLasting, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
+import { isLasting, isPersistent, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
 import type { Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
@@ -169,7 +169,7 @@ export class LocalWriter {
     // author), pass only the abort signal: the time to live is replicated with the value, and every
     // node expires the value independently.
     this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
-    if (isLastingKey) acks.onWrite()
+    if (isLastingKey) acks.onWrite({ isPersisted: kept && isPersistent(channel, key) })
     this.#publish(channel, key, entry)
     return diskWrite
   }
@@ -370,7 +370,7 @@ export class LocalWriter {
   #writeTombstone(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
     const metadata = { ttl: undefined, isBound: false, ...this.#dotGenerator.tombstoneDot() }
     this.#cleanupKeysOf(channel.name).tombstoneSeenAt.delete(key)
-    this.deps.acks.onWrite()
+    this.deps.acks.onWrite({ isPersisted: isPersistent(channel, key) })
     return this.#replaceEntry(channel, key, { value: null, time, metadata })
   }
 

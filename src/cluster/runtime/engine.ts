@@ -151,9 +151,9 @@ export class Engine {
    * announces the stop, and closes the network. The store stays open.
    */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
-    const { network, detector, dialler, lasting, receiver, store } = this.components
+    const { network, detector, dialler, lasting, receiver } = this.components
     const { scheduler, drain, readiness } = this.components
-    const willResendAfterRestart = returnMs > 0 && store.persistsLastingValues
+    const willResendAfterRestart = returnMs > 0 && this.#canResendWrites
     const handoffTimeoutMs = handOverMs ?? (willResendAfterRestart ? 0 : defaultHandoffTimeoutMs)
 
     if (handoffTimeoutMs > 0) {
@@ -182,6 +182,13 @@ export class Engine {
     }
   }
 
+  /** Whether the next incarnation will find all unacknowledged lasting writes in the store. */
+  get #canResendWrites(): boolean {
+    const { store, acks } = this.components
+    const isStoreUpToDate = store.persistsLastingValues && store.writeErrorMessage === undefined
+    return isStoreUpToDate && !acks.hasWritesOnlyInMemory
+  }
+
   async #handOff(
     returnMs: number,
     timeoutMs: number,
@@ -195,7 +202,9 @@ export class Engine {
 
     this.#stopWrites(returnMs)
     if (handoff.hasWritesToHandOff) await handoff.handOffWrites()
-    this.#reporter.reportUnacknowledgedWrites(handoff.strandedWriteCount)
+    this.#reporter.reportUnacknowledgedWrites(handoff.strandedWriteCount, {
+      canResend: this.#canResendWrites,
+    })
 
     this.components.gossip.stop(goodbyeOf(returnMs))
     if (scope === 'all-values') await handoff.repeatGoodbye()

@@ -110,13 +110,13 @@ export class Reporter {
   }
 
   /** Warns that this node is stopping with writes that no other node has acknowledged. */
-  reportUnacknowledgedWrites(count: number): void {
-    const { settings, store, readiness } = this.deps
+  reportUnacknowledgedWrites(count: number, { canResend }: { readonly canResend: boolean }): void {
+    const { settings, readiness } = this.deps
     if (count === 0) return
 
     const writes = count === 1 ? '1 write' : `${count} writes`
     const message = `this node is stopping with ${writes} that no other node has confirmed`
-    if (store.persistsLastingValues) {
+    if (canResend) {
       settings.log.warn(`${message}: its next start will send them`)
       return
     }

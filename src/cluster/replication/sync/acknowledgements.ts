@@ -38,6 +38,8 @@ export class Acknowledgements {
    * treated as already acknowledged.
    */
   #maxAcknowledged = 0
+  /** The value of `#writeCount` after the latest write that was not persisted. */
+  #lastUnpersistedWrite = 0
 
   constructor(private readonly ownFeed: OwnFeed) {}
 
@@ -61,12 +63,18 @@ export class Acknowledgements {
     }
   }
 
+  /** Whether a write has been neither acknowledged nor persisted, so that a restart would lose it. */
+  get hasWritesOnlyInMemory(): boolean {
+    return this.#lastUnpersistedWrite > this.#maxAcknowledged
+  }
+
   hasAcknowledgedAll(member: Member): boolean {
     return (this.#acknowledgedCounts.get(member) ?? 0) === this.#writeCount
   }
 
-  onWrite(): void {
+  onWrite({ isPersisted }: { readonly isPersisted: boolean }): void {
     this.#writeCount += 1
+    if (!isPersisted) this.#lastUnpersistedWrite = this.#writeCount
   }
 
   /**

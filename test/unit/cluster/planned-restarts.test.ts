@@ -1,0 +1,79 @@
+import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, test, vi } from 'vitest'
+import { silentLog } from '../../../src/cluster/environment.ts'
+import { LampfieldError } from '../../../src/model/error.ts'
+import { failSyncs } from '../../support/sync-faults.ts'
+
+const levels = defineChannel({
+  name: 'levels',
+  value: isFiniteNumber,
+  lasting: true,
+  persistent: (key) => key.startsWith('saved'),
+})
+
+async function startWriterAndReader(writerOptions: NodeOptions = {}) {
+  const warn = vi.fn()
+  const cluster = new VirtualCluster({ seed: 1 })
+  const log = { ...silentLog, warn }
+  const [writer] = await cluster.add(1, { channels: [levels], log, ...writerOptions })
+  const [reader] = await cluster.add(1, { channels: [levels] })
+  await cluster.pass(5000)
+  return { cluster, writer: writer!, reader: reader!, warn }
+}
+
+describe('a planned restart during an outage', () => {
+  describe.for([
+    ['a key that is not persistent', 'volatile', {}],
+    ['a value that is not kept', 'saved', { kept: false }],
+  ] as const)('after a write of %s', ([, key, options]) => {
+    test('hands the value off when the outage ends', async () => {
+      const { cluster, writer, reader, warn } = await startWriterAndReader()
+      cluster.hub.cut(writer.name, reader.name)
+      cluster.clock.after(1000, () => cluster.hub.heal())
+      await writer.node.set(levels, key, 1, options)
+
+      await writer.stop({ returnMs: 15_000 })
+      await writer.start()
+      await cluster.pass(5000)
+
+      expect(reader.node.get(levels, key)).toBe(1)
+      expect(warn).not.toHaveBeenCalled()
+    })
+
+    test('warns that the value may be lost if the outage continues', async () => {
+      const { cluster, writer, reader, warn } = await startWriterAndReader()
+      cluster.hub.cut(writer.name, reader.name)
+      await writer.node.set(levels, key, 1, options)
+
+      await writer.stop({ returnMs: 15_000 })
+
+      expect(warn).toHaveBeenCalledWith(expect.stringContaining('may be lost'), { lostWrites: 1 })
+    })
+  })
+
+  test('warns that a value may be lost if the disk has refused it', async () => {
+    const write = vi.fn(async () => {})
+    const storage = async () => ({ read: async () => new Map(), write, close: async () => {} })
+    const { cluster, writer, reader, warn } = await startWriterAndReader({ storage })
+    cluster.hub.cut(writer.name, reader.name)
+    write.mockRejectedValue(new LampfieldError('not-kept', 'the disk is full'))
+    await expect(writer.node.set(levels, 'saved', 1)).rejects.toThrow('the disk is full')
+
+    await writer.stop({ returnMs: 15_000 })
+
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('may be lost'), { lostWrites: 1 })
+  })
+
+  test('skips the handoff if each write is either acknowledged or persisted', async () => {
+    const { cluster, writer, warn } = await startWriterAndReader()
+    await writer.node.set(levels, 'volatile', 1)
+    await cluster.letRun(writer.node.settled())
+    failSyncs(writer)
+    await writer.node.set(levels, 'saved', 2)
+
+    await writer.stop({ returnMs: 15_000 })
+
+    expect(warn).not.toHaveBeenCalled()
+  })
+})
