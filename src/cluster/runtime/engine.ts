@@ -153,6 +153,8 @@ export class Engine {
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
     const { network, detector, dialler, lasting, receiver } = this.components
     const { scheduler, drain, readiness } = this.components
+    if (returnMs > 0 && !this.#keepsEntityId) this.#reporter.reportRestartAsNewEntity()
+
     const willResendAfterRestart = returnMs > 0 && this.#canResendWrites
     const handoffTimeoutMs = handOverMs ?? (willResendAfterRestart ? 0 : defaultHandoffTimeoutMs)
 
@@ -180,6 +182,12 @@ export class Engine {
       this.#events.stop()
       receiver.stop()
     }
+  }
+
+  /** Whether the entity ID is configured, persisted, or was chosen with `useEntity`. */
+  get #keepsEntityId(): boolean {
+    const { description, peer } = this.components.memberlist.self
+    return description?.isTemporary !== true || this.entity !== deriveEntityId(peer)
   }
 
   /** Whether the next incarnation will find all unacknowledged lasting writes in the store. */

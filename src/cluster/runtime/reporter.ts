@@ -1,7 +1,7 @@
 /**
  * Reports what happens in a running node to the application. Changes of keys become `change` and
  * `entry` events, and changes in a server's status become `member` events and log lines. This file
- * also logs the warnings about a changed cluster name and about unacknowledged writes at shutdown.
+ * also logs the warnings about a changed cluster name and about problems at shutdown.
  */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import { deepCopy } from '../../model/value.ts'
@@ -106,6 +106,14 @@ export class Reporter {
       `this node was in the cluster "${previousCluster}", and brings its lasting values (${values}) and ` +
         `deletions (${deletions}) to "${cluster}", where the later write of each key wins. To start ` +
         `empty instead, start the node without its store in ${dataDirectory ?? 'the data directory'}`,
+    )
+  }
+
+  reportRestartAsNewEntity(): void {
+    this.deps.settings.log.warn(
+      'this node announces a restart with returnMs, but will return with a new entity ID: the other ' +
+        'nodes will count its entries twice, and then report it as dead. Give it the option ' +
+        'dataDirectory or entityId, or stop it without returnMs',
     )
   }
 

@@ -77,3 +77,33 @@ describe('a planned restart during an outage', () => {
     expect(warn).not.toHaveBeenCalled()
   })
 })
+
+describe('a planned restart of a node without storage', () => {
+  const withoutStorage = { storage: undefined, channels: ['device_state'] } as const
+  const temporary = { ...withoutStorage, entityId: undefined }
+
+  test('warns that the node needs dataDirectory or entityId', async () => {
+    const { writer, warn } = await startWriterAndReader(temporary)
+
+    await writer.stop({ returnMs: 15_000 })
+
+    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringMatching(/dataDirectory or entityId/))
+  })
+
+  test('does not warn if the node has the option entityId', async () => {
+    const { writer, warn } = await startWriterAndReader(withoutStorage)
+
+    await writer.stop({ returnMs: 15_000 })
+
+    expect(warn).not.toHaveBeenCalled()
+  })
+
+  test('does not warn if the application has called useEntity', async () => {
+    const { writer, warn } = await startWriterAndReader(temporary)
+    await writer.node.useEntity('02:00:00:00:00:99')
+
+    await writer.stop({ returnMs: 15_000 })
+
+    expect(warn).not.toHaveBeenCalled()
+  })
+})
