@@ -126,9 +126,9 @@ export class LocalWriter {
   restore(): void {
     const { settings, store } = this.deps
     for (const { channel, publish } of settings.channels.values()) {
-      // Saved entries of state channels that this node no longer publishes stay on disk untouched.
-      for (const persisted of publish ? store.claimEntries(channel.name) : []) {
-        if (isLasting(channel, persisted.key)) this.#restoreLasting(channel, persisted)
+      for (const persisted of store.claimEntries(channel.name)) {
+        if (!publish) this.#restoreUnpublished(channel, persisted)
+        else if (isLasting(channel, persisted.key)) this.#restoreLasting(channel, persisted)
         else this.#restoreNonLasting(channel, persisted)
       }
     }
@@ -282,6 +282,21 @@ export class LocalWriter {
       lasting.isOwnEntryNewest(channelKey, entry)
     if (isRecentTombstone) tombstoneSeenAt.set(key, firstSeenAt)
     else this.#replaceEntry(channel, key, undefined)?.catch(ignoreWriteError)
+  }
+
+  /**
+   * Restores an entry of a channel that this node no longer publishes. The record stays on disk
+   * untouched, but a lasting entry is merged, because the store has no other copy of that version.
+   */
+  #restoreUnpublished(channel: AnyChannel, { key, entry, expiry }: PersistedEntry): void {
+    // An entry of release 0.4 does not carry its lifetime, so it would never expire once merged.
+    const wouldLoseExpiry = expiry !== undefined && entry.metadata === undefined
+    if (!isLasting(channel, key) || wouldLoseExpiry) return
+
+    this.deps.lasting.mergeUnpublishedEntry(
+      { channel: channel.name, key },
+      withExpiryTime(entry, expiry),
+    )
   }
 
   #restoreNonLasting(channel: AnyChannel, { key, entry, expiry }: PersistedEntry): void {

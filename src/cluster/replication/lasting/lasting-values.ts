@@ -243,6 +243,11 @@ export class LastingValues {
     this.#commit(key, ownFeed.entity, entry)
   }
 
+  /** Merges a persisted write of this server that is not in this node's feed. */
+  mergeUnpublishedEntry(key: ChannelKey, entry: WrittenEntry): void {
+    this.merge(key, this.#createVersion(key.key, this.#ownFeed.entity, entry, { isLoose: true }))
+  }
+
   /**
    * Marks a range of write IDs (dots) as obsolete, and removes the values with those IDs. A range
    * of the special `tombstoneWriter` holds timestamps instead, and removes the tombstones up to its
