@@ -22,6 +22,12 @@ import type { Gossip } from '../replication/gossip.ts'
 import type { Replica } from '../replication/replica.ts'
 
 /**
+ * The largest metadata, as JSON. A description travels in one part of a sync response, so it must
+ * stay well below `maxPartBytes`, or no other node could fetch this node's feed.
+ */
+const maxMetadataBytes = 1_000_000
+
+/**
  * What the application has declared about this node: whether it is a standby, and a callback for
  * its metadata. Both stay in effect when the node is restarted.
  */
@@ -73,18 +79,32 @@ export class SelfDescription {
 
   /**
    * Calls the application's metadata callback, and keeps the previous metadata if the callback
-   * throws. This runs from a timer, where an uncaught error would crash the process.
+   * throws or returns too much. This runs from a timer, where an uncaught error would crash the
+   * process.
    */
   #refreshMetadata(): void {
-    const { role, settings } = this.deps
+    let metadata: MemberMetadata
     try {
-      this.#metadata = toMemberMetadata(role.getMetadata())
-      this.#isMetadataFailing = false
+      metadata = toMemberMetadata(this.deps.role.getMetadata())
     } catch (error) {
-      const message = `the introduce callback threw "${messageOf(error)}": its previous result stays in use`
-      if (!this.#isMetadataFailing) settings.log.warn(message)
-      this.#isMetadataFailing = true
+      return this.#reportMetadataFailure(`threw "${messageOf(error)}"`)
     }
+
+    const bytes = Buffer.byteLength(JSON.stringify(metadata))
+    if (bytes > maxMetadataBytes) {
+      return this.#reportMetadataFailure(
+        `returned ${bytes} bytes of JSON, and the limit is ${maxMetadataBytes}`,
+      )
+    }
+
+    this.#metadata = metadata
+    this.#isMetadataFailing = false
+  }
+
+  #reportMetadataFailure(failure: string): void {
+    const message = `the introduce callback ${failure}: its previous result stays in use`
+    if (!this.#isMetadataFailing) this.deps.settings.log.warn(message)
+    this.#isMetadataFailing = true
   }
 
   #createDescription({ entity, incarnation }: IncarnationIdentity): Description {
