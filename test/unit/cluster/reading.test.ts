@@ -1,0 +1,42 @@
+import { createNode, defineChannel, type EntryView } from 'lampfield'
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, expectTypeOf, test } from 'vitest'
+
+const callers = defineChannel({
+  name: 'callers',
+  value: (value): value is string | null => value === null || typeof value === 'string',
+})
+
+describe('until', () => {
+  test('rejects, rather than throws, on a node that is not running', async () => {
+    await expect(createNode().until(() => true)).rejects.toMatchObject({ code: 'not-running' })
+  })
+})
+
+describe('an entry event', () => {
+  test('distinguishes the value null from a removal, for a key that is not lasting', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [writer, reader] = await cluster.add(2, { channels: [callers] })
+    await cluster.settle()
+    const values: unknown[] = []
+    reader!.node.addEventListener('entry', ({ detail }) => values.push(detail.value))
+
+    await writer!.node.set(callers, 'line1', null)
+    await writer!.node.unset(callers, 'line1')
+    await cluster.waitFor(() => values.length === 2)
+
+    expect(values).toStrictEqual([null, undefined])
+  })
+})
+
+describe('entries', () => {
+  test('returns an iterator, and says so in its type', async () => {
+    const [server] = await new VirtualCluster({ seed: 1 }).add(1, { channels: [callers] })
+    await server!.node.set(callers, 'line1', 'Ann')
+
+    const entries = server!.node.entries(callers)
+
+    expectTypeOf(entries).toEqualTypeOf<IterableIterator<EntryView<string | null>>>()
+    expect(entries.next().value).toMatchObject({ key: 'line1', value: 'Ann' })
+  })
+})
