@@ -127,16 +127,21 @@ export class VirtualCluster {
   }
 
   /**
-   * Advances virtual time until all running nodes see each other as alive. Resolves with the
-   * elapsed milliseconds, or `undefined` if that takes longer than `limitMs`.
-   *
-   * A node that was crashed with `kill` still has the status `running`, so start its server again
-   * before calling this method.
+   * Advances virtual time until all running nodes see each other as alive, and have dropped the
+   * nodes that were crashed with `kill`. Resolves with the elapsed milliseconds, or `undefined` if
+   * that takes longer than `limitMs`.
    */
   async settle(limitMs = 10_000): Promise<number | undefined> {
     const areSettled = (): boolean => {
-      const running = this.servers.filter(({ node }) => node.status === 'running')
-      return running.every(({ node }) => node.stats()['members_alive'] === running.length)
+      // A killed node never learns of its crash, so its status is still `running`.
+      const started = this.servers.filter(({ node }) => node.status === 'running')
+      const killed = started.filter(({ network }) => network.isKilled)
+      const survivors = started.filter(({ network }) => !network.isKilled)
+      return survivors.every(
+        ({ node }) =>
+          node.stats()['members_alive'] === survivors.length &&
+          !killed.some((server) => isLiveOn(node, server.node.peer)),
+      )
     }
     return this.until(areSettled, limitMs, 10)
   }
@@ -153,6 +158,11 @@ export class VirtualCluster {
     await this.until(() => isSettled, virtualCallTimeoutMs)
     return isSettled ? promise : awaitRealIo(promise)
   }
+}
+
+function isLiveOn(observer: Node, peer: string): boolean {
+  const status = observer.members().find((member) => member.peer === peer)?.status
+  return status === 'alive' || status === 'suspect'
 }
 
 async function awaitRealIo<Result>(promise: Promise<Result>): Promise<Result> {
