@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
+import { scheduler, setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../cluster/environment.ts'
 import type { Identity } from '../cluster/network/identity.ts'
 import { createNode, type Node, type StartOptions } from '../cluster/node.ts'
@@ -195,7 +195,8 @@ function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Prom
     const endMs = clock.now() + virtualCallTimeoutMs
     while (clock.now() < endMs) {
       const beforeMs = clock.now()
-      await setImmediate()
+      // The mock timers of a test can replace `setImmediate`, but not `scheduler.yield`.
+      await scheduler.yield()
       if (!isPending || !network.areTimersRunning) return
       if (clock.now() === beforeMs) await clock.advance(1)
     }
