@@ -238,6 +238,7 @@ export interface Alarm {
     | 'stalled'
     | 'heartbeat-differs'
     | 'partner-missing'
+    | 'deletions-ahead'
   /**
    * Distinguishes this alarm from others of the same kind. The subject does not change while the
    * alarm is active.

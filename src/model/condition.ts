@@ -85,6 +85,10 @@ const libraryConditionKinds = {
     'The clocks of two servers differ by more than 5 seconds.',
     'Synchronize both clocks with NTP.',
   ),
+  'deletions-ahead': alarm(
+    'A server whose clock was ahead has discarded deletions that are dated in the future. Until that date, writes in the channel are not ordered by their time.',
+    'Check the clock of this server. If it is right and you cannot wait, export the values, stop all nodes, delete their stores, and import the values again.',
+  ),
   'heartbeat-differs': alarm(
     'Two servers have different values of heartbeat_ms.',
     'Use the same value on all servers.',

@@ -37,6 +37,7 @@ const alarmRules: readonly ((node: InspectedNode) => Iterable<AlarmSymptom>)[] =
   rejectedValueAlarms,
   ignoredServers,
   differingClocks,
+  futureTombstoneHorizons,
   differingHeartbeats,
   differingChannels,
 ]
@@ -181,6 +182,27 @@ function* differingClocks(node: InspectedNode): Generator<AlarmSymptom> {
       'Of two concurrent changes, the wrong one can win.'
     const { entity, name } = member.description
     yield { kind: 'clock-differs', subject: `${name} ${entity}`, entity, message }
+  }
+}
+
+function* futureTombstoneHorizons({
+  memberlist,
+  lasting,
+  settings,
+}: InspectedNode): Generator<AlarmSymptom> {
+  for (const [channel, { tombstoneHorizon }] of lasting.registers) {
+    const aheadMs = tombstoneHorizon - settings.clock.wallMs()
+    if (aheadMs <= maxClockOffsetMs || !settings.channels.has(channel)) continue
+
+    const message =
+      `Discarded deletions in ${channel} are dated ${formatDuration(aheadMs)} ahead of the clock ` +
+      'of this server. Until then, of two concurrent changes in that channel, the wrong one can win.'
+    yield {
+      kind: 'deletions-ahead',
+      subject: channel,
+      entity: memberlist.self.feed.entity,
+      message,
+    }
   }
 }
 

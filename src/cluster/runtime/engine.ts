@@ -546,7 +546,7 @@ export class Engine {
     store.retryFailedWrites(this.#identity.incarnation)
 
     lasting.checkClocks()
-    this.#events.run(lasting.pruneTombstones(settings.deletionsMax))
+    if (readiness.hasJoined) this.#events.run(lasting.pruneTombstones(settings.deletionsMax))
     this.#events.run(localWriter.cleanUp())
     readiness.persist()
     scheduler.tick()

@@ -112,11 +112,17 @@ export class Registers {
    * Selects the oldest tombstones (deletion records) if there are more than `maxTombstones`, and
    * returns the range of their timestamps. Pass that range to `supersedeRange` to discard those
    * tombstones. Returns undefined if there is no excess.
+   *
+   * Tombstones dated after `now` are not selected, because that would move the horizon into the
+   * future. They are not counted either, or they would displace all recent tombstones.
    */
-  excessTombstoneRange(maxTombstones: number): DotRange | undefined {
+  excessTombstoneRange(maxTombstones: number, now: number): DotRange | undefined {
     if (this.#tombstoneTimes.size <= maxTombstones) return undefined
 
-    const times = Float64Array.from(this.#tombstoneTimes.values()).sort()
+    const pastTimes = [...this.#tombstoneTimes.values()].filter((time) => time <= now)
+    if (pastTimes.length <= maxTombstones) return undefined
+
+    const times = Float64Array.from(pastTimes).sort()
     return {
       writer: tombstoneWriter,
       first: -Number.MAX_VALUE,

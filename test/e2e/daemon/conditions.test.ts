@@ -277,6 +277,24 @@ const triggers: Partial<Record<ConditionKind, ConditionTrigger>> = {
     return () => node.start()
   },
 
+  async 'deletions-ahead'(daemon) {
+    await daemon.start()
+    let aheadMs = 10 * 86_400_000
+    const clock = { ...systemClock, wallMs: () => Date.now() + aheadMs }
+    const node = await daemon.addNode({ clock, peers: [], deletionsMax: 0 })
+    await node.unset('mwi', '100@default')
+    await node.until(() => node.channels().every(({ deletions = 0 }) => deletions === 0))
+    aheadMs = 0
+    node.usePeers([daemon.address])
+
+    // The alarm would last for ten days, so end it by closing the channel.
+    return async () => {
+      await daemon.node.stop('SIGUSR2')
+      await daemon.start('publish_event = device_state\nsubscribe_event = device_state')
+      node.usePeers([daemon.address])
+    }
+  },
+
   'entity-conflict': triggerByNode({ entityId }, `entity_id = ${entityId}`),
   'clock-differs': triggerByNode({ clock: { ...systemClock, wallMs: () => Date.now() + 600_000 } }),
   'heartbeat-differs': triggerByNode({ heartbeatMs: 900 }),

@@ -29,6 +29,7 @@ import type { Cancel, Clock } from '../../environment.ts'
 import type { EventSink, Work } from '../../event-queue.ts'
 import type { Feed } from '../../feed/feed.ts'
 import { channelKeyIdOf, type ChannelKey } from '../../feed/segment.ts'
+import { clockOffsetOf } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { PersistedVersion, NodeStore } from '../../storage/node-store.ts'
 import type { Delivery, ReplicationEvent } from '../events.ts'
@@ -280,11 +281,19 @@ export class LastingValues {
 
   /**
    * Forgets the oldest tombstones (deletion records) of each state channel that has more than
-   * `maxTombstones`. Call it periodically.
+   * `maxTombstones`. Call it periodically, once the node has joined and so has measured the clocks
+   * of its neighbours.
+   *
+   * Every later write is dated after the discarded tombstones, and that cannot be undone. The
+   * earliest clock of any live member therefore decides which tombstones are in the past.
    */
   *pruneTombstones(maxTombstones: number = defaultMaxTombstones): Work {
+    const { memberlist, clock } = this.deps
+    const offsetsMs = memberlist.live().map((member) => clockOffsetOf(member, clock))
+    const earliestWallMs = clock.wallMs() + Math.min(0, ...offsetsMs)
+
     for (const [channel, registers] of this.#registers) {
-      const excessRange = registers.excessTombstoneRange(maxTombstones)
+      const excessRange = registers.excessTombstoneRange(maxTombstones, earliestWallMs)
       if (excessRange !== undefined) yield* this.supersedeRange(channel, excessRange)
     }
   }

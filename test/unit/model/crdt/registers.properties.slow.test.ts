@@ -145,7 +145,10 @@ class Replica {
   }
 
   pruneTombstones(keep: number): void {
-    this.#merge({ versions: [], ranges: [this.state.excessTombstoneRange(keep) ?? []].flat() }, [])
+    this.#merge(
+      { versions: [], ranges: [this.state.excessTombstoneRange(keep, Infinity) ?? []].flat() },
+      [],
+    )
   }
 
   #merge(delta: Delta, offered: readonly Version[]): void {
