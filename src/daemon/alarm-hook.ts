@@ -28,11 +28,12 @@ interface AlarmNotice {
  */
 export class AlarmHook {
   /**
-   * Alarm notifications in order of arrival. The `on_alarm` program is currently handling the first
-   * one.
+   * Alarm notifications in order of arrival. After `start`, the `on_alarm` program is handling the
+   * first one.
    */
   readonly #queue: AlarmNotice[] = []
   #settings: Settings['hooks'] | undefined
+  #mayRun = false
 
   constructor(
     node: Node,
@@ -49,6 +50,12 @@ export class AlarmHook {
     if (settings?.onAlarm !== undefined) this.runner.warnIfNotRunnable(settings.onAlarm)
   }
 
+  /** Lets the hook program run. Until this call, notices are only queued. */
+  start(): void {
+    this.#mayRun = true
+    void this.#runQueue()
+  }
+
   #enqueue(notice: AlarmNotice): void {
     if (this.#settings?.onAlarm === undefined) return
     if (this.#queue.length >= maxQueuedNotices) {
@@ -57,7 +64,7 @@ export class AlarmHook {
     }
 
     this.#queue.push(notice)
-    if (this.#queue.length === 1) void this.#runQueue()
+    if (this.#mayRun && this.#queue.length === 1) void this.#runQueue()
   }
 
   async #runQueue(): Promise<void> {

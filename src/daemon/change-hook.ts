@@ -75,6 +75,7 @@ export class ChangeHook {
    */
   readonly #running = new Map<string, PendingChange & { readonly finished: Promise<void> }>()
   #phase: HookPhase = { kind: 'starting' }
+  #mayRun = false
   #settings: Settings['hooks'] | undefined
   #matchesPattern: (key: string) => boolean = () => false
 
@@ -108,6 +109,12 @@ export class ChangeHook {
 
     if (settings?.onChange === undefined) this.#pending.clear()
     else this.runner.warnIfNotRunnable(settings.onChange)
+  }
+
+  /** Lets the hook program run. Until this call, changes are only queued. */
+  start(): void {
+    this.#mayRun = true
+    this.#runPending()
   }
 
   /**
@@ -209,6 +216,8 @@ export class ChangeHook {
   }
 
   #runPending(): void {
+    if (!this.#mayRun) return
+
     const { onChange: program, concurrency = 0, timeLimitS = 0 } = this.#settings ?? {}
     for (const [id, { before, after, isInitial }] of this.#pending) {
       if (program === undefined || this.#running.size >= concurrency) return

@@ -77,6 +77,7 @@ export class Service {
   readonly #bridge: Bridge | undefined
   readonly #hookRunner: HookRunner
   readonly #changeHook: ChangeHook
+  readonly #alarmHook: AlarmHook
   readonly #restartTimer: RestartTimer
   readonly #components: readonly ServiceComponent[]
   #apiServer: ApiServer | undefined
@@ -106,6 +107,7 @@ export class Service {
     this.#bridge = createBridge(settings, node, log)
     this.#hookRunner = new HookRunner(log, dataDir)
     this.#changeHook = new ChangeHook(node, this.#hookRunner, dataDir, log)
+    this.#alarmHook = new AlarmHook(node, this.#hookRunner)
     this.#restartTimer = new RestartTimer(dataDir, log)
     node.monitorPlugins.rules.add(() => [
       ...findRemoteAsteriskProblems(node),
@@ -125,6 +127,10 @@ export class Service {
     for (const component of this.#components) await component.start(signal)
     this.#node.introduce(() => this.#createMemberMetadata())
     this.#logStart()
+
+    // Hooks may call `lampfield` commands, which need the control socket.
+    this.#changeHook.start()
+    this.#alarmHook.start()
   }
 
   async stop({ isRestart }: Pick<StopContext, 'isRestart'>): Promise<void> {
@@ -172,10 +178,9 @@ export class Service {
   }
 
   #createHookComponent(): ServiceComponent {
-    const alarmHook = new AlarmHook(this.#node, this.#hookRunner)
     const configureHooks = (settings: Settings['hooks'] | undefined): void => {
       this.#changeHook.configure(settings)
-      alarmHook.configure(settings)
+      this.#alarmHook.configure(settings)
     }
     return {
       start: async () => {
@@ -188,7 +193,7 @@ export class Service {
       // would otherwise delay clearing this server's lamps on phones.
       finish: async ({ isRestart, deadline }) => {
         if (!isRestart) return configureHooks(undefined)
-        alarmHook.configure(undefined)
+        this.#alarmHook.configure(undefined)
         await this.#changeHook.suspend(deadline)
         await this.#hookRunner.stop(deadline)
       },
