@@ -36,8 +36,8 @@ export const minUploadRate = { bytes: 5000, periodMs: 10_000 }
  */
 const maxConnections = 256
 /**
- * Connections are closed after this long without traffic. Event streams stay open, because they
- * send keep-alive lines more often.
+ * Connections are closed after this long without traffic, unless the client is waiting for a
+ * response to begin. Event streams stay open, because they send keep-alive lines more often.
  */
 const idleTimeoutMs = 60_000
 
@@ -60,6 +60,7 @@ export class HttpListener {
       } else this.#pendingResponses.add(response)
       response.once('close', () => this.#pendingResponses.delete(response))
       closeIfStalled(request, response)
+      response.on('timeout', () => closeUnlessAwaitingHandler(request, response))
       handleRequest(request, response)
     })
   }
@@ -119,6 +120,15 @@ export class HttpListener {
   #matchingResponses(matches: RequestFilter): ServerResponse[] {
     return [...this.#pendingResponses].filter(({ req }) => matches(req))
   }
+}
+
+/**
+ * Handles the idle timeout during a request. A handler can be silent for longer, for example while
+ * an import waits behind another, and then the client decides how long to wait.
+ */
+function closeUnlessAwaitingHandler(request: IncomingMessage, response: ServerResponse): void {
+  const isAwaitingHandler = request.complete && !response.headersSent
+  if (!isAwaitingHandler) request.socket.destroy()
 }
 
 /**

@@ -5,6 +5,7 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { formatConditions, type Condition } from '../model/condition.ts'
+import { clusterRequestTimeoutMs } from '../api/client/timeouts.ts'
 import type { Check } from '../api/schemas.ts'
 import { useQuery, type QueryResult } from './api.ts'
 import { CheckDialog } from './dialogs/check.tsx'
@@ -17,7 +18,6 @@ import { formatTime, formatCount } from './format.ts'
  * immediately.
  */
 const checkIntervalMs = 30_000
-const checkTimeoutMs = 15_000
 
 export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.Element {
   const [isOpen, setOpen] = useState(false)
@@ -31,7 +31,7 @@ export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.E
   const result = useQuery<Check>('/check', {
     resetKey: JSON.stringify([members, conditions, clickCount]),
     refreshOn: [Math.floor(live.lastSeenAt / checkIntervalMs)],
-    timeoutMs: checkTimeoutMs,
+    timeoutMs: clusterRequestTimeoutMs,
   })
 
   const { tone, text } = summarizeAgreement(live, result)

@@ -19,6 +19,7 @@ import {
   remoteUnreachableError,
   type RemoteNode,
 } from './remote.ts'
+import { clusterRequestTimeoutMs } from './timeouts.ts'
 import type {
   Channel,
   Check,
@@ -59,11 +60,6 @@ export const apiVersion = '2'
 
 /** Timeout for ordinary requests, to which a local daemon responds within milliseconds. */
 const responseTimeoutMs = 5000
-/**
- * Timeout for requests that make the daemon wait for other servers, which can take up to a minute.
- * Examples are `lampfield check`, and listing shared values before the node has joined its cluster.
- */
-const clusterRequestTimeoutMs = 65_000
 /**
  * `roundTrips` measures latency by making a series of test changes, and its timeout grows by this
  * much per change. For each change, the daemon first times a sync with the other servers, and then

@@ -9,7 +9,7 @@ import { LampfieldError } from '../../model/error.ts'
 
 /**
  * How long a request waits for the node to join its cluster. The wait must be under a minute,
- * because our HTTP server and most proxies close a connection that is idle for that long.
+ * because most proxies close a connection that is idle for that long.
  */
 const joinTimeoutMs = 50_000
 

@@ -254,6 +254,30 @@ describe('the web UI', () => {
     await page.close()
   })
 
+  test('forgets a server although the node delays the request until it has joined', async (t) => {
+    await using delta = await NodeWithApi.start('delta')
+    const retired = await NodeProcess.start(t, {
+      name: 'retired',
+      cluster: 'control-test',
+      entityId: '02:00:00:00:00:09',
+      peers: delta.node.addresses(),
+    })
+    await using page = await openPage(delta.url)
+    await page.locator('#servers [data-status=alive]', { hasText: 'retired' }).first().waitFor()
+    retired.signal('SIGKILL')
+    await page.locator('#servers').getByRole('button', { name: 'retired', exact: true }).click()
+    await page.getByRole('button', { name: 'Forget retired' }).click()
+
+    const hasJoined = vi.spyOn(delta.node, 'hasJoined').mockReturnValue(false)
+    await page.getByRole('dialog').getByRole('button', { name: 'Forget retired' }).click()
+    // Outlast the web UI's timeout for ordinary requests.
+    await page.waitForTimeout(5000)
+    expect(await page.getByRole('dialog').getByRole('alert').allInnerTexts()).toEqual([])
+    hasJoined.mockRestore()
+
+    await page.getByText('retired is forgotten').waitFor()
+  })
+
   test('shows three connected daemons in the screenshot', async () => {
     const path = join(alpha.directory, 'screenshot.png')
     const { stdout } = await promisify(execFile)('npm', ['run', 'screenshot', path], { cwd: root })
