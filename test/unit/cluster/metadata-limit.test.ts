@@ -1,19 +1,18 @@
 import { createNode } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 describe('the metadata of a node', () => {
   test('stays as it was, with one warning, while the callback returns more than 1 MB', async () => {
     const warn = vi.fn()
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [author, reader] = await cluster.add(2, { log: { ...silentLog, warn } })
+    const [cluster, author, reader] = await startVirtualCluster(2, { log: { ...silentLog, warn } })
     let text = ''
-    author!.node.introduce(() => ({ text }))
+    author.node.introduce(() => ({ text }))
     const lengthAfterReturning = async (nextText: string): Promise<number | undefined> => {
       text = nextText
       await cluster.pass(5000)
-      return reader!.node.members()[1]?.facts['text']?.length
+      return reader.node.members()[1]?.facts['text']?.length
     }
 
     expect(await lengthAfterReturning('short')).toBe(5)

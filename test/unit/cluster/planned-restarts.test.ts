@@ -4,6 +4,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { LampfieldError } from '../../../src/model/error.ts'
 import { failSyncs } from '../../support/sync-faults.ts'
+import { addServers } from '../../support/virtual-cluster.ts'
 
 const levels = defineChannel({
   name: 'levels',
@@ -16,10 +17,10 @@ async function startWriterAndReader(writerOptions: NodeOptions = {}) {
   const warn = vi.fn()
   const cluster = new VirtualCluster({ seed: 1 })
   const log = { ...silentLog, warn }
-  const [writer] = await cluster.add(1, { channels: [levels], log, ...writerOptions })
-  const [reader] = await cluster.add(1, { channels: [levels] })
+  const [writer] = await addServers(cluster, 1, { channels: [levels], log, ...writerOptions })
+  const [reader] = await addServers(cluster, 1, { channels: [levels] })
   await cluster.pass(5000)
-  return { cluster, writer: writer!, reader: reader!, warn }
+  return { cluster, writer, reader, warn }
 }
 
 describe('a planned restart during an outage', () => {

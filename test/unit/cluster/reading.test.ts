@@ -1,6 +1,6 @@
 import { createNode, defineChannel, type EntryView } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, expectTypeOf, test } from 'vitest'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 const callers = defineChannel({
   name: 'callers',
@@ -15,14 +15,12 @@ describe('until', () => {
 
 describe('an entry event', () => {
   test('distinguishes the value null from a removal, for a key that is not lasting', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [writer, reader] = await cluster.add(2, { channels: [callers] })
-    await cluster.settle()
+    const [cluster, writer, reader] = await startVirtualCluster(2, { channels: [callers] })
     const values: unknown[] = []
-    reader!.node.addEventListener('entry', ({ detail }) => values.push(detail.value))
+    reader.node.addEventListener('entry', ({ detail }) => values.push(detail.value))
 
-    await writer!.node.set(callers, 'line1', null)
-    await writer!.node.unset(callers, 'line1')
+    await writer.node.set(callers, 'line1', null)
+    await writer.node.unset(callers, 'line1')
     await cluster.waitFor(() => values.length === 2)
 
     expect(values).toStrictEqual([null, undefined])
@@ -31,10 +29,10 @@ describe('an entry event', () => {
 
 describe('entries', () => {
   test('returns an iterator, and says so in its type', async () => {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1, { channels: [callers] })
-    await server!.node.set(callers, 'line1', 'Ann')
+    const [, server] = await startVirtualCluster(1, { channels: [callers] })
+    await server.node.set(callers, 'line1', 'Ann')
 
-    const entries = server!.node.entries(callers)
+    const entries = server.node.entries(callers)
 
     expectTypeOf(entries).toEqualTypeOf<IterableIterator<EntryView<string | null>>>()
     expect(entries.next().value).toMatchObject({ key: 'line1', value: 'Ann' })

@@ -1,19 +1,18 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 describe('settle', () => {
   test.for([
     ['a crash', false],
     ['a power failure', true],
   ] as const)('waits until the survivors of %s have dropped its entries', async ([, power]) => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [victim, ...survivors] = await cluster.add(3)
+    const [cluster, victim, ...survivors] = await startVirtualCluster(3)
     const states = () => survivors.map(({ node }) => node.get('device_state', 'PJSIP/alice'))
-    await victim!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await victim.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(5000)
     expect(states()).toEqual(['INUSE', 'INUSE'])
 
-    victim!.kill({ power })
+    victim.kill({ power })
 
     expect(await cluster.settle()).toBeDefined()
     expect(states()).toEqual([undefined, undefined])

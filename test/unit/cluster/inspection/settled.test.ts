@@ -1,13 +1,12 @@
 import { createNode } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { changeResponses } from '../../../support/sync-faults.ts'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 async function startJoinedServers() {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [writer, reader] = await cluster.add(2, { channels: ['shared_db'] })
+  const [cluster, writer, reader] = await startVirtualCluster(2, { channels: ['shared_db'] })
   await cluster.pass(5000)
-  return { cluster, writer: writer!, reader: reader! }
+  return { cluster, writer, reader }
 }
 
 describe('settled', () => {

@@ -1,25 +1,19 @@
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
-const channelNames = ['device_state', 'shared_db'] as const
+const options = { channels: ['device_state', 'shared_db'] } as const
 
 async function restart(server: VirtualServer, { publish }: { publish: boolean }): Promise<void> {
   await server.stop()
-  const channels = channelNames.map((channel) => ({ channel, publish, subscribe: true }))
+  const channels = options.channels.map((channel) => ({ channel, publish, subscribe: true }))
   Object.assign(server.options, { channels })
   await server.start()
 }
 
-async function startServers(count: number) {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [server, other] = await cluster.add(count, { channels: channelNames })
-  await cluster.pass(5000)
-  return { cluster, server: server!, other: other! }
-}
-
 describe('a node that restarts with publish: false', () => {
   test('reads the lasting values that it wrote, but not its other entries', async () => {
-    const { server } = await startServers(1)
+    const [, server] = await startVirtualCluster(1, options)
     await server.node.set('shared_db', 'desk/1', 'Ann')
     await server.node.set('device_state', 'Custom:door', 'INUSE')
 
@@ -30,7 +24,7 @@ describe('a node that restarts with publish: false', () => {
   })
 
   test('expires such a value on time', async () => {
-    const { cluster, server } = await startServers(1)
+    const [cluster, server] = await startVirtualCluster(1, options)
     await server.node.set('shared_db', 'visitor/1', 'lobby', { ttlMs: 10_000 })
     await cluster.pass(5000)
 
@@ -42,7 +36,7 @@ describe('a node that restarts with publish: false', () => {
   })
 
   test('passes on the writes and deletions that another server has missed', async () => {
-    const { cluster, server, other } = await startServers(2)
+    const [cluster, server, other] = await startVirtualCluster(2, options)
     await other.node.set('shared_db', 'desk/1', 'Ann')
     await other.stop()
     await server.node.unset('shared_db', 'desk/1')
@@ -58,7 +52,7 @@ describe('a node that restarts with publish: false', () => {
   })
 
   test('does not bring back a value that another server has deleted since', async () => {
-    const { cluster, server, other } = await startServers(2)
+    const [cluster, server, other] = await startVirtualCluster(2, options)
     await server.node.set('shared_db', 'desk/1', 'Ann')
     await restart(server, { publish: false })
     await other.node.unset('shared_db', 'desk/1')

@@ -1,5 +1,6 @@
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { addServers, startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const deletionsMax = 10
@@ -20,13 +21,12 @@ const conditionKindsOf = ({ node }: VirtualServer): string[] =>
 
 /** Starts two servers, of which one has its clock a year ahead and deletes too many keys. */
 async function deleteWithClockAhead() {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [wrong, right] = await cluster.add(2, options)
+  const [cluster, wrong, right] = await startVirtualCluster(2, options)
   await cluster.pass(5000)
-  wrong!.clockOffsetMs = yearMs
-  await deleteKeys(wrong!, 'future', deletionsMax + 1)
+  wrong.clockOffsetMs = yearMs
+  await deleteKeys(wrong, 'future', deletionsMax + 1)
   await cluster.pass(3000)
-  return { cluster, wrong: wrong!, right: right! }
+  return { cluster, wrong, right }
 }
 
 describe('after deletions by a server whose clock is a year ahead', () => {
@@ -74,11 +74,11 @@ describe('after deletions by a server whose clock is a year ahead', () => {
 describe('a horizon in the future', () => {
   test('raises an alarm on all servers, until their clocks reach it', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [loner] = await cluster.add(1, options)
-    loner!.clockOffsetMs = yearMs
-    await deleteKeys(loner!, 'future', deletionsMax + 1)
+    const [loner] = await addServers(cluster, 1, options)
+    loner.clockOffsetMs = yearMs
+    await deleteKeys(loner, 'future', deletionsMax + 1)
     await cluster.pass(5000)
-    loner!.clockOffsetMs = 0
+    loner.clockOffsetMs = 0
     await cluster.add(1, options)
     await cluster.pass(5000)
 
