@@ -138,7 +138,11 @@ export class Gossip {
       this.#mustRefuteSuspicion = true
       this.commitSoon()
     }
-    return message.signature.length > 0 && memberlist.needsForwarding(message.connections)
+
+    // An author that leaves no longer counts as a member, so discount its connection to this node.
+    // Otherwise the author would seem to be connected to one more member than it is.
+    const connections = message.connections - (message.goodbye?.kind === 'leaves' ? 1 : 0)
+    return message.signature.length > 0 && memberlist.needsForwarding(connections)
   }
 
   /**
