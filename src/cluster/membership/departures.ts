@@ -93,12 +93,13 @@ export class Departures {
   }
 
   /**
-   * Removes the members that have been gone for long enough, and those that an administrator has
-   * removed with `forget` on any node.
+   * Removes the members that have been replaced or gone for long enough, and those that an
+   * administrator has removed with `forget` on any node.
    */
   sweep(): void {
     const now = this.clock.now()
     const forgottenPeers = this.forgottenPeers()
+    this.removeReplacedBy(this.memberlist.all().filter(({ feed }) => feed.isActive))
 
     for (const member of this.memberlist.others()) {
       if (isLive(member)) {
