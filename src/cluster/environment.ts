@@ -103,7 +103,11 @@ export class DeadlineTimer {
  * Resolves after `delayMs`, or as soon as the signal is aborted. The promise never rejects, so the
  * caller must check the signal.
  */
-export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
+export function sleep(
+  clock: Pick<Clock, 'after'>,
+  delayMs: number,
+  signal?: AbortSignal,
+): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) return resolve()
     const finish = (): void => {

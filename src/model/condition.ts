@@ -137,6 +137,10 @@ export const conditionKinds = {
     'All other servers were stopped on purpose.',
     'A server joins again when its node starts.',
   ),
+  'sole-relay': note(
+    'All messages between two groups of servers pass through one server. If it fails, the groups lose each other.',
+    'Open or forward the Lampfield port (TCP 4001) of a second server, and add it as a peer where it is not found.',
+  ),
   'restart-pending': note(
     'A reload has found changed settings that take effect only at a restart.',
     'Run "systemctl restart lampfield".',

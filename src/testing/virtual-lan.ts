@@ -15,6 +15,8 @@ const maxPartitionDetectionMs = 4000
 const partitionRetryIntervalMs = 400
 /** The delay before simulated TCP retransmits a lost packet. */
 const retransmitDelayMs = 200
+/** The interval between the periodic mDNS announcements of a real node. */
+const announcementIntervalMs = 5000
 
 /** @internal The interface through which the simulated network accesses an attached node. */
 export interface NetworkEndpoint {
@@ -54,6 +56,14 @@ export class VirtualLan {
    * so other nodes can make a mesh larger.
    */
   meshSize = 6
+  /**
+   * @internal Whether partitions are as silent as on a real network. A dial across one then waits
+   * for its timeout, and `heal` tells no node that it has ended. By default the dial fails at once
+   * and the nodes rediscover each other at once, which keeps tests short.
+   */
+  hasSilentPartitions = false
+  /** @internal Whether multicast works within a site. */
+  hasMulticast = true
 
   constructor(
     readonly clock: VirtualClock,
@@ -130,8 +140,28 @@ export class VirtualLan {
     this.changedAt = this.clock.now()
     this.#partitionedPaths.clear()
     for (const { network } of this.#hosts.values()) {
-      if (network !== undefined) this.announce(network)
+      if (network === undefined) continue
+      if (this.hasSilentPartitions) this.#announceInTurn(network)
+      else this.announce(network)
     }
+  }
+
+  /**
+   * Simulates the next periodic announcement, through which nodes that started during a partition
+   * first meet. On a real network, a node makes it only if it has no neighbour in its site with a
+   * smaller peer ID.
+   */
+  #announceInTurn(network: NetworkEndpoint): void {
+    const host = this.host(network.name)
+    const announceIfDesignated = (): void => {
+      const hasSmallerNeighbour = this.#othersInSiteOf(network).some(
+        (other) => other.peer < network.peer && network.isConnected(other),
+      )
+      if (host.network !== network || hasSmallerNeighbour || !this.hasMulticast) return
+
+      for (const other of this.#othersInSiteOf(network)) this.#reportDiscovery(network, other)
+    }
+    this.clock.after(this.random() * announcementIntervalMs, () => host.run(announceIfDesignated))
   }
 
   /** Returns whether packets between two hosts are dropped in at least one direction. */
@@ -195,16 +225,26 @@ export class VirtualLan {
    * other.
    */
   announce(network: NetworkEndpoint): void {
-    for (const { network: other } of this.#hosts.values()) {
-      if (other === undefined || other === network || this.isCut(network.name, other.name)) continue
-      if (this.route(network.name, other.name).length > 0) continue
-      this.deliver(network, other, () =>
-        other.handlers?.onDiscover(network.peer, network.addresses()),
-      )
-      this.deliver(other, network, () =>
-        network.handlers?.onDiscover(other.peer, other.addresses()),
-      )
+    if (!this.hasMulticast) return
+
+    for (const other of this.#othersInSiteOf(network)) {
+      this.#reportDiscovery(network, other)
+      this.#reportDiscovery(other, network)
     }
+  }
+
+  /** Returns the other nodes in a node's site that no partition separates from it. */
+  #othersInSiteOf(network: NetworkEndpoint): NetworkEndpoint[] {
+    return [...this.#hosts.values()]
+      .flatMap((host) => host.network ?? [])
+      .filter((other) => other !== network && !this.isCut(network.name, other.name))
+      .filter((other) => this.route(network.name, other.name).length === 0)
+  }
+
+  #reportDiscovery(announcer: NetworkEndpoint, listener: NetworkEndpoint): void {
+    this.deliver(announcer, listener, () =>
+      listener.handlers?.onDiscover(announcer.peer, announcer.addresses()),
+    )
   }
 
   /**

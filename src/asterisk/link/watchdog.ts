@@ -16,7 +16,8 @@ import { eventPackages, type EventPackage } from './state-message.ts'
 const probeAfterSilenceMs = 1000
 /**
  * How long Asterisk may be silent before it is declared down, if its UDP port is closed or it has
- * never responded.
+ * never responded. The port is also closed for about 2 s during `core restart now`, so a shorter
+ * wait would make every such restart blink this server's lamps on the other servers.
  */
 const closedPortTimeoutMs = 3000
 /**

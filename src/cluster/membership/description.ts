@@ -24,6 +24,11 @@ export interface Description {
   readonly channels: readonly DescribedChannel[]
   readonly addresses: readonly string[]
   /**
+   * The node's observed addresses. They are not in `addresses`, because every release takes a
+   * refused connection there for a crash, and admits those hosts under `admit = known`.
+   */
+  readonly observedAddresses?: readonly string[]
+  /**
    * True if the node has no storage and no configured entity ID (server ID). After a restart, such
    * a node looks like a different server.
    */
@@ -39,6 +44,8 @@ export interface Description {
   readonly facts?: MemberMetadata
   /** Peer IDs of decommissioned servers. Every node removes these from its memberlist. */
   readonly forgets?: readonly string[]
+  /** The ends of the neighbours' peer IDs. Set only if there are few: see `topology.ts`. */
+  readonly neighbours?: readonly string[]
   /** The node's `heartbeatMs` setting, which should be equal on all nodes. */
   readonly heartbeatMs?: number
   /**
@@ -100,11 +107,13 @@ const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   incarnation: Number.isSafeInteger,
   channels: listOf(isChannel),
   addresses: listOf(isString),
+  observedAddresses: optional(listOf(isString)),
   isTemporary: optional(isBoolean),
   isStandby: optional(isBoolean),
   partner: optional((value) => isObject(value) && [value.name, value.peer].every(isString)),
   facts: optional((value) => isObject(value) && Object.values(value).every(isString)),
   forgets: optional(listOf(isString)),
+  neighbours: optional(listOf(isString)),
   heartbeatMs: optional(Number.isFinite),
   site: optional(isString),
   lineMs: optional(Number.isFinite),

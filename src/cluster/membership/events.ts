@@ -2,10 +2,17 @@
  * The events that the failure detector and the dialler emit about other nodes, such as a change of
  * status or a dead connection. The replication engine acts on them.
  */
+import type { HealthStatus } from './liveness/health.ts'
 import type { Member } from './member.ts'
 
 export type MembershipEvent =
-  | { readonly type: 'status-changed'; readonly member: Member }
+  | {
+      readonly type: 'status-changed'
+      readonly member: Member
+      readonly previousStatus: HealthStatus
+    }
+  /** No data has arrived on a far neighbour's connection for longer than pings and heartbeats allow. */
+  | { readonly type: 'link-silent' }
   /**
    * This node suspects that a member is dead, because the direct connection to the member has gone
    * silent or closed. The suspicion must be published, so that the member can refute it if it is
@@ -19,7 +26,7 @@ export type MembershipEvent =
   | {
       readonly type: 'connection-dead'
       readonly peer: string
-      readonly cause: 'silence' | 'no gossip'
+      readonly cause: 'silence' | 'no gossip' | 'outage'
     }
   /**
    * A member's connection has closed, and its host refuses new connections to the member's port.

@@ -46,6 +46,12 @@ export class KnownServers {
     return this.#servers.flatMap(({ addresses }) => addresses)
   }
 
+  get observedAddresses(): string[] {
+    return this.#servers.flatMap((server) =>
+      hasLeft(server) ? [] : (server.observedAddresses ?? []),
+    )
+  }
+
   /**
    * Returns the saved servers that should be running, but are not in the memberlist. Servers that
    * shut down cleanly, and temporary nodes (which save no state), are not counted as missing.
@@ -120,7 +126,7 @@ export class KnownServers {
   }
 
   #toKnownServer({ peer, status, description }: DescribedMember): KnownServer {
-    const { entity, name, addresses, isTemporary } = description
+    const { entity, name, addresses, observedAddresses, isTemporary } = description
     const wasNameShared = this.#servers.some(
       (known) => known.entity === entity && known.name === name && known.isNameShared === true,
     )
@@ -133,6 +139,7 @@ export class KnownServers {
       name,
       peer,
       addresses,
+      ...(observedAddresses !== undefined && { observedAddresses }),
       isTemporary,
       ...((wasNameShared || isNameSharedNow) && { isNameShared: true }),
     }

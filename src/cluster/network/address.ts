@@ -77,6 +77,9 @@ export function formatPeerAddress(address: string): string {
 /** Returns the IP address or host name in a multiaddress. */
 export const hostOf = (address: string): string => address.split('/')[2] ?? ''
 
+/** Returns the part of a multiaddress that names the host, such as `/ip4/10.0.0.7`. */
+export const withoutPort = (address: string): string => address.replace(/\/tcp\/.*/, '')
+
 export const portOf = (address: string): number => Number(address.split('/')[4])
 
 export const isDnsAddress = (address: string): boolean => /^\/dns[46]?\//.test(address)

@@ -45,6 +45,11 @@ for (const range of privateRanges) {
 export const isPrivateAddress = (address: string): boolean =>
   privateNetworks.check(hostOf(address), familyOf(hostOf(address)))
 
+export const filtersByAddress = (options: {
+  readonly admit?: 'everyone' | 'known' | undefined
+  readonly clusterKeys: readonly Uint8Array[]
+}): boolean => options.admit === 'known' && options.clusterKeys.length === 0
+
 export class Admission {
   readonly #loggedHosts = new Set<string>()
   #logPeriodStartedAt = Number.NEGATIVE_INFINITY

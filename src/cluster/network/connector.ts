@@ -6,6 +6,7 @@
 import { setImmediate } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
+import { onAbort } from '../environment.ts'
 import type { Telemetry } from '../telemetry.ts'
 import { hostOf } from './address.ts'
 import type { Connections } from './connections.ts'
@@ -31,6 +32,14 @@ export interface ConnectorOptions {
   readonly signal: AbortSignal
 }
 
+/** The arguments of `Network.dial` that apply to each of its addresses. */
+export interface DialAttempt {
+  readonly peer: string | undefined
+  readonly responseTimeoutMs: number
+  readonly onResponse: () => void
+  readonly signal: AbortSignal | undefined
+}
+
 export class Connector {
   readonly #otherClusterConnections = new WeakSet<Connection>()
 
@@ -42,20 +51,17 @@ export class Connector {
   }
 
   /** Implements `Network.dial`. */
-  async dial(
-    addresses: readonly string[],
-    peer: string | undefined,
-    responseTimeoutMs: number,
-    onResponse: () => void,
-  ): Promise<string | undefined> {
+  async dial(addresses: readonly string[], attempt: DialAttempt): Promise<string | undefined> {
     // Workaround: dial one address at a time. Given a list, libp2p spends its full timeout on each
     // address that does not respond.
     for (const address of addresses) {
       try {
-        const connection = await this.#connect(address, peer, responseTimeoutMs, onResponse)
+        const connection = await this.#connect(address, attempt)
         this.#closeIfUnused(connection)
         return connection.remotePeer.toString()
       } catch (error) {
+        if (attempt.signal?.aborted === true) break
+
         // A node can end up dialling itself, because all servers may share one list of peers.
         // libp2p rejects such a dial with `InvalidPeerIdError`.
         const isSelf = (error as Error).name === 'InvalidPeerIdError'
@@ -66,12 +72,8 @@ export class Connector {
     return undefined
   }
 
-  async #connect(
-    address: string,
-    peer: string | undefined,
-    responseTimeoutMs: number,
-    onResponse: () => void,
-  ): Promise<Connection> {
+  async #connect(address: string, attempt: DialAttempt): Promise<Connection> {
+    const { peer, responseTimeoutMs, onResponse, signal } = attempt
     const { node, connections } = this.options
 
     // Workaround: reuse an existing connection to this address. When dialling without a peer ID,
@@ -94,6 +96,8 @@ export class Connector {
       if (respondedAt === undefined) timeout.abort()
     }
     const timer = setTimeout(() => void abortIfSilent(), responseTimeoutMs)
+    const settled = new AbortController()
+    onAbort(signal, settled.signal, () => void abortIfSilent())
 
     try {
       const target = multiaddr(peer === undefined ? address : `${address}/p2p/${peer}`)
@@ -110,6 +114,7 @@ export class Connector {
       throw new Error(`no response within ${Math.round(responseTimeoutMs)} ms`, { cause: error })
     } finally {
       clearTimeout(timer)
+      settled.abort()
     }
   }
 

@@ -7,6 +7,7 @@ import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
 import type { Telemetry } from '../telemetry.ts'
+import { withoutPort } from './address.ts'
 import { decorate } from './workarounds/decorate.ts'
 import { GossipStreams } from './workarounds/gossip-streams.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
@@ -118,8 +119,9 @@ export class GossipTopic {
       const isSameCluster = detail.subscriptions.length > 0
       if (connection === undefined || this.#hostsByNeighbour.has(peer) || !isSameCluster) return
 
-      this.#hostsByNeighbour.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
-      handlers.onConnect(peer, Date.now() - connection.timeline.open)
+      const host = withoutPort(connection.remoteAddr.toString())
+      this.#hostsByNeighbour.set(peer, host)
+      handlers.onConnect(peer, Date.now() - connection.timeline.open, host)
     })
 
     node.addEventListener('peer:disconnect', ({ detail }) => {

@@ -56,7 +56,7 @@ export function createComponents(
   const detector = new FailureDetector(memberlist, network, clock, events)
   const departures = new Departures(memberlist, detector, clock)
   const knownServers = new KnownServers(memberlist, store)
-  const dialler = new Dialler(memberlist, network, clock, events, telemetry)
+  const dialler = new Dialler(memberlist, detector, network, clock, events, telemetry)
   const diagnosis = new ConnectivityDiagnosis({
     memberlist,
     dialler,

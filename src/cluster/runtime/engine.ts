@@ -17,6 +17,7 @@ import { checkCluster, type ClusterCheckResult } from '../inspection/check.ts'
 import { orphanedKeysOf } from '../inspection/entries.ts'
 import { measureRoundTrips } from '../inspection/round-trips.ts'
 import { labelOf, type Member } from '../membership/member.ts'
+import { filtersByAddress } from '../network/admission.ts'
 import { entityIdFromInterfaces } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
@@ -350,8 +351,8 @@ export class Engine {
     return {
       onMessage: (data, from) => this.#onMessage(data, from),
       onRequest: (peer, data) => this.#onRequest(peer, data),
-      onConnect: (peer, handshakeMs) => {
-        this.#runAndFlush(() => this.#onConnect(memberlist.getOrAdd(peer), handshakeMs))
+      onConnect: (peer, handshakeMs, host) => {
+        this.#runAndFlush(() => this.#onConnect(memberlist.getOrAdd(peer), handshakeMs, host))
       },
       onDisconnect: (peer, host) => {
         this.#runAndFlush(() => this.#onDisconnect(memberlist.getOrAdd(peer), host))
@@ -369,6 +370,7 @@ export class Engine {
       onDiscover: (peer, addresses) => dialler.onDiscover(memberlist.getOrAdd(peer), addresses),
       onUnused: (peer) => dialler.onUnused(memberlist.getOrAdd(peer)),
       onObstacle: (failure) => diagnosis.onConnectFailure(failure),
+      onObserved: () => this.publishDescription(),
       knownAddresses: () => this.#knownAddresses(),
     }
   }
@@ -405,10 +407,10 @@ export class Engine {
     else telemetry.onBug(`a message from ${label}`, error)
   }
 
-  #onConnect(member: Member, handshakeMs: number | undefined): void {
+  #onConnect(member: Member, handshakeMs: number | undefined, host: string | undefined): void {
     const { detector, dialler, gossip, scheduler, telemetry } = this.components
     telemetry.debug(`connected with ${labelOf(member)}`)
-    dialler.onConnect(member)
+    dialler.onConnect(member, host)
     detector.onConnect(member, handshakeMs)
     scheduler.request('new connection', member.peer)
     // Send a heartbeat soon after a far (WAN) peer connects, because the servers behind that peer
@@ -465,9 +467,13 @@ export class Engine {
       case 'status-changed':
         this.#reporter.reportVerdict(event.member)
         replica.updateActiveFeeds()
+        dialler.onStatusChanged(event.member, event.previousStatus)
         if (detector.isAccusedLocally(event.member)) gossip.commitSoon()
         if (event.member.status === 'dead') this.monitor.updateSoon()
         return this.#reporter.reportMember(event.member)
+
+      case 'link-silent':
+        return dialler.scheduleTick()
 
       case 'accused':
         return gossip.commitSoon()
@@ -563,7 +569,13 @@ export class Engine {
   }
 
   #setSeeds(): void {
-    this.components.dialler.setSeeds(this.#peers, this.components.knownServers.addresses)
+    const { settings, dialler, knownServers } = this.components
+    dialler.setSeeds({
+      configured: this.#peers,
+      remembered: knownServers.addresses,
+      // A seed accepts any peer, so an observed address would let an unknown host in.
+      observed: filtersByAddress(settings) ? [] : knownServers.observedAddresses,
+    })
   }
 }
 

@@ -16,6 +16,7 @@ import { absenceSymptomsOf } from '../inspection/absences.ts'
 import { toAlarm, alarmSymptomsOf } from '../inspection/alarms.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'
 import { activeIncarnationOf } from '../inspection/members.ts'
+import { soleRelaySymptomsOf } from '../inspection/sole-relays.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { AlarmEvent } from '../views.ts'
 import type { NodeListeners } from './reporter.ts'
@@ -98,6 +99,7 @@ export class Monitor {
     const symptoms = [
       ...absenceSymptomsOf(this.deps),
       ...alarmSymptomsOf(this.deps),
+      ...soleRelaySymptomsOf(this.deps),
       ...pluginSymptoms,
     ]
     return symptoms.map((symptom) => this.#toCondition(symptom))

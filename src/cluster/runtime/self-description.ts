@@ -16,6 +16,7 @@ import {
 import { describeSite } from '../membership/liveness/distance.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { KnownServers } from '../membership/known-servers.ts'
+import { describeNeighbours } from '../membership/topology.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import type { Gossip } from '../replication/gossip.ts'
@@ -26,6 +27,12 @@ import type { Replica } from '../replication/replica.ts'
  * stay well below `maxPartBytes`, or no other node could fetch this node's feed.
  */
 const maxMetadataBytes = 1_000_000
+
+/**
+ * How long this node must have had few neighbours before it publishes them. Until then, it may
+ * still be connecting to the others.
+ */
+const sparseDelayMs = 10_000
 
 /**
  * What the application has declared about this node: whether it is a standby, and a callback for
@@ -51,7 +58,7 @@ export interface SelfDescriptionDependencies {
   readonly memberlist: Memberlist
   readonly departures: Pick<Departures, 'locallyForgottenPeers'>
   readonly knownServers: Pick<KnownServers, 'partner'>
-  readonly network: Pick<Network, 'addresses'>
+  readonly network: Pick<Network, 'addresses' | 'observedAddresses'>
   readonly replica: Pick<Replica, 'setOwnEntry'>
   readonly gossip: Pick<Gossip, 'commitSoon'>
 }
@@ -60,6 +67,8 @@ export class SelfDescription {
   /** The last metadata that the application's callback returned successfully. */
   #metadata: MemberMetadata = {}
   #isMetadataFailing = false
+  /** Since when this node has had few neighbours. */
+  #sparseSince: number | undefined
 
   constructor(private readonly deps: SelfDescriptionDependencies) {}
 
@@ -68,7 +77,7 @@ export class SelfDescription {
     const { memberlist, replica, gossip } = this.deps
     const { channel, key } = descriptionKey
     this.#refreshMetadata()
-    const description = this.#createDescription(identity)
+    const description = this.#createDescription(identity, this.#updateNeighbours())
     const published = memberlist.self.feed.get(channel, key)
     if (JSON.stringify(published?.value) === JSON.stringify(description)) return
 
@@ -107,22 +116,36 @@ export class SelfDescription {
     this.#isMetadataFailing = true
   }
 
-  #createDescription({ entity, incarnation }: IncarnationIdentity): Description {
+  #updateNeighbours(): Description['neighbours'] {
+    const { memberlist, settings } = this.deps
+    const now = settings.clock.now()
+    const neighbours = describeNeighbours(memberlist)
+    this.#sparseSince = neighbours === undefined ? undefined : (this.#sparseSince ?? now)
+    return now >= (this.#sparseSince ?? now) + sparseDelayMs ? neighbours : undefined
+  }
+
+  #createDescription(
+    { entity, incarnation }: IncarnationIdentity,
+    neighbours: Description['neighbours'],
+  ): Description {
     const { settings, role, memberlist, departures, knownServers, network } = this.deps
     const { name, entityId, storage, dataDirectory, heartbeatMs } = settings
     const { partner } = knownServers
     const { locallyForgottenPeers } = departures
+    const observedAddresses = network.observedAddresses?.() ?? []
     return {
       entity,
       name,
       incarnation,
       channels: describedChannelsOf(settings),
       addresses: network.addresses(),
+      ...(observedAddresses.length > 0 && { observedAddresses }),
       facts: this.#metadata,
       isTemporary: [entityId, storage, dataDirectory].every((option) => option === undefined),
       ...(role.isStandby && { isStandby: true }),
       ...(partner !== undefined && { partner }),
       heartbeatMs,
+      ...(neighbours !== undefined && { neighbours }),
       ...describeSite(memberlist.self, memberlist.live()),
       ...(locallyForgottenPeers.length > 0 && { forgets: locallyForgottenPeers }),
     }

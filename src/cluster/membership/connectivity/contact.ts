@@ -32,7 +32,7 @@ export class Contact {
    * added to the memberlist.
    */
   disconnectedAt: number
-  /** Remote address of the connection that closed last, as a multiaddress without the port. */
+  /** Remote address of the current or last connection, as a multiaddress without the port. */
   lastRemoteHost: string | undefined
   /**
    * Number of connections opened with the member since this node last completed a sync (an exchange
@@ -40,21 +40,22 @@ export class Contact {
    */
   connectionsWithoutSync = 0
   /**
-   * Retry state for dialling the member. The state is reset when a connection closes, or when
-   * discovery finds the member again after a gap.
+   * Retry state for dialling the member. The state is reset whenever `backoffStartedAt` moves.
    */
   attempts: DialAttempts = { nextAt: undefined, failures: 0 }
+  #returnedAt = 0
 
   constructor(addedAt: number) {
     this.disconnectedAt = addedAt
   }
 
   /**
-   * The time from which the dial backoff is measured: when the member's last connection closed, or
-   * when discovery started to find the member again, whichever is later.
+   * The time from which the dial backoff is measured: when the member's last connection closed,
+   * when discovery started to find the member again, or when it returned from the dead, whichever
+   * is latest.
    */
   get backoffStartedAt(): number {
-    return Math.max(this.disconnectedAt, this.discoveryPeriod?.firstAt ?? 0)
+    return Math.max(this.disconnectedAt, this.discoveryPeriod?.firstAt ?? 0, this.#returnedAt)
   }
 
   recordDisconnect(now: number): void {
@@ -66,6 +67,12 @@ export class Contact {
   recordDiscovery(discoveryPeriod: DiscoveryPeriod): void {
     const { backoffStartedAt } = this
     this.discoveryPeriod = discoveryPeriod
+    this.#resetAttemptsIfBackoffRestarted(backoffStartedAt)
+  }
+
+  recordReturn(now: number): void {
+    const { backoffStartedAt } = this
+    this.#returnedAt = now
     this.#resetAttemptsIfBackoffRestarted(backoffStartedAt)
   }
 

@@ -1,19 +1,33 @@
 /**
  * Opens this node's connections to the rest of the cluster. Dials each known member that is not
  * connected and has not left the cluster (above 200 nodes, only a subset of them). Also dials each
- * seed (bootstrap address) at which no member is connected. Failed dials are retried with backoff.
+ * seed at which no member is connected.
+ *
+ * Failed dials of a live member are retried with backoff. A server that is not live is left to the
+ * `OutageProber` after the first failures, and is dialled again as soon as its port answers.
  */
-import { DeadlineTimer, type Clock } from '../../environment.ts'
+import { DeadlineTimer, sleep, type Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
 import { sortRemoteFirst } from '../../network/address.ts'
+import { limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import type { MembershipEvent } from '../events.ts'
-import { isLive } from '../liveness/health.ts'
+import { isLive, type HealthStatus } from '../liveness/health.ts'
 import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
-import { PendingDials, retryDelayMs, responseTimeoutMsOf, type Dial } from './pending-dials.ts'
-import { Seeds, type Seed } from './seeds.ts'
+import { dialAddressesOf, lastAddressOf } from './addresses.ts'
+import { OutageProber, type ProbeAnswer, type ProbeTarget } from './outage-prober.ts'
+import {
+  longTimeoutEveryNthAttempt,
+  PendingDials,
+  responseTimeoutMsOf,
+  retryDelayMs,
+  retryDelayMsAfter,
+  type Dial,
+} from './pending-dials.ts'
+import { listProbeTargets, type SilenceDetector } from './probe-targets.ts'
+import { membersAt, Seeds, type Seed, type SeedAddresses } from './seeds.ts'
 
 /**
  * Delay before dialling after an event such as a discovery or a disconnect. The delay gives the
@@ -48,15 +62,18 @@ const maxAddressesPerMember = 8
  */
 const meshLimits = { maxFullMeshNodes: 200, partialMeshConnections: 20 }
 
-type DiallerNetwork = Pick<Network, 'dial' | 'isArriving' | 'lookUp' | 'isRefused'>
+type DiallerNetwork = Pick<Network, 'dial' | 'isArriving' | 'isListening' | 'lookUp' | 'isRefused'>
 
 export class Dialler {
   readonly seeds: Seeds
   readonly #pendingDials: PendingDials
+  readonly #prober: OutageProber
   readonly #timer: DeadlineTimer
+  readonly #stopping = new AbortController()
 
   constructor(
     private readonly memberlist: Memberlist,
+    private readonly detector: SilenceDetector,
     private readonly network: DiallerNetwork,
     private readonly clock: Clock,
     private readonly events: EventSink<MembershipEvent>,
@@ -64,16 +81,26 @@ export class Dialler {
   ) {
     this.#pendingDials = new PendingDials(network, clock, telemetry)
     this.seeds = new Seeds(network, this.#pendingDials, clock, telemetry)
+    this.#prober = new OutageProber({
+      network,
+      pendingDials: this.#pendingDials,
+      clock,
+      telemetry,
+      onAnswer: (target, answer) => void this.#onProbeAnswer(target, answer),
+    })
     this.#timer = new DeadlineTimer(clock, () => this.#tick())
   }
 
   start(): void {
     this.#timer.start()
+    this.#prober.start()
     this.scheduleTick()
   }
 
   stop(): void {
+    this.#stopping.abort()
     this.#timer.stop()
+    this.#prober.stop()
   }
 
   /**
@@ -99,8 +126,8 @@ export class Dialler {
     this.#timer.wakeBy(this.clock.now() + dialDelayMs)
   }
 
-  setSeeds(configured: readonly string[], remembered: readonly string[]): void {
-    this.seeds.replace(configured, remembered)
+  setSeeds(addresses: SeedAddresses): void {
+    this.seeds.replace(addresses)
     this.scheduleTick()
   }
 
@@ -117,8 +144,24 @@ export class Dialler {
     if (!member.isConnected) this.scheduleTick()
   }
 
-  onConnect({ contact }: Member): void {
+  onConnect({ contact }: Member, host: string | undefined): void {
     contact.connectionsWithoutSync += 1
+    contact.lastRemoteHost = host ?? contact.lastRemoteHost
+    this.scheduleTick()
+  }
+
+  /**
+   * Dials a former neighbour at once when a third node reports that it is alive again. A member
+   * that was never connected keeps its backoff, because it probably still needs a relay.
+   */
+  onStatusChanged(member: Member, previousStatus: HealthStatus): void {
+    if (member.isConnected) return
+
+    const hasReturned = previousStatus === 'dead' && isLive(member)
+    if (hasReturned && member.health.link !== undefined) {
+      member.contact.recordReturn(this.clock.now())
+    }
+    this.scheduleTick()
   }
 
   /** Records a connection with the member that closed before it carried any message. */
@@ -136,19 +179,35 @@ export class Dialler {
    * the connection's remote address, to detect a crash quickly.
    */
   onDisconnect(member: Member, host: string): void {
+    const now = this.clock.now()
     member.contact.lastRemoteHost = host
-    member.contact.recordDisconnect(this.clock.now())
+    member.contact.recordDisconnect(now)
+
+    // The seed outlives the member, which is soon removed if it is a temporary node.
+    const seed = this.#findSeed(lastAddressOf(member))
+    if (seed !== undefined) {
+      seed.wasNeighbour = true
+      seed.lastReachedAt = now
+    }
 
     void this.#probePort(member, host)
     this.scheduleTick()
   }
 
+  /**
+   * Never probes an observed address. That may be a router, which refuses the port although the
+   * node behind it is running.
+   */
   async #probePort({ peer, description, contact }: Member, host: string): Promise<void> {
     const addresses = [...(description?.addresses ?? []), ...contact.addresses]
     const address = addresses.find((candidate) => candidate.startsWith(`${host}/`))
     if (address === undefined) return
 
     if (await this.network.isRefused(address)) this.events.emit({ type: 'port-refused', peer })
+  }
+
+  #findSeed(address: string | undefined): Seed | undefined {
+    return this.seeds.all.find((seed) => seed.address === address)
   }
 
   #addAddresses({ contact }: Member, addresses: readonly string[]): void {
@@ -170,9 +229,18 @@ export class Dialler {
       void lookup.then(() => this.scheduleTick())
     }
 
+    const targets = listProbeTargets(this.memberlist, this.seeds.all, this.detector, now)
+    this.#prober.setTargets(targets)
+    // No event reports that a silent link carries data again, so look again soon.
+    if (targets.some(({ member }) => member?.isConnected)) {
+      this.#timer.wakeBy(now + retryDelayMs.min)
+    }
+
     for (const member of unconnected) {
       const isDue = now >= this.#nextAttemptAt(member)
-      if (isDue && this.#pendingDials.hasRoomFor('member')) void this.#dialMember(member, now)
+      if (isDue && this.#pendingDials.hasRoomFor(dialKindOf(member))) {
+        void this.#dialMember(member, now)
+      }
     }
 
     const dueSeeds = this.seeds.all.filter(({ nextAt }) => now >= nextAt)
@@ -195,6 +263,9 @@ export class Dialler {
   }
 
   #nextAttemptAt({ peer, contact, health }: Member): number {
+    const isLeftToProber =
+      this.#prober.isSupported && !isLive(health) && contact.attempts.failures > 0
+    if (isLeftToProber) return Number.POSITIVE_INFINITY
     if (contact.attempts.nextAt !== undefined) return contact.attempts.nextAt
 
     const wasConnected = health.link !== undefined
@@ -212,7 +283,7 @@ export class Dialler {
     if (member.status === 'left' || !this.#shouldConnectTo(member)) return
 
     const dial: Dial = {
-      kind: 'member',
+      kind: dialKindOf(member),
       addresses: this.#addressesOf(member, now),
       peer: member.peer,
       responseTimeoutMs: responseTimeoutMsOf(member.health.link, attempts),
@@ -223,20 +294,27 @@ export class Dialler {
       return
     }
 
-    const connectedPeer = await this.#pendingDials.run(dial, now)
-    attempts.failures = connectedPeer === undefined ? attempts.failures + 1 : 0
+    await this.#runMemberDial(member, dial, now)
+  }
+
+  async #runMemberDial({ peer, contact }: Member, dial: Dial, now: number): Promise<void> {
+    const { attempts } = contact
+    const result = await this.#pendingDials.run(dial, now)
     this.scheduleTick()
+    if (result.kind === 'aborted') return
+
+    const isReached = result.kind === 'connected' && result.peer === peer
+    attempts.failures = isReached ? 0 : attempts.failures + 1
   }
 
   #addressesOf(member: Member, now: number): string[] {
-    // Try the addresses at which the member was actually found before the addresses that it
-    // advertises. An advertised private address may belong to a different machine on this node's
-    // network.
-    const uniqueAddresses = new Set([
-      ...member.contact.addresses,
-      ...(member.description?.addresses ?? []),
-    ])
-    if (isRecentlyDiscovered(member, now)) return [...uniqueAddresses]
+    const addresses = dialAddressesOf(member)
+    if (isRecentlyDiscovered(member, now)) return addresses
+
+    const lastAddress = lastAddressOf(member)
+    const uniqueAddresses = new Set(
+      lastAddress === undefined ? addresses : [lastAddress, ...addresses],
+    )
 
     // A server gets a new peer ID when it restarts, so a dial that expects this member's ID may
     // fail. Addresses from the `peers` option are also dialled by `#dialSeed`, which accepts any
@@ -251,22 +329,22 @@ export class Dialler {
   async #dialSeed(seed: Seed, now: number): Promise<void> {
     const { self } = this.memberlist
     const { address, kind } = seed
-    const membersAtAddress = this.memberlist
-      .all()
-      .filter(
-        ({ peer, description }) => peer === seed.peer || description?.addresses.includes(address),
-      )
+    const membersAtAddress = membersAt(seed, this.memberlist)
     const responseTimeoutMs = responseTimeoutMsOf(membersAtAddress[0]?.health.link, seed)
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
     if (this.#pendingDials.isInProgress(dial)) return
 
     // An address saved from earlier connections may belong to a listed member, which `#dialMember`
-    // already dials by peer ID. If that member is not live, also dial the address without a peer
-    // ID, but rarely, in case the server has restarted with a new ID.
-    const belongsToMember = kind === 'remembered' && membersAtAddress.length > 0
-    const backoffMs = belongsToMember ? retryDelayMs.max : retryDelayMs.min * 1.2 ** seed.failures
-    seed.nextAt = now + Math.min(retryDelayMs.max, backoffMs)
-    if (belongsToMember && membersAtAddress.some(isLive)) return
+    // already dials by peer ID. If that member is not live, the address must also be tried without
+    // a peer ID, in case the server has restarted with a new one.
+    const belongsToMember = kind !== 'configured' && membersAtAddress.length > 0
+    const hasLiveMember = membersAtAddress.some(isLive)
+    seed.nextAt = now + (belongsToMember ? retryDelayMs.max : retryDelayMsAfter(seed.failures))
+    if (hasLiveMember) seed.lastReachedAt = now
+    if (belongsToMember && hasLiveMember) {
+      if (membersAtAddress.some(({ isConnected }) => isConnected)) seed.wasNeighbour = false
+      return
+    }
 
     const isReached = (owner: Member): boolean =>
       owner.isConnected || (owner === self && seed.peer === self.peer)
@@ -275,19 +353,34 @@ export class Dialler {
       this.#recordSeedResponse(seed, connectedMember.peer, now)
       return
     }
+
+    // A new seed is dialled until one attempt has allowed for the slowest supported link, because
+    // startup and the diagnosis wait for that result.
+    const hasBeenTried = belongsToMember || seed.failures >= longTimeoutEveryNthAttempt.unknown
+    if (this.#prober.isSupported && hasBeenTried && !hasLiveMember) {
+      seed.nextAt = now + retryDelayMs.max
+      return
+    }
     if (this.#pendingDials.hasInboundDial(dial)) {
       seed.nextAt = now + secondDiallerDelayMs
       return
     }
 
-    const peer = await this.#pendingDials.run(dial, now)
+    await this.#runSeedDial(seed, dial, now)
+  }
+
+  async #runSeedDial(seed: Seed, dial: Dial, now: number): Promise<void> {
+    const result = await this.#pendingDials.run(dial, now)
     this.scheduleTick()
-    if (peer === undefined) {
-      seed.failures += 1
-      return
-    }
+    if (result.kind === 'failed') seed.failures += 1
+    if (result.kind !== 'connected') return
+
+    const { peer } = result
     this.#recordSeedResponse(seed, peer, now)
-    if (peer !== self.peer) this.#addAddresses(this.memberlist.getOrAdd(peer), [address])
+    if (peer === this.memberlist.self.peer) return
+
+    const member = this.memberlist.getOrAdd(peer)
+    if (seed.kind !== 'observed') this.#addAddresses(member, [seed.address])
   }
 
   #recordSeedResponse(seed: Seed, peer: string, dialledAt: number): void {
@@ -297,6 +390,44 @@ export class Dialler {
     if (peer !== seed.peer) seed.connectingUntil = dialledAt + 3 * (this.clock.now() - dialledAt)
     seed.peer = peer
     seed.failures = 0
+    seed.wasNeighbour = false
+    seed.nextAt = Math.min(seed.nextAt, this.clock.now() + retryDelayMs.min)
+  }
+
+  /** Reconnects to an address whose port has answered after an outage. */
+  async #onProbeAnswer({ address, member }: ProbeTarget, answer: ProbeAnswer): Promise<void> {
+    const probedAt = this.clock.now() - answer.elapsedMs
+    const { signal } = this.#stopping
+
+    // TCP doubles its retransmission delay during an outage, so a connection can stay silent for
+    // seconds after the link has returned. A frozen process answers every probe, and keeps its
+    // connection.
+    if (member?.isConnected === true) {
+      const { link } = member.health
+      if (!answer.wasDown || link === undefined || !this.detector.isSilent(link)) return
+      this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'outage' })
+    }
+
+    // Both sides can notice the end of an outage at the same moment.
+    const dialsSecond = member !== undefined && this.memberlist.self.peer > member.peer
+    await sleep(this.clock, dialsSecond ? dialDelayMs : 0, signal)
+
+    // Accept any peer where possible, because the server may have restarted during the outage.
+    const seed = this.#findSeed(address)
+    const isVacant = seed !== undefined && !membersAt(seed, this.memberlist).some(isLive)
+    const dial: Dial = {
+      kind: isVacant ? seed.kind : 'member',
+      addresses: [address],
+      peer: isVacant ? undefined : member?.peer,
+      responseTimeoutMs: limits.responseTimeoutMs(answer.elapsedMs),
+    }
+    await this.#pendingDials.abortUnanswered(dial, probedAt)
+
+    const isRedundant = this.#pendingDials.isInProgress(dial) || member?.isConnected === true
+    if (signal.aborted || isRedundant || this.#pendingDials.hasInboundDial(dial)) return
+
+    if (isVacant) await this.#runSeedDial(seed, dial, this.clock.now())
+    else if (member !== undefined) await this.#runMemberDial(member, dial, this.clock.now())
   }
 
   /**
@@ -313,6 +444,9 @@ export class Dialler {
     return pairFraction < meshLimits.partialMeshConnections / count
   }
 }
+
+const dialKindOf = ({ contact }: Member): Dial['kind'] =>
+  contact.attempts.failures === 0 ? 'member' : 'member-retry'
 
 /**
  * Returns whether mDNS discovery has found the member recently. A discovery from before the

@@ -12,6 +12,10 @@ import type { DialAttempts } from './contact.ts'
 /** Bounds of the backoff between two attempts to connect. */
 export const retryDelayMs = { min: 1000, max: 30_000 } as const
 
+/** Returns the backoff of an address after this many attempts in a row have failed. */
+export const retryDelayMsAfter = (failures: number): number =>
+  Math.min(retryDelayMs.max, retryDelayMs.min * 1.2 ** failures)
+
 /**
  * Most dial attempts have a short timeout, but every Nth attempt waits long enough for the slowest
  * supported link. N depends on where the target was when it was last connected: across a WAN (far),
@@ -20,8 +24,8 @@ export const retryDelayMs = { min: 1000, max: 30_000 } as const
 export const longTimeoutEveryNthAttempt = { unknown: 2, far: 4, near: 8 } as const
 
 /**
- * Maximum number of concurrent dials for each source of addresses (`Dial.kind`). More handshakes at
- * once would only slow each other down.
+ * Maximum number of concurrent dials of each `Dial.kind`. More handshakes at once would only slow
+ * each other down.
  */
 const maxConcurrentDials = 4
 
@@ -33,20 +37,28 @@ const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 
 export interface Dial {
   /**
-   * Where the addresses came from: a current member, the `peers` option (`configured`), or the
-   * saved list of servers (`remembered`). Each kind has its own limit on concurrent dials, so that
-   * dead addresses from elsewhere cannot delay the configured ones, which may be the only way
-   * through a NAT.
+   * What is dialled: a member, a member whose last dial failed (`member-retry`), or a seed of the
+   * given kind. Each kind has its own limit on concurrent dials, so that dead addresses cannot delay
+   * a new member, or the configured seeds, which may be the only way through a NAT.
    */
-  readonly kind: 'member' | 'configured' | 'remembered'
+  readonly kind: 'member' | 'member-retry' | 'configured' | 'remembered' | 'observed'
   readonly addresses: readonly string[]
   /** The expected peer ID, or undefined to accept any peer. */
   readonly peer: string | undefined
   readonly responseTimeoutMs: number
 }
 
+export type DialResult =
+  | { readonly kind: 'connected'; readonly peer: string }
+  | { readonly kind: 'failed' }
+  /** The dial made way for a newer one, so it says nothing about its addresses. */
+  | { readonly kind: 'aborted' }
+
 interface DialProgress {
   readonly startedAt: number
+  readonly abortController: AbortController
+  /** Resolves when the network has finished the dial. */
+  finished: Promise<unknown> | undefined
   /** How long the dialled address took to respond. Undefined until it responds. */
   roundTripMs: number | undefined
 }
@@ -70,13 +82,29 @@ export class PendingDials {
    * Returns whether the same peer or address is already being dialled. A second dial would create a
    * duplicate connection.
    */
-  isInProgress({ addresses, peer }: Dial): boolean {
-    return [...this.#inProgress.keys()].some((other) => {
-      // Compare peer IDs when both are known, because different peers can share an address, such as
-      // the address of Docker's bridge.
-      if (peer !== undefined && other.peer !== undefined) return peer === other.peer
-      return other.addresses.some((address) => addresses.includes(address))
-    })
+  isInProgress(dial: Dial): boolean {
+    return [...this.#inProgress.keys()].some((other) => overlap(dial, other))
+  }
+
+  /** Returns whether a running dial that includes this address has had a response. */
+  hasResponseFrom(address: string): boolean {
+    return [...this.#inProgress].some(
+      ([{ addresses }, { roundTripMs }]) =>
+        roundTripMs !== undefined && addresses.includes(address),
+    )
+  }
+
+  /**
+   * Makes way for `dial`, by aborting the overlapping dials that have been waiting for a response
+   * since before `startedBefore`. TCP may not retransmit their SYN for several seconds.
+   */
+  async abortUnanswered(dial: Dial, startedBefore: number): Promise<void> {
+    const unanswered = [...this.#inProgress].filter(
+      ([other, { startedAt, roundTripMs }]) =>
+        overlap(dial, other) && roundTripMs === undefined && startedAt < startedBefore,
+    )
+    for (const [, { abortController }] of unanswered) abortController.abort()
+    await Promise.all(unanswered.map(async ([, { finished }]) => finished))
   }
 
   /**
@@ -118,24 +146,38 @@ export class PendingDials {
     )
   }
 
-  /**
-   * Performs a dial. Resolves with the ID of the connected peer, or undefined if the dial failed.
-   */
-  async run(dial: Dial, now: number): Promise<string | undefined> {
-    const progress: DialProgress = { startedAt: now, roundTripMs: undefined }
+  async run(dial: Dial, now: number): Promise<DialResult> {
+    const abortController = new AbortController()
+    const { signal } = abortController
+    const progress: DialProgress = {
+      startedAt: now,
+      abortController,
+      finished: undefined,
+      roundTripMs: undefined,
+    }
+    const onResponse = (): void => {
+      progress.roundTripMs = this.clock.now() - now
+    }
+
     this.#inProgress.set(dial, progress)
-    const connectedPeer = await this.network.dial(
-      dial.addresses,
-      dial.peer,
-      dial.responseTimeoutMs,
-      () => {
-        progress.roundTripMs = this.clock.now() - now
-      },
-    )
+    const { addresses, responseTimeoutMs } = dial
+    const dialled = this.network.dial(addresses, dial.peer, responseTimeoutMs, onResponse, signal)
+    progress.finished = dialled
+    const peer = await dialled
     this.#inProgress.delete(dial)
-    this.telemetry.onDial(connectedPeer === undefined ? 'failed' : 'connected')
-    return connectedPeer
+
+    this.telemetry.onDial(peer === undefined ? 'failed' : 'connected')
+    if (peer !== undefined) return { kind: 'connected', peer }
+    return { kind: signal.aborted ? 'aborted' : 'failed' }
   }
+}
+
+/** Returns whether two dials may lead to the same node. */
+function overlap(a: Dial, b: Dial): boolean {
+  // Compare peer IDs when both are known, because different peers can share an address, such as the
+  // address of Docker's bridge.
+  if (a.peer !== undefined && b.peer !== undefined) return a.peer === b.peer
+  return a.addresses.some((address) => b.addresses.includes(address))
 }
 
 /**

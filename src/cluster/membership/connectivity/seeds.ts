@@ -7,6 +7,8 @@ import type { Clock } from '../../environment.ts'
 import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
+import type { Member } from '../member.ts'
+import type { Memberlist } from '../memberlist.ts'
 import type { DialAttempts } from './contact.ts'
 import { longTimeoutEveryNthAttempt, type PendingDials } from './pending-dials.ts'
 
@@ -33,11 +35,16 @@ export interface Seed extends DialAttempts {
   readonly address: string
   readonly addedAt: number
   /**
-   * `configured` if the user supplied the address or a name that resolves to it. `remembered` if it
-   * comes from the saved list of servers that this node has met before.
+   * `configured` if the user supplied the address or a name that resolves to it. Otherwise it comes
+   * from the saved list of servers, as one that a server listens on (`remembered`) or as one of its
+   * observed addresses.
    */
-  kind: 'configured' | 'remembered'
+  kind: keyof SeedAddresses
   nextAt: number
+  /** When a live member was last known to be at this address. Initially `addedAt`. */
+  lastReachedAt: number
+  /** Whether a connection to this address has closed, and no member has been reached there since. */
+  wasNeighbour: boolean
   /** ID of the peer that last responded at this address. */
   peer: string | undefined
   /**
@@ -45,6 +52,12 @@ export interface Seed extends DialAttempts {
    * then, this node treats the peer as still connecting.
    */
   connectingUntil: number
+}
+
+export interface SeedAddresses {
+  readonly configured: readonly string[]
+  readonly remembered: readonly string[]
+  readonly observed: readonly string[]
 }
 
 /** Lookup state of a host name from the `peers` option. */
@@ -62,6 +75,7 @@ interface DnsName {
 export class Seeds {
   #configured: readonly string[] = []
   #remembered: readonly string[] = []
+  #observed: readonly string[] = []
   #dnsNames = new Map<string, DnsName>()
   #all: readonly Seed[] = []
 
@@ -135,9 +149,10 @@ export class Seeds {
     )
   }
 
-  replace(configured: readonly string[], remembered: readonly string[]): void {
+  replace({ configured, remembered, observed }: SeedAddresses): void {
     this.#configured = configured
     this.#remembered = remembered
+    this.#observed = observed
 
     const hostNames = this.network.lookUp === undefined ? [] : configured.filter(isDnsAddress)
     const createDnsName = (): DnsName => ({
@@ -201,10 +216,12 @@ export class Seeds {
       this.#configured.flatMap((configuredAddress) => this.#addressesOf(configuredAddress) ?? []),
     )
     const previousSeeds = new Map(this.#all.map((seed) => [seed.address, seed]))
+    const remembered = new Set(this.#remembered)
 
-    this.#all = [...new Set([...configured, ...this.#remembered])].map((address) => {
+    this.#all = [...new Set([...configured, ...remembered, ...this.#observed])].map((address) => {
       const seed = previousSeeds.get(address) ?? createSeed(address, this.clock.now())
-      seed.kind = configured.has(address) ? 'configured' : 'remembered'
+      if (configured.has(address)) seed.kind = 'configured'
+      else seed.kind = remembered.has(address) ? 'remembered' : 'observed'
       return seed
     })
   }
@@ -244,12 +261,27 @@ export class Seeds {
   }
 }
 
+/**
+ * Returns the members, including this node, that have responded at a seed's address or advertise
+ * it. An observed address counts only for a seed of that kind: all servers behind one router share
+ * it, so it does not show that a configured seed leads to this member rather than to another.
+ */
+export function membersAt({ address, kind, peer }: Seed, memberlist: Memberlist): Member[] {
+  return memberlist.all().filter((member) => {
+    const { description } = member
+    const addresses = kind === 'observed' ? description?.observedAddresses : description?.addresses
+    return member.peer === peer || addresses?.includes(address) === true
+  })
+}
+
 function createSeed(address: string, addedAt: number): Seed {
   return {
     address,
     addedAt,
     kind: 'remembered',
     nextAt: 0,
+    lastReachedAt: addedAt,
+    wasNeighbour: false,
     failures: 0,
     peer: undefined,
     connectingUntil: 0,

@@ -147,6 +147,10 @@ export class FailureDetector implements VerdictContext {
     return this.#detectorClock.now() - link.lastDataAt
   }
 
+  isSilent(link: Link): boolean {
+    return link.isSilent(this.#detectorClock.now())
+  }
+
   onHeartbeat(member: Member, head: Head, { from, aliveAt }: HeartbeatSource): void {
     const { health } = member
     const { goodbye } = head
@@ -435,7 +439,7 @@ export class FailureDetector implements VerdictContext {
     this.memberlist.onStatusChanged()
     this.#detectorClock.wakeBy(0)
 
-    this.events.emit({ type: 'status-changed', member })
+    this.events.emit({ type: 'status-changed', member, previousStatus })
     if (verdict.status === 'dead' && health.isConnected) {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'silence' })
     }
@@ -482,6 +486,8 @@ export class FailureDetector implements VerdictContext {
       this.events.emit({ type: 'connection-dead', peer, cause: 'silence' })
       return
     }
+
+    if (link.isSilent(now)) this.events.emit({ type: 'link-silent' })
 
     const isPingedInRound = isOnRing || (isPingRound && needsExtraPing(health, link, timeouts, now))
     if (this.network.greet !== undefined && (isPingedInRound || now >= link.pingDueAt)) {

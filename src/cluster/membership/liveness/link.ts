@@ -14,6 +14,9 @@ const never = Number.POSITIVE_INFINITY
  */
 const farPingIntervalMs = 2000
 
+/** How late an acknowledgement can be on a working WAN link, allowing for one retransmission. */
+const ackSlackMs = 300
+
 /**
  * A LAN link is reclassified as a WAN link once every ping for `durationMs` has taken at least
  * `roundTripMs`. A few slow pings are not enough, because load and packet loss cause those too. One
@@ -48,6 +51,12 @@ export class Link {
 
   get roundTripMs(): number {
     return Math.max(...this.#roundTripSamples)
+  }
+
+  /** Returns whether this is a WAN link on which even the acknowledgement of a ping is overdue. */
+  isSilent(now: number): boolean {
+    if (this.isNear) return false
+    return now > this.lastDataAt + farPingIntervalMs + ackSlackMs + this.roundTripMs
   }
 
   onOpen(handshakeMs: number, now: number): void {

@@ -210,6 +210,18 @@ describe.each([
     ).toBe(b.peer)
   })
 
+  it('tells whether a node listens at an address, without connecting to it', async () => {
+    const isListening = ([address]: string[]): Promise<boolean> =>
+      advanceUntilSettled(a.network.isListening!(address!, 5000))
+    const stoppedAddresses = c.network.addresses()
+    await c.network.stop()
+
+    expect(await isListening(b.network.addresses())).toBe(true)
+    expect(await isListening(stoppedAddresses)).toBe(false)
+    await environment.pass(300)
+    expect([a.connects, b.connects]).toEqual([[], []])
+  })
+
   it('reports each connect and disconnect once, on both sides', async () => {
     await connect(a, b)
     expect(await advanceUntilSettled(a.network.dial(b.network.addresses(), b.peer))).toBe(b.peer)
