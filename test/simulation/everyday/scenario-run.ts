@@ -80,6 +80,7 @@ export class ScenarioRun {
     this.#createNode = release
 
     const { hub } = this.cluster
+    hub.hasSilentPartitions = true
     const peersByServer = Object.entries(networks[conditions.network](hub))
     const absentPeerNames = conditions.absence === 'complete' ? [] : ['absentee']
     this.servers = peersByServer.map(([name, peers], index) =>

@@ -36,8 +36,8 @@ export const scenarios = {
   },
 
   /**
-   * A server misses a write while it is down. When it restarts, its switch port or VPN needs 4
-   * seconds before it passes packets.
+   * A server misses a write while it is down. When it restarts, its switch port or VPN needs 3
+   * to 4 seconds before it passes packets.
    */
   async 'late-network'(run) {
     await run.establishCluster()
@@ -49,7 +49,7 @@ export const scenarios = {
 
     run.startMeasuring()
     cluster.hub.partition([lateServer.name])
-    cluster.clock.after(4000, () => cluster.hub.heal())
+    cluster.clock.after(3000 + 1000 * cluster.random(), () => cluster.hub.heal())
     await run.start([lateServer])
   },
 
@@ -85,7 +85,7 @@ export const scenarios = {
     const { servers, cluster } = run
     cluster.hub.partition(servers.slice(Math.ceil(servers.length / 2)).map(({ name }) => name))
     for (const server of servers) await run.writeValues(server, 20)
-    await cluster.pass(40_000)
+    await cluster.pass(40_000 + 5000 * cluster.random())
     run.startMeasuring()
     cluster.hub.heal()
   },

@@ -17,7 +17,11 @@ const scenarios = [
 
 /** Runs all scenarios for a seed, and throws if one violates invariant 1, 5, 9 or 10. */
 export async function simulateRareScenarios(seed: number): Promise<void> {
-  for (const scenario of scenarios) await scenario(new VirtualCluster({ seed }))
+  for (const scenario of scenarios) {
+    const cluster = new VirtualCluster({ seed })
+    cluster.hub.hasSilentPartitions = true
+    await scenario(cluster)
+  }
 }
 
 /**

@@ -15,12 +15,18 @@ import { Topology } from './topology.ts'
  */
 const healTimeoutMs = 150_000
 
+/**
+ * The time in which a partition must heal, once it is the only fault. It allows for several WAN
+ * links and relays in a row, which reconnect at the same time but pass the states on in turn.
+ */
+const quickHealMs = 5000
+
 /** How long the cluster must stay correct before it counts as converged. */
 const stablePeriodMs = 12_000
 
 /**
- * Runs the topology history for a seed. Throws if it violates invariant 1, 5, 8, 10, 14, 15, 20 or
- * 21.
+ * Runs the topology history for a seed. Throws if it violates invariant 1, 5, 8, 10, 14, 15, 20,
+ * 21 or 23.
  */
 export async function simulateTopology(seed: number, options: HistoryOptions = {}): Promise<void> {
   const history = new TopologyHistory(seed, options)
@@ -45,6 +51,7 @@ class TopologyHistory extends RandomHistory {
     await this.#expectAgreement()
     await this.#expectHealthUnderLoad()
     await this.#expectQuickGossip()
+    await this.#expectQuickHealing()
     await this.#expectOneLeaderInSplitPair()
 
     const { hosts, leaves } = this.#topology
@@ -287,6 +294,25 @@ class TopologyHistory extends RandomHistory {
       8,
       `a change of ${writer.name} is late on ${namesOf(upToDateHosts.filter(lacksChange)).join()}`,
     )
+  }
+
+  async #expectQuickHealing(): Promise<void> {
+    const { hosts, active, upToDateHosts, slowLink } = this.#topology
+    const isSlow = !this.hub.isForwarding || (slowLink?.delayMs ?? 0) > 0
+    if (isSlow || upToDateHosts.length < hosts.length || hosts.length > 12) return
+
+    const side = hosts.filter(() => this.chance(0.5))
+    this.log('== partition', namesOf(side))
+    this.hub.partition(namesOf(side))
+    for (const host of active) host.changeLamp()
+    await this.pass(this.pick([10_000, 30_000, 1_000_000 / hosts.length]) * this.random())
+
+    this.log('== heal')
+    this.hub.heal()
+    const tookMs = await this.until(() => this.#findWrongLamps() === undefined, quickHealMs, 100)
+    this.log('== healed in', tookMs)
+    if (tookMs === undefined) this.fail(23, `after healing, ${this.#findWrongLamps()?.problem}`)
+    await this.#converge()
   }
 
   /**
