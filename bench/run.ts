@@ -14,7 +14,7 @@ import { renderPlot } from './report/plots.ts'
 import { publish } from './report/publish.ts'
 import { labelOf, SuiteResult } from './report/result.ts'
 import { formatFigure } from './report/statistics.ts'
-import { renderMarkdownTable } from './report/table.ts'
+import { cellLegend, renderMarkdownTable } from './report/table.ts'
 import { Terminal } from './report/terminal.ts'
 import { publishedSuites, suites } from './suites.ts'
 
@@ -51,6 +51,7 @@ export class BenchRun {
 
   async start(): Promise<void> {
     this.#terminal.print(`${this.#machineDescription}, load before: ${formatFigure(loadavg()[0]!)}`)
+    this.#terminal.print(cellLegend)
     const builds = await this.#build()
 
     let hasFailed = false

@@ -20,6 +20,7 @@ import { lines } from './suites/lines.ts'
 import { loss } from './suites/loss.ts'
 import { memory } from './suites/memory.ts'
 import { names } from './suites/names.ts'
+import { outages } from './suites/outages.ts'
 import { partition } from './suites/partition.ts'
 import { profile } from './suites/profile.ts'
 import { real } from './suites/real.ts'
@@ -63,6 +64,7 @@ export const extraSuites: Suites = {
 /** Suites that take minutes each. `--all` skips them, so select them with `--only`. */
 export const slowSuites: Suites = {
   headline,
+  outages,
   'tcp-loss': tcpLoss,
   cost,
   scale,
@@ -91,6 +93,7 @@ export const publishedSuites: Readonly<Record<string, PublishOptions>> = {
   recovery: {},
   real: { hasPlot: true },
   healing: { hasPlot: true },
+  outages: {},
   discovery: {},
   'tcp-loss': {},
   scale: {},

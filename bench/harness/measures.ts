@@ -12,11 +12,10 @@ import { now } from './time.ts'
  */
 const maxProcesses = 16
 /**
- * Duration of one attempt to reconnect during a partition. The time to heal depends on how far the
- * current attempt has got when the partition ends, so each sample ends it at a different point in
- * this period.
+ * The time in which a node's pings, heartbeats and attempts to reconnect all repeat. A result
+ * depends on where in this cycle a fault begins or ends, so the suites choose that point at random.
  */
-const dialMs = 1500
+export const timerCycleMs = 2000
 
 export function assertFitsMachine(nodes: number): void {
   if (nodes > maxProcesses) {
@@ -91,6 +90,7 @@ export class BurstWriter {
  * its states.
  */
 export async function timeFailure(cluster: Cluster, failure: 'kill' | 'isolate'): Promise<number> {
+  if (failure === 'isolate') await sleep(Math.random() * timerCycleMs)
   const dropped = cluster.untilDropped(cluster.last)
   const failedAt = cluster.last[failure]()
   return (await dropped) - failedAt
@@ -113,7 +113,7 @@ export function timePartitions(
     await cluster.first.call('writeBurst', { first: written, keys })
     await cluster.last.call('writeBurst', { first: written + keys, keys })
     await cluster.untilBurst(written + keys)
-    await sleep((dialMs * index) / count)
+    await sleep((timerCycleMs * (index + Math.random())) / count)
 
     const healedAt = cluster.last.reconnect()
     const convergedAt = await cluster.untilBurst(written + 2 * keys)

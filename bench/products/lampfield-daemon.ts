@@ -38,11 +38,13 @@ async function startDaemon({
   addresses,
   directory,
   executable,
+  mdns,
 }: ParticipantOptions): Promise<string> {
   const configuration = `${directory}/lampfield.conf`
-  const peers = addresses.slice(0, number).map((address) => `peer = ${address}`)
   const settings = ['[general]', `name = node${number}`, 'key_file = key', 'log_level = error']
-  writeFileSync(configuration, `${[...settings, ...peers].join('\n')}\n`)
+  if (mdns === false) settings.push('mdns = no')
+  if (mdns !== true) settings.push(...addresses.slice(0, number).map((peer) => `peer = ${peer}`))
+  writeFileSync(configuration, `${settings.join('\n')}\n`)
   writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 
   // Remove any stale socket left by a killed daemon, because we wait for the socket to appear to

@@ -30,7 +30,10 @@ export interface ParticipantOptions {
   /** The path of the built `lampfield` command. */
   readonly executable: string
   readonly group?: NodeGroup
-  /** Whether Lampfield discovers its peers by mDNS instead of being given their addresses. */
+  /**
+   * Whether Lampfield discovers its peers by mDNS instead of being given their addresses. By
+   * default the library is given the addresses, and the daemon has both.
+   */
   readonly mdns?: boolean
 }
 

@@ -1,10 +1,9 @@
 /** Renders the results of a benchmark run as one self-contained HTML file without scripts. */
 import { renderPlot } from './plots.ts'
 import type { SuiteResult } from './result.ts'
-import { cellsOf, headerCellsOf } from './table.ts'
+import { cellLegend, cellsOf, headerCellsOf } from './table.ts'
 
-const legend =
-  'A cell has the median, and the spread in brackets. A plot has a dot for the median, and a bar for the spread.'
+const legend = `${cellLegend} A plot has a dot for the median, and a bar for the spread.`
 
 export function renderHtmlPage(results: readonly SuiteResult[], machine: string): string {
   return `<!doctype html>

@@ -2,7 +2,7 @@
  * Generates the benchmark figures that other documents quote. They are read from the tables in
  * measurements.md, so the documents cannot disagree with those tables.
  */
-import { limitMs } from '../suites/recovery.ts'
+import { limitMs, partitionMs } from '../suites/recovery.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped, type Summary } from './statistics.ts'
 import { readSummary } from './table.ts'
@@ -32,7 +32,10 @@ function recoveryOf(tables: string): string {
     columns.map((column) => describeTime(readFigure(tables, 'recovery', row, `${column} (ms)`)))
 
   const table = tableOf(
-    ['', ...columns],
+    [
+      '',
+      ...columns.map((column) => column.replace('partition', `${partitionMs / 1000} s partition`)),
+    ],
     rows.map((row) => [row, ...cellsOf(row)]),
   )
   const version = readSection(tables, 'recovery')?.match(/ran\s(Asterisk\s[\d.]*\d)/)?.[1]

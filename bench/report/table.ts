@@ -2,6 +2,10 @@
 import { labelOf, type SuiteResult, type ResultRow } from './result.ts'
 import { formatCapped, summarise, type Summary } from './statistics.ts'
 
+export const cellLegend =
+  'A cell such as "500 (330 to 670)" has the median, and the spread in brackets: the whole range, or ' +
+  'the 5th to the 95th percentile for 20 samples or more.'
+
 export function headerCellsOf({ measures, suite }: SuiteResult): string[] {
   return ['', ...measures, ...Object.keys(suite.notes ?? {})]
 }

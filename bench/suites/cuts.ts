@@ -1,6 +1,6 @@
 /** Measures in simulation whether a longer network partition takes longer to heal. */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { formatCount, type Sizes, type Suite } from '../harness/suite.ts'
+import { formatCount, MeasurementError, type Sizes, type Suite } from '../harness/suite.ts'
 
 const writeIntervalSeconds = 10
 const rowName = (seconds: number): string => `${seconds} s partition`
@@ -12,7 +12,7 @@ function durationsOf({ partitionSeconds, isQuick }: Sizes): readonly number[] {
 export const cuts: Suite = {
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
-    return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. Times are from its end. ${describeNetwork(sizes)}`
+    return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. It ends without notice, at a random moment, and times are from then. ${describeNetwork(sizes)}`
   },
   network: 'simulated',
   axis: { label: 'duration of the partition (s)', scale: 'log' },
@@ -24,6 +24,12 @@ export const cuts: Suite = {
       const simulation = await Simulation.start(bench, scenarioOf(bench.sizes))
 
       await row.attempt(async () => {
+        const { hub } = simulation.cluster
+        if (!('hasSilentPartitions' in hub)) {
+          throw new MeasurementError('its simulator tells the nodes when a partition ends')
+        }
+        hub.hasSilentPartitions = true
+
         for (const round of simulation.rounds(bench.sizes.isQuick ? 3 : 5)) {
           if (round > 0) await simulation.pause(10_000)
           await writeDuringPartition(simulation, round, seconds)
@@ -54,5 +60,6 @@ async function writeDuringPartition(
     simulation.writeRound(round + Math.ceil(remainingSeconds / writeIntervalSeconds))
     await cluster.pass(1000 * Math.min(writeIntervalSeconds, remainingSeconds))
   }
+  await simulation.pause(0)
   cluster.hub.heal()
 }

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, settleMs } from '../harness/cluster.ts'
 import type { Host } from '../harness/host.ts'
 import { LoopbackHost } from '../harness/loopback-host.ts'
-import { timeRound } from '../harness/measures.ts'
+import { timerCycleMs, timeRound } from '../harness/measures.ts'
 import { MeasurementError, type TimelinePoint, type Suite } from '../harness/suite.ts'
 import type { Observation } from '../harness/worker/observer.ts'
 
@@ -22,7 +22,7 @@ const changeIntervalMs = 100
 const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 
 export const healing: Suite = {
-  title: `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
+  title: `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until at least ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
   network: 'loopback',
 
   async run(bench) {
@@ -37,7 +37,7 @@ export const healing: Suite = {
 
     const partitionedAt = cluster.first.isolate()
     await cluster.untilSplit(cluster.first)
-    await sleep(phasesMs.split)
+    await sleep(phasesMs.split + Math.random() * timerCycleMs)
 
     const healedAt = cluster.first.reconnect()
     await cluster.exchangePresence()

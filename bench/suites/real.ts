@@ -64,7 +64,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
   const partitions = isQuick ? 2 : 3
   for (const index of range(partitions)) {
     round += 1
-    const durationMs = redialIntervalMs * (0.5 + index / partitions)
+    const durationMs = redialIntervalMs * (0.5 + (index + Math.random()) / partitions)
     row.add('after a partition (ms)', await timeHealing(cluster, round, keys, durationMs))
     await cluster.untilFullMesh()
   }

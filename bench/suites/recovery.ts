@@ -14,6 +14,7 @@ import {
 import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
 import { Cleanup } from '../harness/cleanup.ts'
 import { LampPanel, type Lamps } from '../harness/lamp-panel.ts'
+import { timerCycleMs } from '../harness/measures.ts'
 import { range } from '../harness/numbers.ts'
 import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
 import {
@@ -35,7 +36,7 @@ export const limitMs = 30_000
  * Duration of the partition, chosen to exceed the timeouts of all mechanisms. The longest is in
  * SIP, which retransmits for 32 s.
  */
-const partitionMs = 40_000
+export const partitionMs = 40_000
 const devicesPerServer = 20
 
 /**
@@ -225,8 +226,9 @@ async function measurePartition({ row, lan, faulty, healthy }: ServerPair): Prom
   await expectShown(healthy, allLampsOf(faulty))
   await expectShown(faulty, allLampsOf(healthy))
 
+  await sleep(Math.random() * timerCycleMs)
   lan.unplug(faulty.host)
-  const partition = sleep(partitionMs)
+  const partition = sleep(partitionMs + Math.random() * timerCycleMs)
   const powerLoss = timeUntilShown(healthy, lampsOf(faulty.devices, false))
   const changes = await Promise.all([changeLamps(faulty), changeLamps(healthy)])
   row.add('power loss (ms)', await powerLoss)
