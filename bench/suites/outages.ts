@@ -22,6 +22,8 @@ const lengthsSeconds = [5, 60, 300]
  */
 const jitterMs = (seconds: number): number => Math.max(timerCycleMs, 100 * seconds)
 
+const measureOf = (seconds: number): string => `after ${seconds} s (ms)`
+
 /** Two hosts, and a switch for the network between them. */
 interface HostPair {
   readonly hosts: readonly NamespaceHost[]
@@ -55,6 +57,8 @@ export const outages: Suite = {
 
     for (const [name, createPair] of Object.entries(networks)) {
       const row = bench.beginRow(name)
+      // Fix the order of the rows, which would otherwise follow the first result of each.
+      row.add(measureOf(lengthsSeconds[0]!))
       for (const _ of range(pairsPerNetwork)) {
         const pair = await createPair(cleanup)
         const { hosts, mdns } = pair
@@ -92,6 +96,6 @@ async function measurePair(row: Row, cluster: Cluster, pair: HostPair): Promise<
     const healedAt = now()
     pair.setConnected(true)
     const shownAt = await Promise.all(keys.map((key) => cluster.untilValue(key, 'INUSE')))
-    row.add(`after ${seconds} s (ms)`, Math.max(...shownAt) - healedAt)
+    row.add(measureOf(seconds), Math.max(...shownAt) - healedAt)
   }
 }
