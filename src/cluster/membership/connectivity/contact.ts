@@ -1,7 +1,6 @@
 /**
- * Holds what this node needs in order to connect to one cluster member: the addresses at which the
- * member was found, and the state of the retries. The dialler (`dialler.ts`), which opens this
- * node's connections, keeps the record up to date.
+ * Holds what this node needs in order to connect to one member: the addresses at which the member
+ * was found, and the state of the retries. The `Dialler` keeps the record up to date.
  */
 
 /** Retry state for dialling one member or one address. */
@@ -24,7 +23,7 @@ export class Contact {
    * local machine also has, such as Docker's bridge address, comes last.
    */
   addresses: readonly string[] = []
-  /** When the member was last found, by mDNS discovery or by dialling a bootstrap address. */
+  /** When the member was last found, by mDNS discovery or by dialling a seed. */
   lastFoundAt = 0
   discoveryPeriod: DiscoveryPeriod | undefined
   /**
@@ -35,13 +34,11 @@ export class Contact {
   /** Remote address of the current or last connection, as a multiaddress without the port. */
   lastRemoteHost: string | undefined
   /**
-   * Number of connections opened with the member since this node last completed a sync (an exchange
-   * of state) with it. A growing count means that the connections open, but do not work.
+   * Number of connections opened with the member since this node last completed a sync with it. A
+   * growing count means that the connections open, but do not work.
    */
   connectionsWithoutSync = 0
-  /**
-   * Retry state for dialling the member. The state is reset whenever `backoffStartedAt` moves.
-   */
+  /** Retry state for dialling the member. The state is reset whenever `backoffStartedAt` moves. */
   attempts: DialAttempts = { nextAt: undefined, failures: 0 }
   #returnedAt = 0
 

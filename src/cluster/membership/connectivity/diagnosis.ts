@@ -1,7 +1,7 @@
 /**
  * Diagnoses connectivity problems, so that alarms can explain them to the administrator. Finds
  * likely reasons why this node has no live peers, and finds the members whose connections keep
- * closing before the two nodes have exchanged their state.
+ * closing before a sync completes.
  */
 import type { Clock } from '../../environment.ts'
 import { sortRemoteFirst, hostOf, isLoopback } from '../../network/address.ts'
@@ -26,8 +26,8 @@ const failureExpiryMs = 60_000
 const maxRecordedFailures = 20
 
 /**
- * A member is reported as stalled when this many connections to it in a row have closed before the
- * two nodes could finish exchanging their state.
+ * A member is reported as stalled when this many connections to it in a row have closed before a
+ * sync completed.
  */
 const stalledConnectionThreshold = 2
 
@@ -56,7 +56,7 @@ export interface ConnectivityDiagnosisOptions {
   readonly isMdnsEnabled: boolean
   /**
    * Extra time after startup before this node may report that it is isolated. Used if the node had
-   * peers across a WAN link before it restarted, because a saturated link can drop the first dials.
+   * far members before it restarted, because a saturated WAN link can drop the first dials.
    */
   readonly startupGraceMs: number
 }
@@ -134,7 +134,7 @@ export class ConnectivityDiagnosis {
 
     // This node has no live peers, and no cause was found. That is not worth reporting if the node
     // knows other members, which may simply have stopped, or if it is still connecting to a
-    // configured peer.
+    // configured seed.
     const isAloneExpected = memberlist.others().length > 0 || dialler.seeds.isConnecting
     return isMdnsEnabled && !isAloneExpected ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
@@ -150,8 +150,8 @@ export class ConnectivityDiagnosis {
       .filter((addresses) => !addresses.some(isExplained))
       .flatMap((addresses) => firewallCauseOf(addresses, ownAddresses))
 
-    // Configured peer addresses that do not respond are normally reported. Report none of them if a
-    // member has shut down cleanly, because that member's address is expected to be silent.
+    // Configured seeds that do not respond are normally reported. Report none of them if a member
+    // has shut down cleanly, because that member's address is expected to be silent.
     const hasMemberLeft = memberlist.others().some(({ status }) => status === 'left')
     const unanswered = (hasMemberLeft ? [] : dialler.seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))

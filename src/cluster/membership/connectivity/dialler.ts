@@ -1,7 +1,7 @@
 /**
- * Opens this node's connections to the rest of the cluster. Dials each known member that is not
- * connected and has not left the cluster (above 200 nodes, only a subset of them). Also dials each
- * seed at which no member is connected.
+ * Opens this node's connections to the rest of the cluster. Dials each member that is not connected
+ * and has not left the cluster (above 200 nodes, only a subset of them). Also dials each seed at
+ * which no member is connected.
  *
  * Failed dials of a live member are retried with backoff. A server that is not live is left to the
  * `OutageProber` after the first failures, and is dialled again as soon as its port answers.
@@ -316,10 +316,10 @@ export class Dialler {
       lastAddress === undefined ? addresses : [lastAddress, ...addresses],
     )
 
-    // A server gets a new peer ID when it restarts, so a dial that expects this member's ID may
-    // fail. Addresses from the `peers` option are also dialled by `#dialSeed`, which accepts any
-    // ID. Leave out any such address at which this member has responded, so that a failing dial
-    // does not delay the dial that can succeed.
+    // A server gets a new peer ID when it restarts, so a dial that expects this member's peer ID
+    // may fail. Configured seeds are also dialled by `#dialSeed`, which accepts any peer ID. Leave
+    // out those at which this member has responded, so that a failing dial does not delay the dial
+    // that can succeed.
     for (const { kind, peer, address } of this.seeds.all) {
       if (kind === 'configured' && peer === member.peer) uniqueAddresses.delete(address)
     }
@@ -334,9 +334,9 @@ export class Dialler {
     const dial: Dial = { kind, addresses: [address], peer: undefined, responseTimeoutMs }
     if (this.#pendingDials.isInProgress(dial)) return
 
-    // An address saved from earlier connections may belong to a listed member, which `#dialMember`
-    // already dials by peer ID. If that member is not live, the address must also be tried without
-    // a peer ID, in case the server has restarted with a new one.
+    // A seed that is not configured may belong to a member, which `#dialMember` already dials by
+    // peer ID. If that member is not live, the address must also be tried without a peer ID, in
+    // case the server has restarted with a new one.
     const belongsToMember = kind !== 'configured' && membersAtAddress.length > 0
     const hasLiveMember = membersAtAddress.some(isLive)
     seed.nextAt = now + (belongsToMember ? retryDelayMs.max : retryDelayMsAfter(seed.failures))
@@ -384,9 +384,9 @@ export class Dialler {
   }
 
   #recordSeedResponse(seed: Seed, peer: string, dialledAt: number): void {
-    // If the peer is new at this bootstrap address, estimate when this node will have received the
-    // peer's state, so that startup can wait until then. Connecting and fetching the state takes
-    // about three times as long as the dial alone.
+    // If the peer is new at this seed, estimate when this node will have received the peer's state,
+    // so that startup can wait until then. Connecting and fetching the state takes about three
+    // times as long as the dial alone.
     if (peer !== seed.peer) seed.connectingUntil = dialledAt + 3 * (this.clock.now() - dialledAt)
     seed.peer = peer
     seed.failures = 0

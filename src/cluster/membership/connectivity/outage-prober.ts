@@ -38,8 +38,9 @@ export const maxReplacementRoundTripMs = 150
 
 /**
  * The order in which the probes go to the groups of targets. A group without a due target is
- * skipped. One answer is enough to heal a partition, because the first sync shows who else is alive.
- * The targets that are most likely to answer must therefore not wait behind old or unreachable ones.
+ * skipped. One answer is enough to heal a partition, because the first sync shows who else is
+ * alive. The targets that are most likely to answer must therefore not wait behind old or
+ * unreachable ones.
  */
 const groupRotation = ['latest', 'configured', 'latest', 'earlier', 'latest', 'other'] as const
 type Group = (typeof groupRotation)[number]

@@ -1,6 +1,6 @@
 /**
- * Tracks this node's outgoing connection attempts (dials) while they run, so that the dialler can
- * limit their number and avoid duplicates. Also chooses how long each attempt waits for a response.
+ * Tracks this node's dials while they run, so that the dialler can limit their number and avoid
+ * duplicates. Also chooses how long each dial waits for a response.
  */
 import type { Clock } from '../../environment.ts'
 import { handshakeRoundTrips, limits } from '../../network/limits.ts'
@@ -17,9 +17,9 @@ export const retryDelayMsAfter = (failures: number): number =>
   Math.min(retryDelayMs.max, retryDelayMs.min * 1.2 ** failures)
 
 /**
- * Most dial attempts have a short timeout, but every Nth attempt waits long enough for the slowest
- * supported link. N depends on where the target was when it was last connected: across a WAN (far),
- * on the LAN (near), or unknown.
+ * Most dials have a short timeout, but every Nth dial waits long enough for the slowest supported
+ * link. N depends on whether the target was near or far when it was last connected, if that is
+ * known.
  */
 export const longTimeoutEveryNthAttempt = { unknown: 2, far: 4, near: 8 } as const
 
@@ -38,8 +38,8 @@ const maxHandshakeRoundTrips = handshakeRoundTrips + 2
 export interface Dial {
   /**
    * What is dialled: a member, a member whose last dial failed (`member-retry`), or a seed of the
-   * given kind. Each kind has its own limit on concurrent dials, so that dead addresses cannot delay
-   * a new member, or the configured seeds, which may be the only way through a NAT.
+   * given kind. Each kind has its own limit on concurrent dials, so that dead addresses cannot
+   * delay a new member, or the configured seeds, which may be the only way through a NAT.
    */
   readonly kind: 'member' | 'member-retry' | 'configured' | 'remembered' | 'observed'
   readonly addresses: readonly string[]
@@ -116,9 +116,9 @@ export class PendingDials {
   }
 
   /**
-   * Returns whether a dial to this bootstrap address has got as far as the handshake. This is
-   * inferred from the dial's age. A dial that gets no response is aborted after a timeout, so a
-   * dial that is still running well after that timeout must have had a response.
+   * Returns whether a dial to this seed has got as far as the handshake. This is inferred from the
+   * dial's age. A dial that gets no response is aborted after a timeout, so a dial that is still
+   * running well after that timeout must have had a response.
    */
   isInHandshake(seedAddress: string): boolean {
     return this.#dialsOfSeed(seedAddress).some(
@@ -128,9 +128,9 @@ export class PendingDials {
   }
 
   /**
-   * Returns whether a bootstrap address has responded to a dial and the handshake can still be
-   * expected to complete. A handshake is given at least `minMs` from the start of the dial, and
-   * more on a slow link.
+   * Returns whether a seed has responded to a dial and the handshake can still be expected to
+   * complete. A handshake is given at least `minMs` from the start of the dial, and more on a slow
+   * link.
    */
   expectsHandshake(seedAddress: string, minMs: number): boolean {
     return this.#dialsOfSeed(seedAddress).some(
@@ -181,9 +181,8 @@ function overlap(a: Dial, b: Dial): boolean {
 }
 
 /**
- * Returns how long the next dial attempt waits for the address to respond. Most attempts get a
- * short timeout, because a long attempt delays the next one. Every few attempts, the timeout allows
- * for the slowest supported link.
+ * Returns how long the next dial waits for a response. Most dials get a short timeout, because a
+ * long dial delays the next one. See `longTimeoutEveryNthAttempt` for the others.
  */
 export function responseTimeoutMsOf(link: Link | undefined, { failures }: DialAttempts): number {
   let longTimeoutPeriod: number = longTimeoutEveryNthAttempt.unknown

@@ -1,7 +1,6 @@
 /**
- * Maintains the list of seeds: bootstrap addresses that this node dials to find the cluster,
- * accepting any node that responds. Seeds come from the `peers` option, whose host names are
- * resolved here, and from the saved list of servers that this node has met before.
+ * Maintains the list of seeds. They come from the `peers` option, whose host names are resolved
+ * here, and from the known servers (`known-servers.ts`).
  */
 import type { Clock } from '../../environment.ts'
 import { isDnsAddress } from '../../network/address.ts'
@@ -36,7 +35,7 @@ export interface Seed extends DialAttempts {
   readonly addedAt: number
   /**
    * `configured` if the user supplied the address or a name that resolves to it. Otherwise it comes
-   * from the saved list of servers, as one that a server listens on (`remembered`) or as one of its
+   * from the known servers, as one that a server listens on (`remembered`) or as one of its
    * observed addresses.
    */
   kind: keyof SeedAddresses
@@ -45,7 +44,7 @@ export interface Seed extends DialAttempts {
   lastReachedAt: number
   /** Whether a connection to this address has closed, and no member has been reached there since. */
   wasNeighbour: boolean
-  /** ID of the peer that last responded at this address. */
+  /** The peer ID that last responded at this address. */
   peer: string | undefined
   /**
    * Estimated time by which the peer that responded at this address will have sent its state. Until
@@ -105,8 +104,8 @@ export class Seeds {
   }
 
   /**
-   * Whether this node is still trying to reach a server from the `peers` option, and it is too
-   * early to give up. This allows for a slow link or slow DNS.
+   * Whether this node is still trying to reach a configured seed, and it is too early to give up.
+   * This allows for a slow link or slow DNS.
    */
   get isConnecting(): boolean {
     const isSeedConnecting = (seed: Seed): boolean =>
@@ -115,9 +114,9 @@ export class Seeds {
   }
 
   /**
-   * Returns whether startup should keep waiting for a server from the `peers` option. Startup waits
-   * while the first dial is in progress. Once the server has responded, startup waits a limited
-   * time for it to appear in `neighbours`, the list of connected peers.
+   * Returns whether startup should keep waiting for a configured seed. Startup waits while the
+   * first dial is in progress. Once the server has responded, startup waits a limited time for it
+   * to appear in `neighbours`.
    *
    * The result soon becomes false for a dead address, a frozen node or an unresponsive name server.
    * The `isConnecting` getter stays true for longer.
@@ -171,7 +170,7 @@ export class Seeds {
 
   /**
    * Starts the DNS lookups that are due. Each promise resolves once that lookup's addresses have
-   * been added to the list of addresses to dial.
+   * been added to the seeds.
    */
   startDueLookups(now: number, isAlone: boolean): Promise<void>[] {
     const due = [...this.#dnsNames].filter(
@@ -207,10 +206,7 @@ export class Seeds {
     this.#rebuildSeeds()
   }
 
-  /**
-   * Recomputes the list of bootstrap addresses (seeds). An address that was already listed keeps
-   * its retry state.
-   */
+  /** A seed that was already listed keeps its retry state. */
   #rebuildSeeds(): void {
     const configured = new Set(
       this.#configured.flatMap((configuredAddress) => this.#addressesOf(configuredAddress) ?? []),
@@ -252,9 +248,9 @@ export class Seeds {
   }
 
   /**
-   * Returns whether a bootstrap address can be reported as not responding: two dials in a row have
-   * failed, and no handshake is in progress. For a server that was never connected, the second dial
-   * has the long timeout, which rules out a link that is merely slow.
+   * Returns whether a seed can be reported as not responding: two dials in a row have failed, and
+   * no handshake is in progress. For a server that was never connected, the second dial has the
+   * long timeout, which rules out a link that is merely slow.
    */
   #isUnanswered({ address, failures }: Seed): boolean {
     return failures >= longTimeoutEveryNthAttempt.unknown && !this.dials.isInHandshake(address)
