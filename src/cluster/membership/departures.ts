@@ -1,7 +1,7 @@
 /**
- * Removes stopped nodes from the memberlist, which is this node's list of cluster members. A member
- * is removed when its server has restarted as a new member, when it has been gone for a long time,
- * or when an administrator removes it with the `forget` command.
+ * Removes stopped members from the memberlist. A member is removed when a new incarnation has
+ * replaced it, when it has been gone for a long time, or when an administrator has _forgotten_ it
+ * with the `forget` command.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { invalidArgument } from '../../model/error.ts'
@@ -14,17 +14,13 @@ import type { Memberlist } from './memberlist.ts'
 /**
  * How long a member stays in the memberlist after it has stopped. A normal server stays for a day,
  * so that an administrator can see what is missing. The shorter time applies to a temporary node,
- * which has no saved identity and cannot return, and to a peer that never sent a heartbeat.
+ * which cannot return, and to an unheard member.
  */
 const retentionMs = { stopped: 86_400_000, transient: 60_000 }
 
-/**
- * When an administrator removes servers with `forget`, this node publishes their peer IDs so that
- * the other nodes remove them too. This is the maximum number of IDs that it publishes.
- */
+/** Maximum number of forgotten peer IDs that this node publishes. */
 const maxForgottenPeers = 100
 
-/** Identifies one incarnation (process lifetime) of a server. */
 interface IncarnationRef {
   readonly entity: EntityId
   readonly name: string
@@ -32,10 +28,7 @@ interface IncarnationRef {
 }
 
 export class Departures {
-  /**
-   * Peer IDs of the servers that an administrator has removed by calling `forget` on this node. An
-   * ID is deleted from the set if its member comes back.
-   */
+  /** The peer IDs that were forgotten on this node. An ID is deleted if its member comes back. */
   readonly #locallyForgotten = new Set<string>()
 
   constructor(
@@ -45,17 +38,14 @@ export class Departures {
   ) {}
 
   /**
-   * Peer IDs of the servers most recently removed by calling `forget` on this node. This node
-   * publishes them, so that the other nodes remove those servers too.
+   * The peer IDs that were most recently forgotten on this node. This node publishes them, so that
+   * the other nodes remove those members too.
    */
   get locallyForgottenPeers(): string[] {
     return [...this.#locallyForgotten].slice(-maxForgottenPeers)
   }
 
-  /**
-   * Returns the peer IDs of the servers that an administrator has removed by calling `forget` on
-   * any live node.
-   */
+  /** Returns the peer IDs that were forgotten on any live node. */
   forgottenPeers(): Set<string> {
     return new Set(this.memberlist.live().flatMap(({ description }) => description?.forgets ?? []))
   }
@@ -93,8 +83,7 @@ export class Departures {
   }
 
   /**
-   * Removes the members that have been replaced or gone for long enough, and those that an
-   * administrator has removed with `forget` on any node.
+   * Removes the members that have been replaced, forgotten on any node, or gone for long enough.
    */
   sweep(): void {
     const now = this.clock.now()

@@ -1,7 +1,6 @@
 /**
- * Defines and validates the description that each node publishes about itself: its name, its
- * addresses, the state channels that it uses (such as `device_state`), and so on. A description is
- * replicated like any other data that the node publishes.
+ * Defines and validates a member's description, which is replicated like any other data that the
+ * member publishes.
  */
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -9,10 +8,7 @@ import { nameErrorMessage } from '../../model/name.ts'
 
 export type MemberMetadata = Readonly<Record<string, string>>
 
-/**
- * A node's identity, addresses and configuration, as other nodes see them. Nodes of earlier
- * releases may omit the optional fields.
- */
+/** Nodes of earlier releases may omit the optional fields. */
 export interface Description {
   readonly entity: EntityId
   readonly name: string
@@ -24,20 +20,12 @@ export interface Description {
   readonly channels: readonly DescribedChannel[]
   readonly addresses: readonly string[]
   /**
-   * The node's observed addresses. They are not in `addresses`, because every release takes a
-   * refused connection there for a crash, and admits those hosts under `admit = known`.
+   * These are not in `addresses`, because every release takes a refused connection there for a
+   * crash, and admits those hosts under `admit = known`.
    */
   readonly observedAddresses?: readonly string[]
-  /**
-   * True if the node has no storage and no configured entity ID (server ID). After a restart, such
-   * a node looks like a different server.
-   */
+  /** True for a temporary node: one that has neither a store nor a configured entity ID. */
   readonly isTemporary?: boolean
-  /**
-   * True if the node is the standby server of a failover pair, in which two servers share one
-   * entity ID. The cluster uses the standby's data only while the other server is down or is also a
-   * standby.
-   */
   readonly isStandby?: boolean
   readonly partner?: Partner
   /** Metadata supplied by the application that embeds the node. */
@@ -48,9 +36,7 @@ export interface Description {
   readonly neighbours?: readonly string[]
   /** The node's `heartbeatMs` setting, which should be equal on all nodes. */
   readonly heartbeatMs?: number
-  /**
-   * Name of the node's site (a group of nodes on one LAN). Set only in a cluster with WAN links.
-   */
+  /** Name of the node's site. Set only in a cluster with WAN links. */
   readonly site?: string
   /**
    * The longest failure-detection timeout among the node's direct WAN links, or 0 if it has none.
@@ -60,20 +46,13 @@ export interface Description {
 }
 
 export interface DescribedChannel extends ChannelRole {
-  /**
-   * Identifies the rule by which this state channel (such as `device_state`) combines the values
-   * from different servers. All nodes must use the same rule.
-   */
+  /** Identifies the channel's reducer, which must be the same on all nodes. */
   readonly rule: string
 }
 
-/**
- * Identifies the other server of a node's failover pair. A pair is an active server and a standby
- * that share one entity ID.
- */
 export interface Partner {
   readonly name: string
-  /** The partner's last known peer ID. A peer ID changes with every restart. */
+  /** The partner's last known peer ID. */
   readonly peer: string
   readonly hasLeft?: boolean
 }
@@ -98,9 +77,7 @@ const isChannel: Validator = (value) =>
   [value.publish, value.subscribe].every(isBoolean) &&
   isString(value.rule)
 
-/**
- * A validator for each field of a description. The type makes a missing validator a compile error.
- */
+/** The type makes a missing validator a compile error. */
 const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   entity: (value) => isString(value) && /^[0-9a-f:]{17}$/.test(value),
   name: (value) => nameErrorMessage(value) === undefined,

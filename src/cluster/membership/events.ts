@@ -1,6 +1,6 @@
 /**
  * The events that the failure detector and the dialler emit about other nodes, such as a change of
- * status or a dead connection. The replication engine acts on them.
+ * status or a dead connection. The engine acts on them.
  */
 import type { HealthStatus } from './liveness/health.ts'
 import type { Member } from './member.ts'
@@ -11,7 +11,9 @@ export type MembershipEvent =
       readonly member: Member
       readonly previousStatus: HealthStatus
     }
-  /** No data has arrived on a far neighbour's connection for longer than pings and heartbeats allow. */
+  /**
+   * No data has arrived on a far neighbour's connection for longer than pings and heartbeats allow.
+   */
   | { readonly type: 'link-silent' }
   /**
    * This node suspects that a member is dead, because the direct connection to the member has gone
@@ -33,8 +35,8 @@ export type MembershipEvent =
    */
   | { readonly type: 'port-refused'; readonly peer: string }
   /**
-   * The heartbeat of a member that is not directly connected is overdue. The engine should sync
-   * with the connected node `peer`, which may have a newer heartbeat. If `peer` is undefined, the
-   * engine picks a connected node in round-robin order.
+   * The heartbeat of a member that is not a neighbour is overdue. The engine should sync with the
+   * neighbour `peer`, which may have a newer heartbeat. If `peer` is undefined, the engine picks a
+   * neighbour in round-robin order.
    */
   | { readonly type: 'evidence-wanted'; readonly peer: string | undefined }

@@ -1,8 +1,8 @@
 /**
- * Persists the list of servers that this node has met, with their addresses. If this node belongs
- * to a failover pair, also persists which server is its partner. Unlike entries in the memberlist,
- * these records do not expire. Servers can therefore find each other after a network partition of
- * any length, and the `forget` command can still find a stopped server after this node restarts.
+ * Persists the _known servers_: the servers that this node has met, with their addresses. Also
+ * persists this node's partner. Unlike members, these records do not expire. Servers can therefore
+ * find each other after a network partition of any length, and the `forget` command can still find
+ * a stopped server after this node restarts.
  */
 import type { KnownServer, NodeStore } from '../storage/node-store.ts'
 import type { Description, Partner } from './description.ts'
@@ -12,8 +12,8 @@ import { isDescribed, serverIdOf, type DescribedMember, type Member } from './me
 import type { Memberlist } from './memberlist.ts'
 
 /**
- * Maximum length of the saved list of servers. Servers that shut down cleanly are dropped first,
- * then the servers that have been absent the longest.
+ * Maximum number of known servers. Servers that shut down cleanly are dropped first, then the
+ * servers that have been absent the longest.
  */
 const maxKnownServers = 256
 
@@ -53,8 +53,8 @@ export class KnownServers {
   }
 
   /**
-   * Returns the saved servers that should be running, but are not in the memberlist. Servers that
-   * shut down cleanly, and temporary nodes (which save no state), are not counted as missing.
+   * Returns the known servers that should be running, but are not in the memberlist. Servers that
+   * shut down cleanly and temporary nodes are not counted as missing.
    */
   missingServers(): KnownServer[] {
     const listed = this.memberlist.servers().map(({ description }) => description)
@@ -66,17 +66,14 @@ export class KnownServers {
     )
   }
 
-  /**
-   * Returns the servers that shut down cleanly and may return. Temporary nodes are excluded,
-   * because they get a new entity ID at every start.
-   */
+  /** Returns the servers that shut down cleanly and may return, which a temporary node cannot. */
   departedServers(): KnownServer[] {
     return this.#servers.filter((server) => hasLeft(server) && server.isTemporary === false)
   }
 
   /**
-   * Updates the saved list of servers, and this node's failover partner, from the current members.
-   * Writes any change to disk, and returns whether the list of servers changed.
+   * Updates the known servers and this node's partner from the current members. Persists any
+   * change, and returns whether the known servers changed.
    */
   update(forgottenPeers: ReadonlySet<string>): boolean {
     const hasChanged = this.#updateServers(forgottenPeers)
@@ -110,8 +107,8 @@ export class KnownServers {
   }
 
   /**
-   * Returns the dead servers that are missing from the saved list. This happens when a server both
-   * joins and dies between two updates of the list.
+   * Returns the dead servers that are not yet known servers. This happens when a server both joins
+   * and dies between two updates.
    */
   #findUnrecordedServers(): KnownServer[] {
     const isRecorded = ({ description }: DescribedMember): boolean =>
@@ -158,9 +155,9 @@ export class KnownServers {
   }
 
   /**
-   * Returns whether the server saved as this node's failover partner now runs under a different
-   * entity ID, and so is not a partner after all. This happens with a cloned machine whose Asterisk
-   * starts late: the clone looks like a standby until it gets its own entity ID.
+   * Returns whether the server saved as this node's partner now runs under a different entity ID,
+   * and so is not a partner after all. This happens with a cloned machine whose Asterisk starts
+   * late: the clone looks like a standby until it gets its own entity ID.
    */
   #hasDistinctEntityId({ name, peer }: Partner): boolean {
     const { entity } = this.memberlist.self.feed
@@ -188,9 +185,9 @@ function findAbsentServers(
 
   return known.filter((server) => {
     if (liveIds.has(knownServerIdOf(server)) || livePeers.has(server.peer)) return false
-    // Do not match a saved server to a live one by address, because different sites can use the
-    // same private address. The exception is a saved record without a name, which has nothing but
-    // its address to match on.
+    // Do not match a known server to a live one by address, because different sites can use the
+    // same private address. The exception is a record without a name, which has nothing but its
+    // address to match on.
     return server.name !== '' || !server.addresses.some((address) => liveAddresses.has(address))
   })
 }
@@ -198,9 +195,9 @@ function findAbsentServers(
 const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
 
 /**
- * Returns whether a current member is the same server as a saved one. Either the entity ID or the
- * name must match, because a renamed server keeps its ID and a reinstalled server keeps its name. A
- * name that several servers have used at the same time does not count.
+ * Returns whether a member is the same server as a known one. Either the entity ID or the name must
+ * match, because a renamed server keeps its ID and a reinstalled server keeps its name. A name that
+ * several servers have used at the same time does not count.
  */
 function isSameServer(listed: Description, known: KnownServer): boolean {
   if (listed.entity === known.entity) return true

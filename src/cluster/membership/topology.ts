@@ -1,6 +1,5 @@
 /**
- * Finds the sole relays: the servers whose failure would split the cluster, because all messages
- * between two groups of servers pass through them. In graph terms, they are cut vertices.
+ * Finds the sole relays, which in graph terms are the cut vertices of the cluster.
  *
  * A node publishes its neighbours only if it is connected to at most half of the other members, so
  * a full mesh publishes nothing. That is enough, because it applies to every node of the smallest

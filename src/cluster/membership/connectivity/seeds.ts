@@ -42,7 +42,9 @@ export interface Seed extends DialAttempts {
   nextAt: number
   /** When a live member was last known to be at this address. Initially `addedAt`. */
   lastReachedAt: number
-  /** Whether a connection to this address has closed, and no member has been reached there since. */
+  /**
+   * Whether a connection to this address has closed, and no member has been reached there since.
+   */
   wasNeighbour: boolean
   /** The peer ID that last responded at this address. */
   peer: string | undefined

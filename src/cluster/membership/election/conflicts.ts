@@ -1,28 +1,26 @@
 /**
- * Detects servers that run at the same time with the same entity ID (server ID), such as cloned
- * machines. A failover pair, in which one of the two servers is a standby, shares its ID on purpose
- * and is not a conflict.
+ * Detects servers that run at the same time with the same entity ID, such as cloned machines. A
+ * pair shares its entity ID on purpose, and is not a conflict.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isStandby, type Member } from '../member.ts'
 import { outranks } from './election.ts'
 
 /**
- * Two processes with the same entity ID (server ID) count as running concurrently if the older
- * process still shows signs of life this long after the newer process appeared. A shorter overlap
- * can be an ordinary restart.
+ * Two incarnations with the same entity ID count as running concurrently if the older one still
+ * shows signs of life this long after the newer one appeared. A shorter overlap can be an ordinary
+ * restart.
  */
 export const minOverlapMs = 1000
 
 /**
- * During a failover, both servers of a failover pair can briefly be active. The replaced server
- * gets this long to become the standby. After that, their shared entity ID is reported as a
- * conflict.
+ * During a failover, a pair can briefly have no standby. The replaced server gets this long to
+ * become the standby. After that, their shared entity ID is reported as a conflict.
  */
 const takeoverGraceMs = 6000
 
 export interface EntityConflict {
-  /** Of the members that claim the same entity ID, the one whose entries the cluster uses. */
+  /** The active incarnation. */
   readonly winner: Member
   readonly losers: readonly Member[]
 }
@@ -45,8 +43,8 @@ export function findEntityConflicts(
     if (winner === undefined || runnerUp === undefined) return []
 
     const takeoverEndsAt = Math.max(winner.lastStandbyAt, runnerUp.lastStandbyAt) + takeoverGraceMs
-    // An ordinary restart must not look like two servers with one entity ID. The old process's last
-    // messages can sit in a buffer and arrive after the new process has appeared. So measure the
+    // An ordinary restart must not look like two servers with one entity ID. The old incarnation's
+    // last messages can sit in a buffer and arrive after the new one has appeared. So measure the
     // overlap only from when this node first knew both to be alive.
     const bothAliveAt = Math.max(winner.health.statusChangedAt, runnerUp.health.statusChangedAt)
     const conflictAt = Math.max(bothAliveAt + minOverlapMs, takeoverEndsAt)

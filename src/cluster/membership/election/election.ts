@@ -1,11 +1,10 @@
 /**
- * Several processes (incarnations) can have the same entity ID (server ID), for example after a
- * restart or in a failover pair. The cluster uses the data of only one of them, and this module
- * elects that active process.
+ * Elects the active incarnation for each entity ID. Several incarnations can share an entity ID,
+ * for example after a restart or in a pair.
  *
- * The live process that started last normally wins, and a standby wins only if all candidates are
- * standbys. No votes are exchanged: each node publishes its start time and standby flag, and every
- * node applies the same rules to them.
+ * The live incarnation that started last normally wins, and a standby wins only if all candidates
+ * are standbys. No votes are exchanged: each node publishes its start time and standby flag, and
+ * every node applies the same rules to them.
  */
 import type { EntityId } from '../../../model/entity-id.ts'
 import { isLive } from '../liveness/health.ts'
@@ -21,8 +20,8 @@ export function electActiveIncarnations(
     status !== 'unheard' && (wasElected || feed.isComplete)
   const successorsByEntity = bestPerEntity(candidates.filter(isEstablished))
 
-  // Detects the old process of a server that has restarted: it has been silent since before the new
-  // process appeared. The old process's data must not be used again, even if the new process stops
+  // Detects the old incarnation of a server that has restarted: it has been silent since before the
+  // new one appeared. The old incarnation must not become active again, even if the new one stops
   // too.
   const isSuperseded = (member: Member): boolean => {
     const successor = successorsByEntity.get(member.feed.entity) ?? member
@@ -30,9 +29,9 @@ export function electActiveIncarnations(
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
-  // A member's feed is the log of its updates. To become elected, the member needs a complete feed
-  // on this node, because a partial one could bring back outdated values. To stay elected, it does
-  // not: a feed that is already in use may miss updates, as in a partition.
+  // To become elected, a member needs a complete feed on this node, because a partial one could
+  // bring back outdated values. To stay elected, it does not: a feed that is already active may
+  // miss updates, as in a partition.
   const isUsable = ({ feed }: Member): boolean => feed.isActive || feed.isComplete
 
   return bestPerEntity(
@@ -41,9 +40,8 @@ export function electActiveIncarnations(
 }
 
 /**
- * Returns whether member `a` wins over member `b` when both have the same entity ID, and the
- * cluster can use the data of only one. A non-standby beats a standby. Otherwise, the member that
- * started later wins.
+ * Returns whether `a` wins the election over `b`, which has the same entity ID. A non-standby beats
+ * a standby. Otherwise, the member that started later wins.
  */
 export function outranks(a: Member, b: Member): boolean {
   if (isStandby(a) !== isStandby(b)) return isStandby(b)

@@ -1,8 +1,7 @@
 /**
- * Recognises failover pairs: an active server and a standby that share one entity ID (server ID).
- * Two servers with the same ID become a pair once they have run concurrently while one of them was
- * a standby. Each then saves and publishes who its partner is, so that all nodes know about the
- * pair, even during a partition or after a restart.
+ * Recognises pairs. Two servers with the same entity ID become a pair once they have run
+ * concurrently while one of them was a standby. Each then saves and publishes who its partner is,
+ * so that all nodes know about the pair, even during a partition or after a restart.
  */
 import type { Partner } from '../description.ts'
 import { isLive } from '../liveness/health.ts'
@@ -10,10 +9,9 @@ import { isDescribed, isStandby, type Member } from '../member.ts'
 import { minOverlapMs } from './conflicts.ts'
 
 /**
- * Returns the other server of this node's failover pair, or undefined if there is none. A running
- * node with the same entity ID is the partner if one of the two is a standby, or if this node
- * already has a partner. Otherwise, the result is `knownPartner`, the partner that was saved
- * earlier.
+ * Returns this node's partner, or undefined if there is none. A running node with the same entity
+ * ID is the partner if one of the two is a standby, or if this node already has a partner.
+ * Otherwise, the result is `knownPartner`, which was saved earlier.
  */
 export function partnerOf(
   self: Member,
@@ -24,9 +22,9 @@ export function partnerOf(
     .filter(isDescribed)
     .filter(({ feed }) => feed.entity === self.feed.entity)
 
-  // After a restart, this server's previous process is still listed with the same entity ID, and
-  // must not be mistaken for a failover partner. So require a sign of life from well after the
-  // current process started, which the previous process cannot give.
+  // After a restart, this server's previous incarnation is still listed with the same entity ID,
+  // and must not be mistaken for a partner. So require a sign of life from well after the current
+  // incarnation started, which the previous one cannot give.
   const runsConcurrently = ({ status, health }: Member): boolean =>
     status === 'alive' && health.lastSeenAt > self.health.firstSeenAt + minOverlapMs
   const isIntendedPair = (candidate: Member): boolean =>
@@ -43,14 +41,11 @@ export function partnerOf(
   return hasLeft ? { ...knownPartner, hasLeft } : knownPartner
 }
 
-/** Returns whether any live member names this member as the other server of its failover pair. */
+/** Returns whether any live member names this member as its partner. */
 export const isPartner = ({ peer }: Member, members: readonly Member[]): boolean =>
   members.some((other) => isLive(other) && other.description?.partner?.peer === peer)
 
-/**
- * Returns the other server of a member's failover pair, if that server has disappeared without
- * shutting down cleanly.
- */
+/** Returns a member's partner, if the partner has disappeared without a goodbye. */
 export function missingPartnerOf(member: Member, members: readonly Member[]): Partner | undefined {
   const partner = member.description?.partner
   if (partner === undefined || partner.hasLeft === true) return undefined

@@ -1,14 +1,13 @@
 /**
- * The clock and timer of the failure detector, which decides whether other nodes are alive. A
- * process that is stalled (frozen or overloaded) cannot receive heartbeats, and must not blame its
- * peers for the silence. This clock therefore follows the machine's monotonic clock, but pauses
- * while the process is stalled.
+ * The clock and timer of the failure detector. A process that is _stalled_ (frozen or overloaded)
+ * cannot receive heartbeats, and must not blame its peers for the silence. This clock therefore
+ * follows the machine's monotonic clock, but pauses during a stall.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 
 /**
- * If the timer is more than this late, the process is assumed to be stalled (frozen or overloaded).
- * The failure detector's clock then pauses until the timer fires.
+ * If the timer is more than this late, the process is assumed to be stalled, and this clock pauses
+ * until the timer fires.
  */
 const timerSlackMs = 100
 
@@ -23,10 +22,7 @@ const maxReconnectGraceMs = 2500
 const minTaskIntervalMs = 20
 
 interface Stall {
-  /**
-   * When this process began to stall (freeze), on the machine's monotonic clock. The other two
-   * fields are on the failure detector's clock, which pauses during stalls.
-   */
+  /** When the stall began, on the monotonic clock. The other two fields are on this clock. */
   readonly startedAt: number
   readonly endedAt: number
   readonly reconnectGraceEndsAt: number
@@ -35,13 +31,10 @@ interface Stall {
 export class DetectorClock {
   readonly #timer: DeadlineTimer
   #dueAt = Number.POSITIVE_INFINITY
-  /**
-   * Total time for which this process has been stalled. This clock pauses during stalls, so it lags
-   * behind the machine's monotonic clock by this much.
-   */
+  /** Total duration of all stalls, which is how far this clock lags behind the monotonic clock. */
   #totalStalledMs = 0
   #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, reconnectGraceEndsAt: 0 }
-  /** The reading of the machine's monotonic clock at the last call of `advance`. */
+  /** The reading of the monotonic clock at the last call of `advance`. */
   #lastMonotonicMs = 0
   /**
    * True if the failure detector's periodic check was postponed once because the timer fired late.
@@ -56,10 +49,7 @@ export class DetectorClock {
     this.#timer = new DeadlineTimer(monotonicClock, (lateMs) => this.#onTimer(lateMs))
   }
 
-  /**
-   * The end of the grace period that follows this process's most recent stall. Peers get this
-   * period to reconnect before they can be declared dead. The time can be in the future.
-   */
+  /** When the grace period for reconnecting after the last stall ends. Can be in the future. */
   get reconnectGraceEndsAt(): number {
     return this.#lastStall.reconnectGraceEndsAt
   }
@@ -79,9 +69,8 @@ export class DetectorClock {
   }
 
   /**
-   * Returns the current time on this clock, which excludes the periods in which the process was
-   * stalled. Also detects and records a stall that has just ended, so call it whenever the failure
-   * detector handles an event.
+   * Returns the current time. Also detects and records a stall that has just ended, so call it
+   * whenever the failure detector handles an event.
    */
   advance(): number {
     const previousMonotonicMs = this.#lastMonotonicMs
@@ -101,27 +90,21 @@ export class DetectorClock {
   }
 
   /**
-   * Returns the earliest time, on the machine's monotonic clock, at which the network data being
-   * read now could have arrived. That is normally the present. Just after this process has stalled,
-   * the start of the stall is returned, because the data may have been waiting in a socket buffer.
+   * Returns the earliest time, on the monotonic clock, at which the network data being read now
+   * could have arrived. That is normally the present. Just after a stall, the start of the stall is
+   * returned, because the data may have been waiting in a socket buffer.
    */
   earliestArrivalAt(now: number): number {
     const { startedAt, endedAt } = this.#lastStall
     return now < endedAt + timerSlackMs ? startedAt : this.#lastMonotonicMs
   }
 
-  /**
-   * Converts a past time from the machine's monotonic clock to this clock, which pauses while the
-   * process is stalled.
-   */
+  /** Converts a past time from the monotonic clock to this clock. */
   fromMonotonicTime(monotonicTime: number, now: number): number {
     return now - (this.#lastMonotonicMs - monotonicTime)
   }
 
-  /**
-   * Schedules the failure detector's task to run at `at`, unless it is already due sooner. The time
-   * is on this clock, which pauses while the process is stalled.
-   */
+  /** Schedules the task to run at `at` on this clock, unless it is already due sooner. */
   wakeBy(at: number): void {
     if (at >= this.#dueAt) return
     this.#dueAt = Math.min(this.#dueAt, Math.max(at, this.advance() + minTaskIntervalMs))

@@ -1,12 +1,11 @@
 /**
- * Classifies cluster members as near (LAN) or far (WAN), which determines how long they may be
- * silent before they are declared dead.
+ * Classifies members as near or far, which determines how long they may be silent before they are
+ * declared dead.
  *
- * For a directly connected member, ping times decide (see `link.ts`). For other members, each node
- * publishes the name of its site (a group of nodes on one LAN, named after the oldest) and the
- * timeout of its slowest WAN link. A member of this node's site is near, and any other member gets
- * the longest published timeout. In a cluster without WAN links, nodes publish neither, and every
- * member is near.
+ * For a neighbour, ping times decide (see `link.ts`). For other members, each node publishes the
+ * name of its site and the timeout of its slowest WAN link. A site is named after its oldest node.
+ * A member of this node's site is near, and any other member gets the longest published timeout. In
+ * a cluster without WAN links, nodes publish neither, and every member is near.
  */
 import type { Description } from '../description.ts'
 import { isDescribed, type DescribedMember, type Member } from '../member.ts'
@@ -16,11 +15,8 @@ import { wanTimeoutMs, wanTimeoutRangeMs, type Distance } from './timeouts.ts'
 export const nearDistance: Distance = { kind: 'near' }
 
 interface DistanceInputs {
-  /** Whether the member is at the same site as this node. A site is a group of nodes on one LAN. */
   readonly isInOwnSite: boolean
-  /**
-   * The failure-detection timeout of the cluster's slowest WAN link, from `slowestLinkTimeoutMs`.
-   */
+  /** The result of `slowestLinkTimeoutMs`. */
   readonly slowestTimeoutMs: number
 }
 
@@ -51,9 +47,9 @@ export function slowestLinkTimeoutMs(self: Member, live: readonly Member[]): num
 }
 
 /**
- * Returns what this node publishes about its place in the network: the name of its site (its LAN),
- * and the failure-detection timeout of its slowest WAN link. The timeout is rounded up to whole
- * seconds, so that it rarely has to be republished.
+ * Returns what this node publishes about its place in the network: the name of its site, and the
+ * failure-detection timeout of its slowest WAN link. The timeout is rounded up to whole seconds, so
+ * that it rarely has to be republished.
  */
 export function describeSite(
   self: Member,
@@ -72,7 +68,7 @@ const siteOf = ({ peer, description }: DescribedMember): string =>
 /**
  * Returns the failure-detection timeout of this node's slowest WAN link, or 0 if it has none. A
  * link still counts after its connection has closed, until the heartbeats of the member at the
- * other end start to arrive through another node.
+ * other end start to arrive through a relay.
  */
 function ownLinkTimeoutMs(live: readonly Member[]): number {
   const timeouts = live.map(({ health: { link, isDirect } }) =>
@@ -83,7 +79,7 @@ function ownLinkTimeoutMs(live: readonly Member[]): number {
 
 /**
  * Returns the failure-detection timeout that a member has published for its slowest WAN link.
- * Returns 0 for a silent member whose data is no longer in use, such as the old process of a
+ * Returns 0 for a silent member that is no longer active, such as the old incarnation of a
  * restarted server, because its links are gone.
  */
 function reportedLinkTimeoutMs({ feed, status, description }: Member): number {

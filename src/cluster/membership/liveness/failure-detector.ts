@@ -1,8 +1,8 @@
 /**
- * A SWIM-style failure detector, which decides whether each cluster member is alive, suspect or
- * dead. It records heartbeats, pings and other nodes' suspicions in a `Health` object per member,
- * and applies the pure rules in `verdict.ts` and `probing.ts` to them. It owns the only timer in
- * this folder.
+ * A SWIM-style failure detector, which decides whether each member is alive, suspect or dead. It
+ * records heartbeats, pings and other nodes' suspicions in a `Health` object per member, and
+ * applies the pure rules in `verdict.ts` and `probing.ts` to them. It owns the only timer in this
+ * folder.
  *
  * Evidence that a member is alive carries a timestamp, so nodes can pass it on in any order and
  * along any path.
@@ -40,9 +40,9 @@ export interface HeartbeatSource {
   /** Peer ID of the neighbour that delivered the heartbeat. */
   readonly from: string
   /**
-   * When the neighbour that delivered the heartbeat last knew the heartbeat's author to be alive,
-   * on this machine's monotonic clock. Set only for a heartbeat that was fetched in a sync, which
-   * may be old. Defaults to now.
+   * When the neighbour that delivered the heartbeat last knew its author to be alive, on this
+   * machine's monotonic clock. Set only for a heartbeat that was fetched in a sync, which may be
+   * old. Defaults to now.
    */
   readonly aliveAt?: number | undefined
 }
@@ -50,15 +50,9 @@ export interface HeartbeatSource {
 export class FailureDetector implements VerdictContext {
   readonly heartbeatMs: number
   readonly #detectorClock: DetectorClock
-  /**
-   * When this node next sends its periodic pings. The LAN nodes form a ring ordered by peer ID, and
-   * each node pings the next two.
-   */
+  /** When this node next sends its periodic pings (see `pingRing`). */
   #nextPingRoundAt = 0
-  /**
-   * When this node last asked its connected peers for the overdue heartbeats of members that it
-   * cannot reach directly.
-   */
+  /** When this node last polled its neighbours for the overdue heartbeats of other members. */
   #lastPolledAt = Number.NEGATIVE_INFINITY
   /**
    * The failure-detection timeout of the cluster's slowest WAN link. Recomputed on every tick, and
@@ -96,10 +90,7 @@ export class FailureDetector implements VerdictContext {
     return distanceOf(health, { isInOwnSite, slowestTimeoutMs: this.#slowestLinkTimeoutMs })
   }
 
-  /**
-   * Returns the live members that are across a WAN link, whether they are connected directly or
-   * through another node.
-   */
+  /** Returns the live members that are far, whether or not they are neighbours. */
   farMembers(): Member[] {
     return this.memberlist.live().filter(({ health }) => this.distanceOf(health).kind === 'far')
   }
@@ -121,16 +112,15 @@ export class FailureDetector implements VerdictContext {
     return status === 'suspect' && health.probe?.accusers.has(this.memberlist.self.peer) === true
   }
 
-  /** Returns whether the heartbeat of a member that is not directly connected is overdue. */
+  /** Returns whether the heartbeat of a member that is not a neighbour is overdue. */
   isHeartbeatLate({ health }: Member): boolean {
     if (health.isConnected) return false
     return this.#detectorClock.now() >= health.lastEvidenceAt + this.timeoutsOf(health).probeAfterMs
   }
 
   /**
-   * Returns whether the failure detector is waiting for a sync with this neighbour. That happens
-   * when a member whose heartbeats arrive through the neighbour goes silent. Before declaring the
-   * member dead, this node asks the neighbour for a newer heartbeat.
+   * Returns whether the failure detector is waiting for a sync with this neighbour. Before it
+   * declares a silent member dead, this node asks the member's relay for a newer heartbeat.
    */
   isRelaySyncAwaited(neighbour: string): boolean {
     return this.others().some(({ verdict, path }) => {
@@ -195,12 +185,11 @@ export class FailureDetector implements VerdictContext {
       if (member === undefined || !isLive(member)) continue
       const { health } = member
 
-      // Another node suspects this member of being dead. Ignore that if the member has broadcast a
-      // newer heartbeat than the suspecting node had seen, which can happen when the two messages
-      // cross.
+      // Ignore the suspicion if the member has gossiped a newer heartbeat than the suspecting node
+      // had seen, which can happen when the two messages cross.
       const isRefuted = health.lastGossipedHeartbeat > suspicion.heartbeat
-      // Ignore the suspicion if the suspected member is on this node's LAN and the suspecting node
-      // is across a WAN link. A fault of the WAN link is then more likely than a dead member.
+      // Ignore the suspicion if the member is near and its accuser is far. A fault of the WAN link
+      // is then more likely than a dead member.
       const isAccuserAcrossWan =
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
       if (isRefuted || isAccuserAcrossWan) continue
@@ -214,8 +203,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Handles a ping from a connected peer. A LAN peer is expected to keep pinging regularly, so if
-   * its next ping is late, this node pings that peer to check on it.
+   * Handles a ping from a neighbour. A near neighbour is expected to keep pinging regularly, so if
+   * its next ping is late, this node pings it.
    */
   onPing(member: Member): void {
     const { path } = member.health
@@ -227,7 +216,6 @@ export class FailureDetector implements VerdictContext {
     this.#detectorClock.wakeBy(path.link.pingDueAt)
   }
 
-  /** Handles a neighbour's acknowledgement of a ping. */
   onAck(member: Member, roundTripMs: number): void {
     const { health } = member
     if (health.path.kind !== 'connected') return
@@ -247,7 +235,7 @@ export class FailureDetector implements VerdictContext {
     }
   }
 
-  /** Records a message from a directly connected member as evidence that the member is alive. */
+  /** Records a message from a neighbour as evidence that it is alive. */
   onMessage(member: Member): void {
     const { path } = member.health
     if (path.kind !== 'connected') return
@@ -268,10 +256,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Records that a connected peer has responded to a sync (an exchange of state) that started
-   * `startedAgoMs` ago. Before the detector declares a member dead, it may wait for a sync with the
-   * peer that passes on that member's heartbeats. Any suspect member behind this peer is therefore
-   * checked again now.
+   * Records that a neighbour has responded to a sync that started `startedAgoMs` ago. Before the
+   * detector declares a member dead, it may wait for a sync with the member's relay. Any suspect
+   * member behind this neighbour is therefore checked again now.
    */
   onSynced({ health }: Member, startedAgoMs: number): void {
     health.lastSyncStartedAt = this.#detectorClock.advance() - startedAgoMs
@@ -283,8 +270,8 @@ export class FailureDetector implements VerdictContext {
 
   /**
    * Records a new connection to a member. The handshake time gives a first estimate of whether the
-   * member is on the LAN or across a WAN. If the `Network` cannot ping or reports no handshake
-   * time, the member is assumed to be on the LAN.
+   * member is near or far. If the `Network` cannot ping or reports no handshake time, the member is
+   * assumed to be near.
    */
   onConnect(member: Member, handshakeMs = 0): void {
     const { health } = member
@@ -303,10 +290,9 @@ export class FailureDetector implements VerdictContext {
     health.path = { kind: 'disconnected' }
     if (!isLive(health)) return
 
-    // If this process has just stalled, the stall probably caused the disconnect. Discard any
-    // pending liveness check (probe) of the member, so that the member gets a full timeout to
-    // reconnect. This cannot keep a dead member listed as live forever, because a connection closes
-    // only once.
+    // If this process has just stalled, the stall probably caused the disconnect. Discard the
+    // member's `Probe`, so that the member gets a full timeout to reconnect. This cannot keep a
+    // dead member listed as live forever, because a connection closes only once.
     const { reconnectGraceEndsAt } = this.#detectorClock
     if (now < reconnectGraceEndsAt) health.probe = undefined
 
@@ -329,7 +315,7 @@ export class FailureDetector implements VerdictContext {
   /**
    * Marks a member as having left the cluster, based on second-hand news: another node saw it shut
    * down, or an administrator removed it with `forget`. Has no effect on a member that is connected
-   * or has never sent a heartbeat.
+   * or unheard.
    */
   onLeft(member: Member, reason: Departure['reason']): void {
     if (member.status === 'unheard' || member.isConnected) return
@@ -338,11 +324,11 @@ export class FailureDetector implements VerdictContext {
 
   /**
    * Handles the removal of a member from the memberlist, for example because its server has
-   * restarted with a new peer ID.
+   * restarted.
    *
-   * While a member is in a planned restart, the nodes that were reachable only through it stay
-   * suspect instead of being declared dead. Its removal cuts that wait short: those nodes get at
-   * most one more failure timeout to reconnect.
+   * While a member is in a planned restart, the members whose relay it is stay suspect instead of
+   * being declared dead. Its removal cuts that wait short: those members get at most one more
+   * failure timeout to reconnect.
    */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }
@@ -373,8 +359,7 @@ export class FailureDetector implements VerdictContext {
 
   /**
    * Records that a member was alive at `aliveAt` (on the machine's monotonic clock), or now if
-   * `aliveAt` is omitted. Clears the member's pending liveness check (probe), unless the check
-   * began after that time.
+   * `aliveAt` is omitted. Clears the member's `Probe`, unless it was opened after that time.
    */
   #recordEvidence(health: Health, now: number, aliveAt?: number): void {
     const evidenceAt =
@@ -472,8 +457,8 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Pings a connected member if a ping is due, and reports the connection as dead if it has been
-   * silent for too long.
+   * Pings a neighbour if a ping is due, and reports the connection as dead if it has been silent
+   * for too long.
    */
   #watchConnection(member: Member, now: number, { isPingRound, isOnRing }: PingRound): void {
     const { health, peer } = member
@@ -524,10 +509,7 @@ interface Accusation {
 }
 
 interface PingRound {
-  /**
-   * Whether this node's periodic pings are due on this tick. The LAN nodes form a ring ordered by
-   * peer ID, and each node pings the next two.
-   */
+  /** Whether this node's periodic pings are due on this tick. */
   readonly isPingRound: boolean
   readonly isOnRing: boolean
 }

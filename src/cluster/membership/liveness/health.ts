@@ -9,11 +9,7 @@ export type EvidencePath =
   | { readonly kind: 'connected'; readonly link: Link }
   /** The latest evidence came over a direct connection to the member, which has since closed. */
   | { readonly kind: 'disconnected' }
-  /**
-   * The member is not directly connected, and news about it arrives through another node, `relay`.
-   * That node delivered the member's latest heartbeat, or else the first report that the member is
-   * suspected.
-   */
+  /** `relay` delivered the member's latest heartbeat, or else the first suspicion of the member. */
   | { readonly kind: 'relayed'; readonly relay: Health }
   | { readonly kind: 'unknown' }
 
@@ -23,10 +19,7 @@ export type EvidencePath =
  * `openedAt` or later ends the check.
  */
 export interface Probe {
-  /**
-   * When this liveness check began, on the machine's monotonic clock. Only a sign of life from this
-   * time or later ends the check.
-   */
+  /** When the probe began, on the machine's monotonic clock. */
   readonly openedAt: number
   suspectAt: number
   /**
@@ -37,16 +30,16 @@ export interface Probe {
   /** Whether the member's host refuses connections to its port. */
   isRefused: boolean
   /**
-   * If this process stalled during the liveness check, the end of the grace period that peers get
-   * to reconnect. The member is not declared dead for silence before then, because this process may
+   * If this process stalled during the probe, the end of the grace period that peers get to
+   * reconnect. The member is not declared dead for silence before then, because this process may
    * have missed its return. Later stalls do not extend the period.
    */
   reconnectGraceEndsAt: number | undefined
 }
 
 /**
- * Reasons to delay declaring a silent member dead when its heartbeats arrive through another node
- * (its relay). The fault may lie with the relay or with a WAN link, and not with the member.
+ * Reasons to delay declaring a silent member dead when it has a relay. The fault may lie with the
+ * relay or with a WAN link, and not with the member.
  */
 export type DeferralReason = 'relay-restarts' | 'relay-has-not-answered' | 'outage-beyond-relay'
 
@@ -64,15 +57,14 @@ export type Verdict =
   | { readonly status: 'dead'; readonly reason: 'did-not-return' | 'crashed' | 'silent' }
 
 /**
- * The status of a member that announced its shutdown, or that an administrator removed with
- * `forget`. This status comes from an explicit message, and is never inferred from silence.
+ * The status of a member that said in its goodbye that it leaves, or that an administrator removed
+ * with `forget`. This status comes from an explicit message, and is never inferred from silence.
  */
 export interface Departure {
   readonly status: 'left'
   readonly reason: 'said-goodbye' | 'forgotten'
 }
 
-/** The initial state of a member, before its first heartbeat has arrived. */
 interface UnheardVerdict {
   readonly status: 'unheard'
   readonly reason: 'unheard'
@@ -93,8 +85,8 @@ export class Health {
   /** Sequence number of the member's newest known heartbeat. */
   heartbeat = 0
   /**
-   * Sequence number of the member's newest heartbeat that was broadcast by gossip. Heartbeats
-   * fetched in a sync do not count, because other nodes may not have seen them.
+   * Sequence number of the member's newest heartbeat that arrived by gossip. Heartbeats fetched in
+   * a sync do not count, because other nodes may not have seen them.
    */
   lastGossipedHeartbeat = 0
   /** The heartbeat interval that the member has announced. */
@@ -104,10 +96,7 @@ export class Health {
   firstSeenAt: number
   /** When the member was last known to be alive, on the machine's monotonic clock. */
   lastSeenAt: number = Number.NEGATIVE_INFINITY
-  /**
-   * When the member was last known to be alive, on the failure detector's clock, which pauses while
-   * this process is stalled. Timeouts are measured from this time.
-   */
+  /** When the member was last known to be alive. Timeouts are measured from this time. */
   lastEvidenceAt: number = Number.NEGATIVE_INFINITY
 
   path: EvidencePath = { kind: 'unknown' }
@@ -117,12 +106,9 @@ export class Health {
    */
   link: Link | undefined
   probe: Probe | undefined
-  /**
-   * The time by which the member has promised to be back. Set only after it has announced a planned
-   * restart.
-   */
+  /** When the member is due back. Set only after it has announced a planned restart. */
   restartDeadline: number | undefined
-  /** When this node started the last sync (exchange of state) that the member responded to. */
+  /** When this node started the last sync that the member responded to. */
   lastSyncStartedAt: number = Number.NEGATIVE_INFINITY
 
   constructor(
@@ -141,10 +127,7 @@ export class Health {
     return this.path.kind === 'connected'
   }
 
-  /**
-   * Whether the latest sign of life came over a direct connection to the member, rather than
-   * through another node.
-   */
+  /** Whether the latest sign of life came over a direct connection, rather than through a relay. */
   get isDirect(): boolean {
     return this.path.kind === 'connected' || this.path.kind === 'disconnected'
   }
@@ -158,10 +141,6 @@ interface WithStatus {
   readonly status: HealthStatus
 }
 
-/**
- * Returns whether a member is live, which means alive or suspect. The cluster state includes only
- * the data that live members publish, apart from lasting values, which outlive their author.
- */
 export const isLive = ({ status }: WithStatus): boolean =>
   status === 'alive' || status === 'suspect'
 

@@ -1,7 +1,7 @@
 /**
- * Measures the direct connection to one cluster member, mainly from ping times: its round-trip
- * time, and whether it is near (LAN) or far (WAN). The failure detector derives its timeouts from
- * the results. All times are on the `DetectorClock`, which pauses while this process is stalled.
+ * Measures the direct connection to one member, mainly from ping times: its round-trip time, and
+ * whether it is near or far. The failure detector derives its timeouts from the results. All times
+ * are on the `DetectorClock`, which pauses while this process is stalled.
  */
 import { handshakeRoundTrips, limits } from '../../network/limits.ts'
 import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
@@ -9,8 +9,8 @@ import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
 const never = Number.POSITIVE_INFINITY
 
 /**
- * Ping interval on a far (WAN) link. A new link is pinged more often at first, to correct a wrong
- * first guess: under load, a slow handshake can make a LAN link look like a WAN link.
+ * Ping interval on a WAN link. A new link is pinged more often at first, to correct a wrong first
+ * guess: under load, a slow handshake can make a LAN link look like a WAN link.
  */
 const farPingIntervalMs = 2000
 
@@ -34,9 +34,7 @@ export class Link {
    * member's own messages, pings and acknowledgements count.
    */
   lastDataAt = 0
-  /**
-   * When the member's last gossip message arrived. Heartbeats received in syncs do not update this.
-   */
+  /** When the member's last gossip message arrived. Heartbeats from syncs do not count. */
   lastGossipAt = 0
   /**
    * When the oldest unacknowledged ping was sent, or Infinity if there is none. On a LAN link, any

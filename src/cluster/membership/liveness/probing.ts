@@ -1,15 +1,14 @@
 /**
- * Pure functions with which the failure detector checks on cluster members. They decide which
- * members to ping, when a connection counts as broken, and which connected peers to ask when the
- * heartbeat of an unconnected member is overdue.
+ * Pure functions with which the failure detector checks on members. They decide which members to
+ * ping, when a connection counts as broken, and which neighbours to poll when the heartbeat of an
+ * unconnected member is overdue.
  */
 import type { Health } from './health.ts'
 import type { Link } from './link.ts'
 import { pingRing, type Timeouts } from './timeouts.ts'
 
 /**
- * Returns the members that this node pings regularly. The alive, connected members on the LAN form
- * a ring ordered by peer ID, and each node pings the next two.
+ * Returns this node's successors on the `pingRing`, which consists of the alive, near neighbours.
  */
 export function pingTargetsOnRing(self: string, others: readonly Health[]): Health[] {
   const nearMembers = others
@@ -44,8 +43,8 @@ export function gossipDueAt(
 }
 
 /**
- * Returns whether a LAN member needs a ping in this round because it is suspect or has gone quiet.
- * Such pings come on top of the regular pings, which each node sends to only two peers.
+ * Returns whether a near member needs a ping in this round because it is suspect or has gone quiet.
+ * Such pings come on top of those on the ring.
  */
 export function needsExtraPing(
   member: Health,
@@ -60,11 +59,11 @@ export function needsExtraPing(
   return link.isNear && (member.status === 'suspect' || now >= dueAt)
 }
 
-/** A plan for fetching newer heartbeats of a member that is not directly connected. */
+/** A plan for fetching newer heartbeats of a member that is not a neighbour. */
 export interface EvidencePoll {
   /**
-   * The connected peers to ask now for a newer heartbeat. An undefined element stands for the next
-   * peer in round-robin order.
+   * The neighbours to poll now. An undefined element stands for the next neighbour in round-robin
+   * order.
    */
   readonly peers: readonly (string | undefined)[]
   readonly nextAt: number
@@ -72,15 +71,14 @@ export interface EvidencePoll {
 
 interface PollTimes {
   readonly now: number
-  /** When this node last asked its connected peers for any member's overdue heartbeat. */
+  /** When this node last polled its neighbours for any member's overdue heartbeat. */
   readonly lastPolledAt: number
   readonly deadAt: number
 }
 
 /**
- * Decides which connected peers to ask for a newer heartbeat of an unconnected member whose
- * heartbeat is overdue. The peer that usually passes on the member's heartbeats (the relay) is
- * asked first. Once the member is suspect, the other peers are asked too, one at a time.
+ * Decides which neighbours to poll for an unconnected member's overdue heartbeat. The relay is
+ * polled first. Once the member is suspect, the other neighbours are polled too, one at a time.
  */
 export function planEvidencePoll(
   member: Health,

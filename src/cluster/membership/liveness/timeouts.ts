@@ -1,13 +1,13 @@
 /**
- * Computes how long a cluster member may be silent before it is pinged, suspected or declared dead.
- * These timeouts depend on whether the member is near (LAN) or far (WAN), and on whether it is
- * directly connected. `verdict.ts` and `probing.ts` apply them, and the detection times in the
- * manual are derived from them.
+ * Computes how long a member may be silent before it is pinged, suspected or declared dead. These
+ * timeouts depend on whether the member is near or far, and on whether it is a neighbour.
+ * `verdict.ts` and `probing.ts` apply them, and the detection times in the manual are derived from
+ * them.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 
 /**
- * The nodes on a LAN form a ring ordered by peer ID. Each node pings the next two, once per
+ * The nodes of a site form a ring ordered by peer ID. Each node pings the next two, once per
  * `intervalFactor` heartbeat intervals. If a node receives no further ping from a peer within
  * `lateFactor` heartbeat intervals, it pings that peer to check on it.
  */
@@ -36,19 +36,17 @@ export function wanTimeoutMs(roundTripMs: number): number {
 
 export type Distance =
   | { readonly kind: 'near' }
-  /** The member is across a WAN link, which has the given failure-detection timeout. */
+  /** `timeoutMs` is the failure-detection timeout of the WAN link to the member. */
   | { readonly kind: 'far'; readonly timeoutMs: number }
 
 export interface Timeouts {
   /**
-   * How long a member may be silent before this node checks on it. A connected member is pinged.
-   * For an unconnected member, this node requests a newer heartbeat from the peer that usually
-   * passes them on.
+   * How long a member may be silent before this node checks on it. A neighbour is pinged. For any
+   * other member, this node requests a newer heartbeat from the relay.
    */
   readonly probeAfterMs: number
   /**
-   * While the heartbeat of an unconnected member is overdue, how often this node asks its connected
-   * peers for a newer one.
+   * How often this node polls its neighbours while an unconnected member's heartbeat is overdue.
    */
   readonly pollIntervalMs: number
   /** Silence after which the member becomes suspect. */
@@ -71,7 +69,8 @@ export interface Timeouts {
   readonly deadAfterMs: number
   /**
    * Extra time for a member to come back from a planned restart, on top of the time that it
-   * announced. Applies only across a WAN, where the new process has to measure the slow link again.
+   * announced. Applies only to a far member, whose new incarnation has to measure the slow link
+   * again.
    */
   readonly restartGraceMs: number
   /**
@@ -98,7 +97,7 @@ export function timeoutsOf(
 }
 
 /**
- * Returns the timeouts for a near (LAN) member. Times below are in heartbeat intervals.
+ * Returns the timeouts for a near member. Times below are in heartbeat intervals.
  *
  * Normally, a peer pings the member within 0.5 intervals and waits 0.8 for the ack. The member is
  * then suspect for 1.65 before it is declared dead. A failure is therefore detected in under 3
@@ -107,8 +106,8 @@ export function timeoutsOf(
  * The peers that ping the member may have failed too. This node then pings the member itself after
  * 1.8 intervals of silence, plus up to 0.4 until the next round of pings.
  *
- * A member that is not directly connected is suspect after 2.5 intervals, and dead 1.65 later.
- * Where gossip is not forwarded, nodes poll their neighbours for its heartbeats, which adds
+ * A member that is not a neighbour is suspect after 2.5 intervals, and dead 1.65 later. Where
+ * gossip is not forwarded, nodes poll their neighbours for its heartbeats, which adds
  * `pollIntervalMs` per hop. The timeouts leave room for five such delays, so members can be 6 hops
  * apart.
  */
@@ -133,8 +132,8 @@ function nearTimeouts(
 }
 
 /**
- * Returns the timeouts for a far (WAN) member. The member is suspect after half of `linkTimeoutMs`,
- * and dead after all of it.
+ * Returns the timeouts for a far member. The member is suspect after half of `linkTimeoutMs`, and
+ * dead after all of it.
  *
  * A silent connection is not replaced for at least 12.75 s. TCP doubles its retransmission delay,
  * so a 5 s outage on a link with 2 s of latency can silence a healthy connection for 12.5 s. After

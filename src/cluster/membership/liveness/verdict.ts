@@ -1,16 +1,13 @@
 /**
- * Decides whether a cluster member is alive, suspect or dead. The decision is a pure function of
- * the time and of what the failure detector has recorded about the members (their `Health`). The
- * rule numbers in the comments below are the rows of the failure detection table in
- * `src/README.md`.
+ * Decides whether a member is alive, suspect or dead. The decision is a pure function of the time
+ * and of the members' `Health`. The rule numbers in the comments below are the rows of the failure
+ * detection table in `src/README.md`.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 import { isLive, type Health, type DeferralReason, type Verdict } from './health.ts'
 import { timeoutsOf, type Distance } from './timeouts.ts'
 
-/**
- * What the failure detector needs to know to judge a member, besides that member's own `Health`.
- */
+/** What a verdict depends on, besides the member's own `Health`. */
 export interface VerdictContext {
   readonly heartbeatMs: number
   /** Returns the health of every member except this node. */
@@ -27,8 +24,7 @@ export function verdictOf(member: Health, context: VerdictContext, now: number):
   const deadlines = deadlinesOf(member, context)
   const { suspectAt, deadAt } = deadlines
 
-  // A member that announced a restart is suspect until it is due back, and dead afterwards (rule
-  // 1).
+  // A member in a planned restart is suspect until it is due back, and dead afterwards (rule 1).
   if (member.restartDeadline !== undefined) {
     if (now < deadAt) return { status: 'suspect', reason: 'restarts', until: deadAt }
     return { status: 'dead', reason: 'did-not-return' }
@@ -45,9 +41,8 @@ export function verdictOf(member: Health, context: VerdictContext, now: number):
   if (now < deadAt) {
     return { status: 'suspect', reason: 'may-refute', until: deadAt }
   }
-  // The member has been silent for too long. If its heartbeats arrive through another node, the
-  // fault may lie with that node or with a WAN link, so the member can stay suspect for longer
-  // (rules 5 to 7).
+  // The member has been silent for too long. If it has a relay, the fault may lie with the relay or
+  // with a WAN link, so the member can stay suspect for longer (rules 5 to 7).
   const deferral = findDeferral(member, context, deadlines)
   if (deferral !== undefined && now < deferral.until) {
     return { status: 'suspect', ...deferral }
@@ -79,7 +74,7 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
 /**
  * Returns whether a member can be assumed to have crashed. The member's port must refuse
  * connections, but a firewall or a planned restart can cause that too. So a second node must also
- * suspect the member, unless this node has no connected peer that could confirm the crash.
+ * suspect the member, unless this node has no neighbour that could confirm the crash.
  */
 function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): boolean {
   if (probe?.isRefused !== true || isConnected) return false
@@ -90,8 +85,7 @@ function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): bo
 
 /**
  * Returns a reason to delay declaring a silent member dead, if there is one. This applies only to a
- * member whose heartbeats arrive through another node (the relay), because the relay or a link
- * behind the relay may be causing the silence.
+ * member that has a relay, because the relay or a link behind the relay may be causing the silence.
  */
 function findDeferral(
   member: Health,
@@ -102,10 +96,9 @@ function findDeferral(
   const { relay } = member.path
   const distance = context.distanceOf(member)
 
-  // The node that passes on this member's heartbeats (the relay) is restarting, which can explain
-  // the silence. Keep the member suspect until the relay is due back, unless it is a LAN member
-  // that was already silent before the restart. A WAN member is kept even then, because its earlier
-  // silence may just be a link outage (rule 5).
+  // The relay is restarting, which can explain the silence. Keep the member suspect until the relay
+  // is due back, unless it is a near member that was already silent before the restart. A far
+  // member is kept even then, because its earlier silence may just be a link outage (rule 5).
   if (relay.restartDeadline !== undefined) {
     if (distance.kind === 'near' && wasSilentBeforeRelayRestart(member, relay, suspectAt)) {
       return undefined
@@ -113,10 +106,10 @@ function findDeferral(
     return { reason: 'relay-restarts', until: deadlinesOf(relay, context).deadAt }
   }
 
-  // The node that passes on this member's heartbeats (the relay) may have a newer one. Before
-  // declaring the member dead, wait a limited time for the relay to respond to a recent sync. Do so
-  // even if the relay is suspect, because it may be reconnecting. For a WAN member, the sync may
-  // have started shortly before the deadline, because the timeout includes time for it (rule 6).
+  // The relay may have a newer heartbeat. Before declaring the member dead, wait a limited time for
+  // the relay to respond to a recent sync. Do so even if the relay is suspect, because it may be
+  // reconnecting. For a far member, the sync may have started shortly before the deadline, because
+  // the timeout includes time for it (rule 6).
   const syncMs = handshakeRoundTrips * (relay.link?.roundTripMs ?? 0)
   const hasResponded =
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
@@ -136,8 +129,8 @@ function findDeferral(
 }
 
 /**
- * Returns whether a member was already silent before its relay announced a restart. The relay is
- * the node that passes on the member's heartbeats. If so, the restart does not explain the silence.
+ * Returns whether a member was already silent before its relay announced a restart. If so, the
+ * restart does not explain the silence.
  */
 function wasSilentBeforeRelayRestart(
   { isAccused, probe }: Health,
@@ -151,11 +144,11 @@ function wasSilentBeforeRelayRestart(
 
 /**
  * Returns whether a WAN outage between two other nodes may explain the silence of a member that is
- * not directly connected.
+ * not a neighbour.
  *
  * For example, with a chain A - B - C - D, this node is A and the link between B and C fails. No
  * node reports D as suspect, because the connection between C and D still works. So this function
- * looks for a WAN node such as C, which is suspected or has just come back.
+ * looks for a far member such as C, which is suspected or has just come back.
  */
 function isBehindOutage(member: Health, context: VerdictContext): boolean {
   if (member.isAccused) return false
