@@ -8,7 +8,6 @@ import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
 import { invalidArgument } from '../../model/error.ts'
 
-/** The TCP port used when the user does not specify one. */
 const defaultPort = 4001
 const maxAddressLength = 400
 /**
@@ -35,8 +34,8 @@ export function parsePeerAddress(input: string): string {
 
 /**
  * Parses `10.0.0.7:4001`, `pbx2.example.com:4001`, `[fd00::7]:4001` or a multiaddress, and returns
- * a multiaddress. A trailing peer ID is removed, because a node gets a new peer ID each time it
- * starts.
+ * a multiaddress. A trailing peer ID is removed, because it would be valid for only one
+ * incarnation.
  */
 export function parseAddress(input: string): string {
   const address = hostAndPortToMultiaddr(input) ?? input
@@ -145,9 +144,8 @@ export function listenCandidates({
     wildcardAddresses(directoryPort),
     wildcardAddresses(0),
   ]
-  // Optionally listen on a second port besides the default one. The second port is derived from the
-  // data directory's path. Release 0.2 used only that port, so existing firewall rules may allow no
-  // other.
+  // Release 0.2 used only the port that is derived from the data directory, so existing firewall
+  // rules may allow no other.
   return hasSecondPort === true
     ? [wildcardAddresses(defaultPort, directoryPort), ...candidates]
     : candidates

@@ -1,7 +1,7 @@
 /**
  * Decides by IP address which hosts may connect to this node. Only private addresses and the hosts
  * of known peers are admitted. The filter applies if the `admit` option is `known` and there is no
- * cluster key (the shared secret that otherwise keeps outsiders out).
+ * cluster key.
  */
 import { BlockList, isIP } from 'node:net'
 import type { Clock, Log } from '../environment.ts'
@@ -9,15 +9,11 @@ import { hostOf } from './address.ts'
 import { resolveName } from './resolver.ts'
 
 /**
- * To decide whether a host may connect, the host names of known peers are resolved. The results are
- * cached for this long, so that an unauthorized host cannot flood the name server by connecting
- * repeatedly.
+ * The IP addresses of known peers' host names are cached for this long, so that an unauthorized
+ * host cannot flood the name server by connecting repeatedly.
  */
 const lookupCacheMs = 5000
-/**
- * A host whose connections are refused by the address filter is logged at most once in this
- * interval.
- */
+/** A refused host is logged at most once in this interval. */
 const refusalLogIntervalMs = 3_600_000
 const maxLoggedHosts = 100
 
@@ -55,14 +51,11 @@ export class Admission {
   #logPeriodStartedAt = Number.NEGATIVE_INFINITY
   /** The IP addresses that the host names of known peers resolved to in the latest DNS lookup. */
   #resolvedHosts = Promise.resolve<string[]>([])
-  /**
-   * When `#resolvedHosts` expires. Infinity while a lookup is running, so that no second one
-   * starts.
-   */
+  /** When `#resolvedHosts` expires. Infinity during a lookup, so that no second one starts. */
   #resolvedHostsExpireAt = Number.NEGATIVE_INFINITY
 
   constructor(
-    /** Returns the multiaddresses of configured peers, members and discovered servers. */
+    /** Returns the multiaddresses of configured seeds, members and discovered servers. */
     readonly knownAddresses: () => readonly string[],
     readonly clock: Clock,
     readonly log: Log,

@@ -51,7 +51,6 @@ export class Connections {
     )
   }
 
-  /** Returns the first connection to a peer, if there is one. */
   findByPeer(peer: string): Connection | undefined {
     const peerId = this.#peerIds.get(peer) ?? peerIdFromString(peer)
     return this.node.getConnections(peerId)[0]

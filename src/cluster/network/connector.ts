@@ -1,7 +1,6 @@
 /**
- * Opens outgoing libp2p connections to other nodes. If a host responds but the connection is
- * unusable, tries to find out why: a different cluster key, a different cluster name, or no node
- * behind the port.
+ * Dials other nodes over libp2p. If a host responds but the connection is unusable, tries to find
+ * out why: a different cluster key, a different cluster name, or no node behind the port.
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
@@ -26,9 +25,7 @@ export interface ConnectorOptions {
   readonly topic: GossipTopic
   readonly handlers: Pick<NetworkHandlers, 'onObstacle' | 'onUnused'>
   readonly telemetry: Telemetry
-  /**
-   * Cancels port probes on shutdown. The probes use plain TCP sockets, which libp2p does not close.
-   */
+  /** Cancels port probes on shutdown. They use plain TCP sockets, which libp2p does not close. */
   readonly signal: AbortSignal
 }
 
@@ -62,7 +59,7 @@ export class Connector {
       } catch (error) {
         if (attempt.signal?.aborted === true) break
 
-        // A node can end up dialling itself, because all servers may share one list of peers.
+        // A node can end up dialling itself, because all servers may share one list of seeds.
         // libp2p rejects such a dial with `InvalidPeerIdError`.
         const isSelf = (error as Error).name === 'InvalidPeerIdError'
         if (isSelf) return this.options.node.peerId.toString()

@@ -1,7 +1,7 @@
 /**
- * Broadcasts messages to the cluster with gossipsub, libp2p's publish/subscribe protocol. All nodes
- * of a cluster share one topic. A connected peer counts as a neighbour of this node once it
- * subscribes to that topic.
+ * Carries gossip on one gossipsub topic, which all nodes of a cluster share. A connected peer
+ * counts as a neighbour once it subscribes to that topic. The _mesh_ is the subset of neighbours to
+ * which gossipsub forwards the messages of other nodes.
  */
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
@@ -19,10 +19,7 @@ export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
   /** Each neighbour's remote address (a multiaddress without the port), by peer ID. */
   readonly #hostsByNeighbour = new Map<string, string>()
-  /**
-   * Artificially high gossipsub scores, by peer ID. The `graft` method sets a score to make
-   * gossipsub add that peer to its mesh, the set of peers to which gossipsub forwards messages.
-   */
+  /** Artificially high gossipsub scores, by peer ID, with which `graft` adds peers to the mesh. */
   readonly #graftScores = new Map<string, number>()
 
   constructor(
@@ -39,8 +36,7 @@ export class GossipTopic {
       msgIdToStrFn: (id) => Buffer.from(id).toString('latin1'),
       seenTTL: 30_000,
 
-      // Send this node's own messages to all connected peers, not just to the subset that gossipsub
-      // forwards to (its mesh).
+      // Send this node's own messages to all neighbours, not just to the mesh.
       floodPublish: true,
       batchPublish: true,
       allowPublishToZeroTopicPeers: true,
@@ -52,20 +48,19 @@ export class GossipTopic {
       maxOutboundBufferSize: 4 * maxPublishBytes,
       maxInboundDataLength: 2 * maxPublishBytes,
 
-      // Run gossipsub's periodic maintenance often. The `graft` method asks gossipsub to start
-      // forwarding messages to a peer, and that takes effect only on the next run.
+      // Run gossipsub's periodic maintenance often, because `graft` takes effect only on the next
+      // run.
       heartbeatInterval: 250,
-      // The target number of peers to which gossipsub forwards each message (the mesh degree). A
-      // few are enough, because the `graft` method adds any further peer that turns out to be
-      // needed.
+      // The target size of the mesh. A few peers are enough, because `graft` adds any further peer
+      // that turns out to be needed.
       D: 6,
       Dlo: 6,
       Dhi: 1000,
       Dout: 1,
       Dscore: 1,
       pruneBackoff: 5000,
-      // Do not tag the peers in the gossipsub mesh. Each tag rewrites the peer's record in libp2p's
-      // peer store, and Lampfield never reads the tags.
+      // Do not tag the peers in the mesh. Each tag rewrites the peer's record in libp2p's peer
+      // store, and Lampfield never reads the tags.
       tagMeshPeers: false,
 
       // Disable gossipsub's IHAVE announcements, which let peers request messages that they missed.
@@ -86,10 +81,9 @@ export class GossipTopic {
         decayInterval: 5000,
         appSpecificScore: (peer) => this.#graftScores.get(peer) ?? 0,
       },
-      // Workaround: the `graft` method must add a specific peer to the mesh (the peers that
-      // gossipsub forwards to), but the `directPeers` option cannot be changed after startup. So
-      // `graft` raises the peer's score instead. These settings make every gossipsub heartbeat add
-      // the peers that score above the mesh's median.
+      // Workaround: the `graft` method must add a specific peer to the mesh, but the `directPeers`
+      // option cannot be changed after startup. So `graft` raises the peer's score instead. These
+      // settings make every gossipsub heartbeat add the peers that score above the mesh's median.
       opportunisticGraftTicks: 1,
       scoreThresholds: { opportunisticGraftThreshold: Number.MAX_VALUE },
     })
@@ -166,8 +160,8 @@ export class GossipTopic {
   }
 
   /**
-   * Makes gossipsub forward messages to this neighbour, by giving the neighbour the highest score
-   * so far. Gossipsub then adds the neighbour to its mesh on its next heartbeat.
+   * Adds a neighbour to the mesh on gossipsub's next heartbeat, by giving the neighbour the highest
+   * score so far.
    */
   graft(peer: string): void {
     if (!this.#hostsByNeighbour.has(peer)) return

@@ -36,14 +36,10 @@ export interface Libp2pNodeOptions {
   readonly mdns: Mdns | undefined
   readonly gater: ConnectionGater
   readonly telemetry: Telemetry
-  /** Protects connections with the cluster key. Undefined if there is no key. */
   readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
 }
 
-/**
- * Connection limit: one for each of up to 200 servers, plus headroom for servers that are
- * restarting.
- */
+/** One connection for each of up to 200 servers, plus headroom for servers that are restarting. */
 const maxConnections = 300
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Tracks connections to other nodes that are still being set up and do not carry messages yet. On a
+ * Tracks _pending_ connections, which are still being set up and do not carry messages yet. On a
  * busy machine or a slow link, the setup can take many seconds. During that time, this node should
  * neither close such a connection as unused nor dial a host that is already connecting.
  */
@@ -28,17 +28,13 @@ export class PendingConnections {
     })
   }
 
-  /** Records the peer ID of a socket, once the handshake has identified the peer. */
   setPeer(socket: MultiaddrConnection, peer: string): void {
     this.add(socket)
     const pending = this.#bySocket.get(socket)
     if (pending !== undefined) pending.peer = peer
   }
 
-  /**
-   * Stops tracking a peer's connections as pending. Call this once their setup is complete and they
-   * can carry messages.
-   */
+  /** Call this once the peer's connections can carry messages. */
   markEstablished(peer: string): void {
     for (const [socket, pending] of this.#bySocket) {
       if (pending.peer === peer) this.#bySocket.delete(socket)

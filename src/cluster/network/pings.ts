@@ -25,9 +25,7 @@ export class Pinger {
     readonly onAck: (roundTripMs: number) => void,
   ) {}
 
-  /**
-   * Sends a ping. Resolves when it is acknowledged, or when it cannot be sent or its stream closes.
-   */
+  /** Resolves when the ping is acknowledged, or when it cannot be sent or its stream closes. */
   async send(): Promise<void> {
     this.#stream ??= this.#openStream()
     const stream = await this.#stream

@@ -1,7 +1,6 @@
 /**
- * Enforces the cluster key, a secret that all servers of a cluster share. Connections are wrapped
- * in libp2p's pre-shared key encryption (a "private network"), so a host without the key cannot
- * complete a handshake with this node.
+ * Enforces the cluster key. Connections are wrapped in libp2p's pre-shared key encryption (a
+ * "private network"), so a host without the key cannot complete a handshake with this node.
  */
 import { hash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'

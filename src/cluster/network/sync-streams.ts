@@ -1,7 +1,6 @@
 /**
- * Carries syncs over libp2p streams. In a sync (anti-entropy), a node asks a connected peer for the
- * state that it is missing. Each sync uses its own stream, which carries one request and then the
- * response, in parts.
+ * Carries syncs over libp2p streams. Each sync uses its own stream, which carries one request and
+ * then the response, in parts.
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Connection, Stream } from '@libp2p/interface'

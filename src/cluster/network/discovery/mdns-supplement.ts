@@ -1,6 +1,5 @@
 /**
- * Nodes find each other on the local network by multicast DNS (mDNS), using the `@libp2p/mdns`
- * library (see `mdns.ts`). This module adds what that library cannot do:
+ * Adds to mDNS discovery what the `@libp2p/mdns` library (see `mdns.ts`) cannot do:
  *
  * - using interfaces without the default route, a single chosen interface, or more than 20
  *   interfaces;
@@ -10,7 +9,8 @@
  *   detected.
  *
  * This module sends announcements in the library's format, and leaves queries to the library. Among
- * the connected nodes on a network, only the node with the smallest peer ID announces periodically.
+ * the connected nodes on a network, only the _designated announcer_, which has the smallest peer
+ * ID, announces periodically.
  */
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
@@ -25,13 +25,13 @@ import { MulticastSocket, type SocketFamily } from './multicast-socket.ts'
 const tickIntervalMs = 1000
 /**
  * After startup or a change of network interfaces, a node announces itself on each of this many
- * timer ticks (one per second). One announcement is not enough, because servers that start together
- * can miss each other's first.
+ * ticks. One announcement is not enough, because servers that start together can miss each other's
+ * first.
  */
 const initialAnnouncementTicks = 2
 /**
- * Interval between periodic mDNS announcements, in ticks of one second. A new server should receive
- * an announcement before it reports that it is isolated, which it does after 6 s.
+ * Interval between periodic announcements. A new server should receive an announcement before it
+ * reports that it is isolated, which it does after 6 s.
  */
 const announcementIntervalTicks = 5
 /**
@@ -95,10 +95,7 @@ export class MdnsSupplement {
   /** The nodes that have announced themselves recently, by peer ID. */
   readonly #announcers = new Map<string, Announcer>()
   #interfaces: readonly UsedInterface[] = []
-  /**
-   * Number of timer ticks (one per second) since the network interfaces or the sockets last
-   * changed.
-   */
+  /** Number of ticks since the network interfaces or the sockets last changed. */
   #ticksSinceInterfaceChange = 0
   #isAnswerDue = false
   #lastAnnouncedAt = Number.NEGATIVE_INFINITY
@@ -148,8 +145,8 @@ export class MdnsSupplement {
       if (this.#cancelTicks === undefined) return socket.close()
 
       this.#sockets.set(family, socket)
-      // A new socket has opened. Clear the list of network interfaces, so that the next update
-      // treats them all as new and announces this node on the new socket.
+      // Clear the list of network interfaces, so that the next update treats them all as new and
+      // announces this node on the new socket.
       this.#interfaces = []
     } catch (error) {
       // The socket could not be opened, and the next tick retries. An unsupported address family is
@@ -176,8 +173,7 @@ export class MdnsSupplement {
   }
 
   /**
-   * Returns whether this node should send the periodic mDNS announcements on an interface. It
-   * should, unless a connected node with a smaller peer ID already announces on the same network.
+   * Returns true unless a neighbour with a smaller peer ID announces on the interface's network.
    */
   #isDesignatedAnnouncerOn(iface: NetworkInterface): boolean {
     const { peer, isConnected } = this.options
@@ -189,8 +185,8 @@ export class MdnsSupplement {
   }
 
   /**
-   * Announces this node by mDNS in response to a newly seen node. To limit traffic, normally only
-   * one node per network responds: the node that sends the periodic announcements.
+   * Announces this node in response to a newly seen node. To limit traffic, normally only the
+   * designated announcer responds.
    *
    * A node with a public address always responds, because the new node may refuse connections from
    * a public address until it has discovered that address.
@@ -276,8 +272,8 @@ function encodeAnnouncement(
 }
 
 /**
- * A decoded mDNS packet from a Lampfield node. A query has only `serviceTag`, the cluster's mDNS
- * service name. A response from `@libp2p/mdns` has no `cluster`.
+ * A decoded mDNS packet from a Lampfield node. A query has only `serviceTag`. A response from
+ * `@libp2p/mdns` has no `cluster`.
  */
 interface LampfieldPacket {
   readonly serviceTag: string

@@ -42,10 +42,7 @@ export const maxAddressesPerPacket = 6
  */
 const tcpAddressPattern = /^\/ip[46]\/[^/]+\/tcp\/\d+$/
 
-/**
- * Returns the name that identifies a node in mDNS records (its service instance name): the end of
- * its peer ID.
- */
+/** Returns a node's mDNS service instance name, which is the end of its peer ID. */
 export const instanceNameOf = (peer: string): string => peer.slice(-20)
 
 export interface MdnsOptions {

@@ -13,9 +13,7 @@ const multicastGroups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
 export type SocketFamily = keyof typeof multicastGroups
 
 export interface MulticastHandlers {
-  /**
-   * Called for each received packet. `isOnLink` is true if the packet cannot have crossed a router.
-   */
+  /** `isOnLink` is true if the packet cannot have crossed a router. */
   onPacket(data: Buffer, sender: string, isOnLink: boolean): void
   /**
    * Called if another program has bound the mDNS port exclusively. The socket can then only send.
@@ -94,9 +92,8 @@ export class MulticastSocket {
   }
 
   /**
-   * Closes the extra sockets that were opened to join the multicast group on more than 20
-   * interfaces. Call this when the interfaces change, because a removed interface still counts
-   * towards a socket's limit.
+   * Call this when the interfaces change, because a removed interface still counts towards a
+   * socket's limit.
    */
   closeOverflowSockets(): void {
     for (const groupSocket of this.#overflowSockets.splice(0)) groupSocket.close()

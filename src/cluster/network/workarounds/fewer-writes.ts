@@ -2,26 +2,27 @@
  * Saves CPU time by merging small writes to the TCP connections between nodes. libp2p 3.6.2 and its
  * stream multiplexer, yamux 8.0.3, write more often than necessary, and each write costs as much as
  * all the other work for a message.
+ *
+ * A _window update_ is yamux's flow-control frame, which lets the peer send more bytes on a stream.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 import { isBug } from '../../telemetry.ts'
 import { decorate } from './decorate.ts'
 
 /**
- * Layout of a yamux frame header. A window update (flow-control) frame has no body, and its length
- * field holds the number of additional bytes that the peer may send.
+ * Layout of a yamux frame header. A window update has no body, and its length field holds the
+ * number of additional bytes that the peer may send.
  */
 const frameHeader = { bytes: 12, typeOffset: 1, flagsOffset: 2, streamIdOffset: 4, lengthOffset: 8 }
 const frameTypes = { windowUpdate: 1, goAway: 3 }
 /**
- * Yamux's flow-control messages (window updates) for a stream are held back until they cover this
- * many bytes. That is far below the 256 KiB window, so the sender is not blocked.
+ * A stream's window updates are held back until they cover this many bytes. That is far below the
+ * 256 KiB window, so the sender is not blocked.
  */
 const maxHeldWindowUpdateBytes = 32 * 1024
 /**
- * Yamux's flow-control messages (window updates) are held back to merge them. Once this many
- * streams have an update held back, all held updates are sent. Most of those streams have closed by
- * then, and would otherwise be tracked forever.
+ * Once this many streams have a window update held back, all held updates are sent. Most of those
+ * streams have closed by then, and would otherwise be tracked forever.
  */
 const maxStreamsWithHeldUpdates = 16
 /** Buffered frames are flushed immediately once they add up to this size. */
@@ -50,8 +51,8 @@ export function withFewerWrites(muxer: StreamMuxerFactory): StreamMuxerFactory {
 }
 
 /**
- * Merges the flow-control messages (window updates) of each stream into fewer, larger updates.
- * Yamux would otherwise send an update for every message that it receives.
+ * Merges the window updates of each stream into fewer, larger ones. Yamux would otherwise send an
+ * update for every message that it receives.
  */
 function coalesceWindowUpdates(send: SendFrame): MessageStream['send'] {
   const heldBytesByStream = new Map<number, number>()

@@ -1,5 +1,5 @@
 /**
- * Lets gossipsub, libp2p's publish/subscribe protocol, open its streams to all peers concurrently.
+ * Lets gossipsub open its streams to all peers concurrently.
  *
  * Workaround: gossipsub opens streams from a single queue and waits for each peer to respond, so
  * one slow or failed link would delay every peer that connects later. This module wraps each
