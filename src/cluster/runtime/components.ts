@@ -1,7 +1,6 @@
 /**
- * Creates the components of a node (its network, failure detector, replication and so on) in
- * dependency order, and wires them together. Each start of the node gets a new set, which
- * `engine.ts` then coordinates.
+ * Creates the components of a node in dependency order, and wires them together. Each incarnation
+ * gets a new set, which `engine.ts` then coordinates.
  */
 import { ClusterState } from '../../model/cluster-state.ts'
 import type { EventSink } from '../event-queue.ts'

@@ -1,8 +1,8 @@
 /**
- * The engine is the core behind the public `Node` class, and lives from one start of the node to
- * the next stop (one incarnation). It passes each input from the application or the network to the
- * components concerned, such as the failure detector or the sync scheduler. A component never calls
- * into a higher layer, but queues an event for the engine to handle.
+ * The engine is the core behind the public `Node` class, and lives for one incarnation. It passes
+ * each input from the application or the network to the components concerned, such as the failure
+ * detector or the sync scheduler. A component never calls into a higher layer, but queues an event
+ * for the engine to handle.
  */
 import { setMaxListeners } from 'node:events'
 import { resolve } from 'node:path'
@@ -38,23 +38,17 @@ import { runUnlessAborted, SharedTask, throwIfAborted, withCombinedSignal } from
 export interface LeaveOptions {
   readonly returnMs: number
   /**
-   * How long a stopping node waits for its neighbours to fetch all the lasting values (values that
-   * outlive their author) that it holds. If undefined, the node waits only for the values that it
-   * has written itself since it started.
+   * Timeout for handing off all the lasting values that this node holds. If undefined, the handoff
+   * covers only the writes of this incarnation.
    */
   readonly handOverMs: number | undefined
 }
 
-/**
- * How long, by default, a stopping node waits for other nodes to acknowledge its writes. This is
- * well below the 10 seconds after which Docker kills a stopping container.
- */
+/** The default is well below the 10 seconds after which Docker kills a stopping container. */
 const defaultHandoffTimeoutMs = 5000
 
 export class Engine {
-  /**
-   * The node's components, exposed for reading. All changes must go through the engine's methods.
-   */
+  /** Exposed for reading. All changes must go through the engine's methods. */
   readonly components: Components
   readonly monitor: Monitor
   readonly #events: EventQueue<EngineEvent>
@@ -63,10 +57,7 @@ export class Engine {
   readonly #leavingController = new AbortController()
   readonly #sharedCheck = new SharedTask(() => this.#runCheck())
   #identity: IncarnationIdentity
-  /**
-   * The configured peer addresses. They come from the `peers` option, until `usePeers` replaces
-   * them.
-   */
+  /** The configured seeds. They come from the `peers` option, until `usePeers` replaces them. */
   #peers: readonly string[]
   #cancelTick: Cancel = () => {}
 
@@ -105,10 +96,7 @@ export class Engine {
     return this.#leavingController.signal
   }
 
-  /**
-   * Whether the event queue is empty, with no pending events and no long-running work waiting to
-   * resume.
-   */
+  /** Whether no event is pending and no job is waiting to resume. */
   get isIdle(): boolean {
     return this.#events.isEmpty
   }
@@ -148,8 +136,8 @@ export class Engine {
   }
 
   /**
-   * Leaves the cluster: waits for other nodes to acknowledge this node's writes if necessary,
-   * announces the stop, and closes the network. The store stays open.
+   * Leaves the cluster: performs the handoff if necessary, sends the goodbye, and closes the
+   * network. The store stays open.
    */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
     const { network, detector, dialler, lasting, receiver } = this.components
@@ -228,10 +216,9 @@ export class Engine {
   }
 
   /**
-   * Deletes the lasting values (which normally outlive their author) that the application set with
-   * an `AbortSignal`, because such values must end when this node stops. The exception is a planned
-   * restart of a node that keeps its entity ID. The deletion is then left to the next process, so
-   * that the application can set the values again without a gap.
+   * Deletes the bound values, except in a planned restart of a node that keeps its entity ID. The
+   * deletion is then left to the next incarnation, so that the application can set the values again
+   * without a gap.
    */
   #deleteBoundValues(returnMs: number): void {
     const { memberlist, localWriter } = this.components
@@ -241,10 +228,7 @@ export class Engine {
 
   // The methods below handle calls from the application.
 
-  /**
-   * Sets this node's entry for a key. Throws `limit-reached` if a new key would exceed the entry
-   * limit.
-   */
+  /** Throws `limit-reached` if a new key would exceed the entry limit. */
   set(
     channel: AnyChannel,
     key: string,
@@ -296,10 +280,7 @@ export class Engine {
     return report
   }
 
-  /**
-   * Publishes this node's description (its name, addresses, state channels and metadata), if it has
-   * changed.
-   */
+  /** Publishes this node's description, if it has changed. */
   publishDescription(): void {
     this.#runAndFlush(() => this.#selfDescription.publish(this.#identity))
   }
@@ -316,9 +297,9 @@ export class Engine {
   }
 
   /**
-   * Removes a stopped server from the cluster. In state channels marked `isForgottenWithServer`,
-   * such as mailbox counts, also deletes the values that the server left behind. Resolves with true
-   * if the server was known or a value was deleted.
+   * Removes a stopped server from the cluster. In channels marked `isForgottenWithServer`, such as
+   * mailbox counts, also deletes the values that the server left behind. Resolves with true if the
+   * server was known or a value was deleted.
    */
   async forget(server: string): Promise<boolean> {
     const { settings, departures, knownServers, replica } = this.components
@@ -413,8 +394,8 @@ export class Engine {
     dialler.onConnect(member, host)
     detector.onConnect(member, handshakeMs)
     scheduler.request('new connection', member.peer)
-    // Send a heartbeat soon after a far (WAN) peer connects, because the servers behind that peer
-    // may not have heard from this node for a long time.
+    // Send a heartbeat soon after a far neighbour connects, because the servers behind it may not
+    // have heard from this node for a long time.
     if (member.health.link?.isNear === false) gossip.commitSoon()
   }
 
@@ -501,9 +482,9 @@ export class Engine {
 
       case 'deactivated':
         // A member has died, left or been replaced, and its last writes may have reached only some
-        // nodes. Some of those values must outlive the member, so schedule a sync to fetch any that
-        // this node has missed. The sync is slightly delayed, because neighbours on releases 0.3
-        // and 0.4 send such values only after noticing the departure themselves.
+        // nodes. Schedule a sync to fetch any lasting values that this node has missed. The sync is
+        // slightly delayed, because neighbours on releases 0.3 and 0.4 send such values only after
+        // noticing the departure themselves.
         if (gossip.isPublishing) scheduler.requestSoon('member gone')
         return
 
@@ -583,9 +564,9 @@ const goodbyeOf = (returnMs: number): Goodbye =>
   returnMs > 0 ? { kind: 'restarts', withinMs: returnMs } : { kind: 'leaves' }
 
 /**
- * Derives an entity ID (the server's permanent ID) for a node that has none configured or stored.
- * With a data directory, the ID depends on the directory's path and the machine's network
- * interfaces. Without a data directory, it depends on the peer ID, which is new at each start.
+ * Derives an entity ID for a node that has none configured or stored. With a data directory, the ID
+ * depends on the directory's path and the machine's network interfaces. Without a data directory,
+ * it depends on the peer ID, and so changes with each incarnation.
  */
 function deriveInitialEntityId({ dataDirectory }: Settings, peer: string): EntityId {
   if (dataDirectory === undefined) return deriveEntityId(peer)

@@ -1,13 +1,11 @@
 /**
- * Decides whether a starting node has joined the cluster, which means that it has received the
- * other servers' states or has given up waiting for them. The decision is a pure function of the
- * facts that `readiness.ts` gathers. The rules are listed under "Readiness" in `src/README.md`.
+ * Decides whether a starting node has joined. The decision is a pure function of the facts that
+ * `readiness.ts` gathers. The rules are listed under "Readiness" in `src/README.md`.
  *
  * Completing a sync with a neighbour is not enough, because that neighbour may not have the
  * cluster's values yet either. For example:
  *
- * 1. B and C are new, and start together in a branch office. B has the head office as its seed (a
- *    configured peer address).
+ * 1. B and C are new, and start together in a branch office. B has the head office as its seed.
  * 2. B and C discover each other within milliseconds, and their sync transfers nothing.
  * 3. B needs many seconds to connect to the head office and sync across the WAN link.
  *
@@ -16,21 +14,17 @@
  */
 import type { JoinStage } from '../feed/messages.ts'
 
-/** Another node from which a joining node may receive states. */
+/** A _source_ is another node from which a joining node may receive states. */
 export interface JoinSource {
   /**
-   * How the joining node reaches this other node. `opening` means that the other node is alive and
-   * has a known address, but is not connected yet. `relayed` means that its messages arrive only
-   * through third nodes. `found` means that it is known from discovery or a sync, but no heartbeat
-   * has arrived yet.
+   * How the joining node reaches the source. `opening` means that the source is alive and has a
+   * known address, but is not connected yet. `relayed` means that its messages arrive only through
+   * a relay. `found` means that it is known from discovery or a sync, but is still unheard.
    */
   readonly link: 'connected' | 'opening' | 'relayed' | 'found'
-  /** How far this other node had got with joining the cluster, as of the last completed sync. */
+  /** How far the source had got with joining, as of the last completed sync. */
   readonly stage: JoinStage | undefined
-  /**
-   * Whether a sync has shown that this other node has values which the joining node has not
-   * finished fetching.
-   */
+  /** Whether a sync has shown that the source has values which are not fully fetched yet. */
   readonly isAhead: boolean
   readonly isFeedMissing: boolean
 }
@@ -43,15 +37,14 @@ export interface JoinInputs<TSource extends JoinSource = JoinSource> {
    */
   readonly syncedWith: 'joined' | 'starting' | 'none'
   /**
-   * Progress in connecting to the seeds (configured peer addresses). `dialling` covers the first
-   * attempts. `retrying` lasts until each address has had enough time for the slowest supported
-   * link, but ends sooner if this node has restored its values from disk.
+   * Progress in connecting to the configured seeds. `dialling` covers the first attempts.
+   * `retrying` lasts until each address has had enough time for the slowest supported link, but
+   * ends sooner if this node has restored its values from disk.
    */
   readonly seeds: 'dialling' | 'retrying' | 'tried'
   /**
-   * Whether this node is still waiting for a server at another site (across a WAN link) to
-   * reappear. Such servers are remembered from before this node's restart, and each is awaited only
-   * until a timeout.
+   * Whether this node is still waiting for a far server to reappear. Such servers are remembered
+   * from before this node's restart, and each is awaited only until a timeout.
    */
   readonly isFarServerMissing: boolean
   readonly isSyncing: boolean
@@ -74,8 +67,8 @@ export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
 }
 
 /**
- * Returns what a starting node is still waiting for, or undefined if it has joined the cluster. If
- * there are several reasons to wait, the first one is returned.
+ * Returns what a starting node is still waiting for, or undefined if it has joined. If there are
+ * several reasons to wait, the first one is returned.
  */
 export function findJoinBlocker<TSource extends JoinSource>(
   inputs: JoinInputs<TSource>,
@@ -105,7 +98,7 @@ export function findJoinBlocker<TSource extends JoinSource>(
 
 /**
  * Returns the progress that a joining node reports to a neighbour: `fetching` if the joining node
- * is dialling a configured peer or still expects data from some server, and otherwise `searching`.
+ * is dialling a configured seed or still expects data from some server, and otherwise `searching`.
  * The inputs must exclude that neighbour, or the two nodes could wait for each other.
  */
 export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
@@ -118,9 +111,9 @@ const mayStillProvideValues = ({ link, stage }: JoinSource): boolean =>
   link === 'connected' && stage !== 'searching'
 
 /**
- * Whether a joining node should keep waiting for a seed (a configured peer address) that has not
- * responded. If the node has not synced with anyone, it waits for the connection retries too. If it
- * has synced only with other starting nodes, it waits just for the first attempt.
+ * Whether a joining node should keep waiting for a configured seed that has not responded. If the
+ * node has not synced with anyone, it waits for the connection retries too. If it has synced only
+ * with other starting nodes, it waits just for the first attempt.
  */
 function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
   if (syncedWith === 'none') return seeds !== 'tried'

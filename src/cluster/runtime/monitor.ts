@@ -1,8 +1,7 @@
 /**
- * Collects a node's health conditions (alarms, pending problems and notes), which `lampfield
- * status` shows. Each update compares the list with the previous one, and reports the changes to
- * the log and to alarm listeners. Active alarms are saved to disk, so that an alarm can still be
- * reported as resolved after a restart.
+ * Collects a node's conditions, which `lampfield status` shows. Each update compares the list with
+ * the previous one, and reports the changes to the log and to alarm listeners. Active alarms are
+ * persistent, so that an alarm can still be reported as resolved after a restart.
  */
 import {
   conditionKinds,
@@ -22,7 +21,7 @@ import type { AlarmEvent } from '../views.ts'
 import type { NodeListeners } from './reporter.ts'
 
 /**
- * How long after startup a `pending` problem, such as a missing server, is escalated to an alarm.
+ * How long after startup a `pending` condition, such as a missing server, is escalated to an alarm.
  * The delay leaves time for other services to boot: FreePBX needs a minute.
  */
 const bootGraceMs = 90_000
@@ -36,8 +35,8 @@ const recurrenceWindowMs = 10_000
 export type AlarmPhase = AlarmEvent['phase']
 
 /**
- * Extra alarm rules, and observers of alarms, that the daemon and its Asterisk bridge register.
- * They stay registered when the node is restarted.
+ * Extra alarm rules, and observers of alarms, that the daemon and its bridge register. They stay
+ * registered when the node is restarted.
  */
 export interface MonitorPlugins {
   readonly rules: Set<() => Iterable<Symptom>>
@@ -51,10 +50,7 @@ type MonitorDependencies = InspectedNode & {
 export class Monitor {
   readonly #startedAt: number
   #joinedAt: number | undefined
-  /**
-   * The currently active conditions (alarms, pending problems and notes) by ID. Each keeps the
-   * message that it had when it began.
-   */
+  /** The active conditions by ID. Each keeps the message that it had when it began. */
   #activeConditions = new Map<string, Condition>()
   /**
    * The alarms that were active before this node restarted, and have not yet recurred or been
@@ -115,7 +111,7 @@ export class Monitor {
   }
 
   /**
-   * Evaluates all alarm rules, and reports the problems that have begun or ended since the last
+   * Evaluates all alarm rules, and reports the conditions that have begun or ended since the last
    * call. Call it once per heartbeat interval.
    */
   update(): void {
@@ -162,9 +158,9 @@ export class Monitor {
   }
 
   /**
-   * Whether to report a condition now. Conditions with the severity `pending`, such as a missing
-   * server, are suppressed for the first two heartbeat intervals, because a node that has just
-   * started has not heard from anyone yet.
+   * Whether to report a condition now. Pending conditions, such as a missing server, are suppressed
+   * for the first two heartbeat intervals, because a node that has just started has not heard from
+   * anyone yet.
    */
   #shouldReportNow({ severity }: Condition): boolean {
     const { clock, heartbeatMs } = this.deps.settings
@@ -191,7 +187,7 @@ export class Monitor {
   }
 
   /**
-   * Logs that a health condition has begun or ended.
+   * Logs that a condition has begun or ended.
    *
    * - An alarm, or the `unheard` note (no other server was discovered), begins with a warning and
    *   ends with a "Resolved" line. That line repeats the original message, so that a reader can
@@ -213,8 +209,8 @@ export class Monitor {
 }
 
 /**
- * Returns the ID by which a condition (an alarm, pending problem or note) is tracked. The ID
- * includes the severity, so a pending problem is reported again when it becomes an alarm.
+ * Returns the ID by which a condition is tracked. The ID includes the severity, so a pending
+ * condition is reported again when it becomes an alarm.
  */
 const conditionIdOf = ({
   kind,

@@ -1,7 +1,6 @@
 /**
- * Tracks whether a starting node has joined the cluster, which means that it has received the other
- * servers' states or has given up waiting for them. This file periodically gathers the facts from
- * which `join-verdict.ts` decides that, and syncs again with the neighbours that the node is still
+ * Tracks whether a starting node has joined. This file periodically gathers the facts from which
+ * `join-verdict.ts` decides that, and syncs again with the neighbours that the node is still
  * waiting for.
  */
 import { every, type Cancel, type Clock } from '../environment.ts'
@@ -27,13 +26,9 @@ import {
   type JoinBlocker,
 } from './join-verdict.ts'
 
-/** How often a starting node checks whether it has joined the cluster. */
 const pollIntervalMs = 25
 
-/**
- * The minimum interval between repeated syncs with the neighbours that a joining node is waiting
- * for.
- */
+/** The minimum interval between repeated syncs with the neighbours that this node waits for. */
 const resyncIntervalMs = 200
 
 /**
@@ -72,10 +67,7 @@ export interface ReadinessDependencies {
 export class Readiness {
   /** When this node's network came up, on the monotonic clock. Infinite until then. */
   #startedAt = Number.POSITIVE_INFINITY
-  /**
-   * When this node, while joining the cluster, last repeated its syncs with the neighbours that it
-   * is waiting for.
-   */
+  /** When this node last repeated its syncs with the neighbours that it is waiting for. */
   #lastResyncAt = Number.NEGATIVE_INFINITY
   /** What this node is still waiting for, or undefined once it has joined. */
   #blocker: JoinBlocker<MemberSource> | undefined = { reason: 'search', sources: [] }
@@ -83,10 +75,7 @@ export class Readiness {
 
   constructor(private readonly deps: ReadinessDependencies) {}
 
-  /**
-   * Whether this node has joined the cluster. Once true, this stays true until the node is
-   * restarted.
-   */
+  /** Once true, this stays true for the rest of the incarnation. */
   get hasJoined(): boolean {
     return this.#blocker === undefined
   }
@@ -106,9 +95,9 @@ export class Readiness {
 
   /**
    * Whether this node can serve reads, because it has the newest values that it can currently get.
-   * Normally the node must have joined the cluster first. The exception is a node that is only
-   * waiting for a server at another site: once that server has had time to connect, the values
-   * restored from disk are good enough.
+   * Normally the node must have joined first. The exception is a node that is only waiting for a
+   * far server: once that server has had time to connect, the values restored from disk are good
+   * enough.
    */
   get isReadable(): boolean {
     const { store, clock } = this.deps
@@ -141,16 +130,15 @@ export class Readiness {
    * Persists two facts for this node's next start:
    *
    * - That the store has a complete copy of the cluster's values.
-   * - Which members are at other sites. A node behind NAT cannot dial those members, and would not
-   *   otherwise know that it should wait for them to connect.
+   * - Which members are far. A node behind NAT cannot dial those members, and would not otherwise
+   *   know that it should wait for them to connect.
    */
   persist(): void {
     const { memberlist, detector, syncClient, store } = this.deps
     if (!this.hasJoined) return
     if (syncClient.firstSyncAt !== undefined) store.persistJoined()
 
-    // Round the timeouts of members at other sites coarsely, so that small variations do not cause
-    // disk writes.
+    // Round the timeouts coarsely, so that small variations do not cause disk writes.
     const roundingMs = wanTimeoutRangeMs.min
     const timeouts: Record<string, number> = {}
     for (const { feed, health } of memberlist.live()) {
@@ -185,8 +173,8 @@ export class Readiness {
     // only if both of these hold:
     // 1. This node already has the neighbours' updates, and is only waiting for them to finish
     //    joining, so nothing can be downloaded twice.
-    // 2. All of those neighbours are across a WAN link. A LAN neighbour may need that link for its
-    //    own download.
+    // 2. All of those neighbours are far. A near neighbour may need the WAN link for its own
+    //    download.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
     const areAllAcrossWan = members.every(({ health }) => health.link?.isNear === false)
     const isParallel = reason === 'neighbours' && areAllAcrossWan
@@ -247,7 +235,7 @@ export class Readiness {
     if (seeds.shouldDelayStartup([...connected, ...ignoredPeers])) return 'dialling'
 
     // A node that has restored its values from disk need not wait for all retries of its configured
-    // peers. It still waits briefly, because the network may come up seconds after the node starts.
+    // seeds. It still waits briefly, because the network may come up seconds after the node starts.
     const canRelyOnRestoredValues =
       store.hasCompleteState && clock.now() >= this.#startedAt + handshakeTimeoutMs
     return seeds.isConnecting && !canRelyOnRestoredValues ? 'retrying' : 'tried'
@@ -281,11 +269,7 @@ export class Readiness {
   }
 }
 
-/**
- * Collects what `findJoinBlocker` needs to know about a member, to decide whether this node is
- * ready. `completeEntities` are the IDs of the servers whose entries this node has fully received
- * and is using.
- */
+/** `completeEntities` are the entity IDs whose active feed is complete on this node. */
 function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): MemberSource {
   const { feed, sync, status, isConnected, wasElected } = member
   // An ignored feed never counts as missing, so nothing else would make this node wait for the
@@ -296,8 +280,8 @@ function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): Me
     link: linkOf(member),
     stage: sync.stage,
     // An interrupted sync may have fetched only some of the member's values. Keep waiting for the
-    // rest while the member is connected, or merely suspected of having failed. Give up once the
-    // member is dead, or reachable only through other nodes.
+    // rest while the member is connected, or merely suspect. Give up once the member is dead, or
+    // reachable only through a relay.
     isAhead: mayBeAhead && (isConnected || status === 'suspect'),
     isFeedMissing:
       !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),

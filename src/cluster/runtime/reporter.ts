@@ -10,7 +10,6 @@ import { channelsOf, statusReasonOf, activeIncarnationOf, statusOf } from '../in
 import { isDescribed, labelOf, serverIdOf, type Member } from '../membership/member.ts'
 import type { MemberEvent, MemberStatus, NodeEvents } from '../views.ts'
 
-/** The interface through which the node emits events to the application's listeners. */
 export interface NodeListeners {
   emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void
   has(name: keyof NodeEvents): boolean
@@ -58,8 +57,8 @@ export class Reporter {
 
   /**
    * Reports a change in the status of the server that a member belongs to. After a server restarts,
-   * its old and new processes are both members for a while. Only the current process determines the
-   * status, so the death of the old process is not reported.
+   * its old and new incarnations are both members for a while. Only the active incarnation
+   * determines the status, so the death of the old one is not reported.
    */
   reportMember(member: Member): void {
     const { memberlist } = this.deps
@@ -81,8 +80,8 @@ export class Reporter {
   }
 
   /**
-   * Reports that a server was removed with `forget`. This covers servers that are not current
-   * members, and that this node knew only from the list of servers on its disk.
+   * Reports that a server was removed with `forget`. This covers servers that are not members, but
+   * only known servers.
    */
   reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
     const from = this.#reportedStatuses.get(`${entity} ${name}`) ?? 'dead'
@@ -135,9 +134,7 @@ export class Reporter {
     settings.log.warn(`${message}: they may be lost${remedy}`, { lostWrites: count })
   }
 
-  /**
-   * Drops the recorded statuses of servers that are no longer members. Call it once per heartbeat.
-   */
+  /** Drops the statuses of servers that are no longer members. Call it once per heartbeat. */
   tick(): void {
     const currentServerIds = new Set(this.deps.memberlist.all().map(serverIdOf))
     for (const server of this.#reportedStatuses.keys()) {

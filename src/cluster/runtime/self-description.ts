@@ -1,8 +1,4 @@
-/**
- * Publishes this node's description, the record from which other nodes learn its name, addresses,
- * state channels (such as `device_state`) and application metadata. The description is published
- * again whenever its contents have changed.
- */
+/** Publishes this node's description, and publishes it again whenever its contents have changed. */
 import type { EntityId } from '../../model/entity-id.ts'
 import { messageOf } from '../../model/error.ts'
 import { descriptionKey } from '../feed/feed.ts'
@@ -43,10 +39,7 @@ export interface ApplicationRole {
   getMetadata: () => MemberMetadata
 }
 
-/**
- * Identifies the running node by its server's permanent ID (`entity`), and by a number that grows
- * at each start (`incarnation`).
- */
+/** `incarnation` is a number that grows at each start. */
 export interface IncarnationIdentity {
   readonly entity: EntityId
   readonly incarnation: number
@@ -72,7 +65,6 @@ export class SelfDescription {
 
   constructor(private readonly deps: SelfDescriptionDependencies) {}
 
-  /** Publishes this node's description, if it has changed. */
   publish(identity: IncarnationIdentity): void {
     const { memberlist, replica, gossip } = this.deps
     const { channel, key } = descriptionKey
