@@ -1,8 +1,7 @@
 /**
- * The bridge connects a cluster node to the local Asterisk. It publishes Asterisk's changes to the
- * cluster, and sends the other servers' changes to Asterisk. The work is done by three reconcilers,
- * one each for device states, mailboxes and Asterisk's internal database (AstDB). See `README.md`
- * for the design.
+ * The bridge publishes Asterisk's changes to the cluster, and sends the other servers' changes to
+ * Asterisk. The work is done by three reconcilers, one each for device states, mailboxes and AstDB.
+ * See `README.md` for the design, and `link/link.ts` for links and markers.
  */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
@@ -69,22 +68,17 @@ export interface BridgeStatus {
    * state of the less synchronised one.
    */
   readonly link: LinkState
-  /**
-   * Whether a test state sent to Asterisk was reported back, proving that states flow both ways.
-   */
+  /** Whether a marker has come back from Asterisk, proving that states flow both ways. */
   readonly roundTrip: boolean
-  /**
-   * Whether this server is a standby: Asterisk is not running here, but is running on another
-   * server with the same entity ID. This is a normal condition.
-   */
+  /** Whether Asterisk is running on this server's partner and not here, which is normal. */
   readonly standby: boolean
   /** The entity ID that Asterisk reports, or null before its first report. */
   readonly entity: EntityId | null
   /** Number of devices for which the local Asterisk reports a state. */
   readonly devices: number
   /**
-   * Number of device states that the node has set in Asterisk and has yet to clear. Switches that
-   * all servers share, such as night mode, are not counted.
+   * Number of device states, other than switches, that the node has set in Asterisk and has yet to
+   * clear.
    */
   readonly devicesTold: number
   /** Number of queued or in-flight states that Asterisk has not accepted yet. */
@@ -178,9 +172,9 @@ export class Bridge {
   }
 
   /**
-   * Stops the bridge. First clears the device states that the node has set in Asterisk (except
-   * shared switches such as night mode), so that no stale BLF lamp stays on. With `returns` (a
-   * planned restart) the states are left in place, and the next start clears any stale ones.
+   * Stops the bridge. First clears the device states that the node has set in Asterisk, except
+   * switches, so that no stale lamp stays on. With `returns` (a planned restart) the states are
+   * left in place, and the next start clears any stale ones.
    */
   async stop({ returns = false, withdrawMs = 10_000 }: BridgeStopOptions = {}): Promise<void> {
     this.#symptomsAtStop = this.#collectSymptoms()

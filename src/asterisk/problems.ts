@@ -74,7 +74,6 @@ export type Problem = Pick<Symptom, 'message' | 'remedy' | 'severity'>
 export const stripRemedies = (message: string): string =>
   message.replace(` ${setupRemedy}`, '').replace(` ${startRemedy}`, '')
 
-/** Tracks the current problems between a node and its local Asterisk. */
 export class ProblemTracker {
   readonly #activeProblems = new Map<ProblemKind, Problem>()
 
@@ -82,8 +81,8 @@ export class ProblemTracker {
 
   /**
    * Returns the current problems as symptoms for the monitor. Duplicate messages are listed once,
-   * because the device link and the mailbox link usually have the same problem. On the standby of a
-   * failover pair, an Asterisk that does not respond is normal, and is left out.
+   * because the device link and the mailbox link usually have the same problem. On a standby, an
+   * Asterisk that does not respond is normal, and is left out.
    */
   symptoms(): Symptom[] {
     const byMessage = new Map<string, Symptom>()
@@ -116,7 +115,7 @@ export class ProblemTracker {
 
 /**
  * Yields a symptom for each other server whose node is up but whose Asterisk is down. This server's
- * own failover partner is skipped, and so is a server whose partner may be running Asterisk.
+ * own partner is skipped, and so is a server whose partner may be running Asterisk.
  */
 export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
   const otherServers = node
@@ -150,9 +149,8 @@ export function* findRemoteAsteriskProblems(node: Node): Generator<Symptom> {
 }
 
 /**
- * Returns whether this server is in a failover pair (two servers with one entity ID) and Asterisk
- * is running on the other server. If the other node is restarting, its Asterisk is assumed to be
- * running.
+ * Returns whether this server has a partner on which Asterisk is running. If the partner's node is
+ * restarting, its Asterisk is assumed to be running.
  */
 export function hasActivePartner(node: Node): boolean {
   const isActivePartner = (member: MemberView): boolean =>

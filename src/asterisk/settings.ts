@@ -1,4 +1,4 @@
-/** Types for the settings of the bridge, the component that connects a node to its Asterisk. */
+/** Types for the settings of the bridge. */
 import type { UserFeatureName } from '../model/user-features.ts'
 
 /** An IP address or host name, and a port. */

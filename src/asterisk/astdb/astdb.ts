@@ -1,8 +1,8 @@
 /**
- * Keeps selected keys of Asterisk's internal database (AstDB) the same on all servers, because
- * FreePBX routes calls by these keys. This file connects the two classes that do the work:
- * `NightMode` for day/night switches, and `UserKeyReconciler` for user features such as call
- * forwarding. They share one request queue and one polling timer.
+ * Keeps selected keys of AstDB the same on all servers, because FreePBX routes calls by these keys.
+ * This file connects the two classes that do the work: `NightMode` for day/night switches, and
+ * `UserKeyReconciler` for user features such as call forwarding. They share one request queue and
+ * one polling timer.
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -24,19 +24,16 @@ import { UserKeyReconciler } from './user-keys.ts'
 
 /**
  * Interval between polls of AstDB. Asterisk does not report changes to an AstDB key, only to the
- * BLF lamp that belongs to the key. Polling finds keys that changed while the lamp did not.
+ * lamp that belongs to the key. Polling finds keys that changed while the lamp did not.
  */
 const pollIntervalMs = 10_000
 
 export interface AstDbReconcilerOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
+  /** Returns whether a device uses the `latest` reducer. */
   readonly isLatest: (device: string) => boolean
-  /**
-   * The link that carries device states. Each replicated AstDB key has a BLF lamp, which Asterisk
-   * reports as a device state.
-   */
+  /** The link for device states, on which Asterisk reports the lamp of each replicated key. */
   readonly link: Link
   readonly dialplan: DialplanClient
   readonly ledger: Ledger

@@ -1,7 +1,6 @@
 /**
- * Generates the dialplan through which the node reads and writes Asterisk's internal database
- * (AstDB). The node runs this dialplan by sending Asterisk a SIP MESSAGE, and therefore needs no
- * other permissions on the server.
+ * Generates the dialplan through which the node reads and writes AstDB. The node runs this dialplan
+ * by sending Asterisk a SIP MESSAGE, and therefore needs no other permissions on the server.
  */
 import {
   featureKeyOf,
@@ -71,7 +70,7 @@ const formatReplySteps = ({
 /**
  * Returns the dialplan extension that performs a compare-and-set on a user's AstDB key for one
  * feature, and replies with the resulting value. After a write, or on request, the extension also
- * sets the user's BLF lamps to match the key.
+ * sets the user's lamps to match the key.
  */
 function formatCompareAndSetExtension(feature: UserFeature, settings: AsteriskSettings): string {
   const { name, family, lampStates } = feature

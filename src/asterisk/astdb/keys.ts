@@ -1,7 +1,6 @@
 /**
- * Describes the keys of Asterisk's internal database (AstDB) that Lampfield keeps the same on all
- * servers, such as a user's call forwarding. Defines their names, their valid values, and the busy
- * lamp (BLF) that shows each key's state on phones.
+ * Describes the AstDB keys that Lampfield keeps the same on all servers, such as a user's call
+ * forwarding. Defines their names, their valid values, and the lamp that shows each key's state.
  */
 import type { DeviceState } from '../../model/device-state.ts'
 import {
@@ -14,7 +13,7 @@ import type { AsteriskSettings } from '../settings.ts'
 
 /**
  * How FreePBX represents a day/night switch. For example, switch 1 has the AstDB key `DAYNIGHT/C1`
- * and the BLF lamp `Custom:DAYNIGHT1`.
+ * and the lamp `Custom:DAYNIGHT1`.
  */
 export const dayNightSwitchFormat = {
   keyPrefix: 'DAYNIGHT/C',
@@ -25,7 +24,7 @@ export const dayNightSwitchFormat = {
   ]),
 } as const
 
-/** The AstDB key and BLF lamp for one feature of one user, such as do not disturb for user 104. */
+/** The AstDB key and lamp for one feature of one user, such as do not disturb for user 104. */
 export interface UserKey {
   readonly feature: UserFeature
   readonly user: string
@@ -34,8 +33,8 @@ export interface UserKey {
 }
 
 /**
- * The value that stands for a user feature, such as do not disturb, being off. The feature's AstDB
- * key then does not exist, and Asterisk reads a missing key as an empty string.
+ * The value of a user feature that is off. The feature's AstDB key then does not exist, and
+ * Asterisk reads a missing key as an empty string.
  */
 export const offValue = ''
 
@@ -64,8 +63,8 @@ export function parseNumberAfterPrefix(prefix: string, name: string): string | u
 }
 
 /**
- * Parses the name of an AstDB key or of a BLF lamp into its feature and user. Returns undefined if
- * the name belongs to none of the given features.
+ * Parses the name of an AstDB key or of a lamp into its feature and user. Returns undefined if the
+ * name belongs to none of the given features.
  */
 export function parseUserKey(
   features: readonly UserFeature[],

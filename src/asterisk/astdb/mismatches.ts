@@ -1,14 +1,14 @@
 /**
- * Tracks keys in Asterisk's internal database (AstDB) that disagree with the cluster, or with the
- * busy lamp (BLF) that shows the key's state on phones. Each such key is rechecked with exponential
- * backoff. A mismatch that persists is reported as a problem, unless it is harmless.
+ * Tracks AstDB keys that disagree with the cluster, or with their lamps. Each such key is rechecked
+ * with exponential backoff. A mismatch that persists is reported as a problem, unless it is
+ * harmless.
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import type { Problem, ProblemTracker } from '../problems.ts'
 
 /**
  * Bounds of the backoff for rereading an AstDB key that has an unexpected value. The minimum allows
- * for FreePBX, which can write a key up to 20 ms after setting the key's BLF lamp.
+ * for FreePBX, which can write a key up to 20 ms after setting the key's lamp.
  */
 const recheckDelayMs = { min: 25, max: 60_000 }
 const problemAfterMs = 10_000
@@ -37,8 +37,8 @@ export class MismatchTracker {
   }
 
   /**
-   * Records that an AstDB key disagrees with its BLF lamp or with the cluster, and schedules
-   * `recheck`. Pass no `problem` for a harmless mismatch, which is rechecked but never reported.
+   * Records that an AstDB key disagrees with its lamp or with the cluster, and schedules `recheck`.
+   * Pass no `problem` for a harmless mismatch, which is rechecked but never reported.
    */
   record(key: string, problem: Problem | undefined, recheck: () => void): void {
     const ageMs = this.ageMs(key)

@@ -1,8 +1,7 @@
 /**
- * Makes FreePBX route calls according to a day/night switch that all servers share. The cluster
- * replicates only the switch's busy lamp (BLF), but FreePBX routes calls by a key in Asterisk's
- * internal database (AstDB). This module therefore writes the mode that the lamp shows to that key.
- * The node never reads the key back.
+ * Makes FreePBX route calls according to a day/night switch. The cluster replicates only the
+ * switch's lamp, but FreePBX routes calls by an AstDB key. This module therefore writes the mode
+ * that the lamp shows to that key. The node never reads the key back.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -28,8 +27,8 @@ export class NightMode {
   constructor(private readonly options: NightModeOptions) {}
 
   /**
-   * Updates the AstDB key of a day/night switch to match the cluster-wide state of its lamp.
-   * Devices that are not day/night switches are ignored.
+   * Updates the AstDB key of a day/night switch to match the cluster state of its lamp. Devices
+   * that are not day/night switches are ignored.
    */
   syncKeyWithLamp(device: string, state: DeviceState): void {
     const number = parseNumberAfterPrefix(dayNightSwitchFormat.lampPrefix, device)
@@ -47,7 +46,7 @@ export class NightMode {
 
   /**
    * Writes the mode of every day/night switch to AstDB again. This repairs a key that was changed
-   * without updating its BLF lamp, which Asterisk would not report.
+   * without updating its lamp, which Asterisk would not report.
    */
   rewriteAll(): void {
     for (const number of this.#desiredModes.keys()) this.#enqueueWrite(number)
@@ -55,8 +54,8 @@ export class NightMode {
 
   /**
    * Queues a write of a day/night switch's mode to AstDB. The write goes ahead of the requests for
-   * user features such as call forwarding, because each of those can block the queue until it times
-   * out if its dialplan extension is missing.
+   * user features, because each of those can block the queue until it times out if its dialplan
+   * extension is missing.
    */
   #enqueueWrite(number: string): void {
     this.options.queue.add({

@@ -1,8 +1,7 @@
 /**
- * Reads the keys of user features, such as call forwarding, from Asterisk's internal database
- * (AstDB). The node has to poll these keys, because Asterisk reports only changes to a feature's
- * busy lamp (BLF), not to its key. One request reads the keys of many users, because Asterisk logs
- * every dialplan step that a request runs.
+ * Reads the keys of user features, such as call forwarding, from AstDB. The node has to poll these
+ * keys, because Asterisk reports only changes to a feature's lamp, not to its key. One request
+ * reads the keys of many users, because Asterisk logs every dialplan step that a request runs.
  */
 import type { Cancel } from '../../cluster/environment.ts'
 import { featureKeyOf } from '../../model/user-features.ts'

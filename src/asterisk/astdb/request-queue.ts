@@ -1,8 +1,7 @@
 /**
- * A queue for the node's requests that may write to Asterisk's internal database (AstDB). They are
- * sent one at a time, because Asterisk may run concurrent requests out of order. Each AstDB key is
- * queued at most once. After connecting, nothing is sent until Asterisk has reported all of its
- * current device states.
+ * A queue for the node's requests that may write to AstDB. They are sent one at a time, because
+ * Asterisk may run concurrent requests out of order. Each AstDB key is queued at most once. After
+ * connecting, nothing is sent until Asterisk has reported all of its current device states.
  *
  * ```text
  * idle ── a request is queued ──► busy ── it completes, or times out and is requeued ──► idle
@@ -55,7 +54,7 @@ export class RequestQueue {
 
   /**
    * Sends the next queued AstDB request. Does nothing while another request is in flight, or while
-   * the link to Asterisk is down or still catching up.
+   * the link to Asterisk is down or catching up.
    */
   sendNext(): void {
     while (this.#state.kind === 'idle' && this.link.isInStep) {

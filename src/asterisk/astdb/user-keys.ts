@@ -1,11 +1,11 @@
 /**
- * Keeps the keys of user features (do not disturb, call forwarding) the same in Asterisk's internal
- * database (AstDB) and in the cluster's `shared_db` state channel.
+ * Keeps the keys of user features (do not disturb, call forwarding) the same in AstDB and in the
+ * channel `shared_db`.
  *
- * Asterisk does not report changes to a key, only to the busy lamp (BLF) that shows the feature on
- * phones. The node therefore checks a key whenever its lamp, a periodic poll or the cluster
- * suggests a difference. A check is a compare-and-set that returns the resulting value, so a check
- * never overwrites a change that the node has not seen.
+ * Asterisk does not report changes to a key, only to its lamp. The node therefore checks a key
+ * whenever its lamp, a periodic poll or the cluster suggests a difference. A check is a
+ * compare-and-set that returns the resulting value, so a check never overwrites a change that the
+ * node has not seen.
  *
  * A lamp and its key can change in either order, and either can change without the other. When they
  * disagree the key wins, because the key decides how calls are routed.
@@ -26,7 +26,7 @@ import type { Poller } from './poller.ts'
 import type { RequestAttempt, RequestQueue } from './request-queue.ts'
 
 /**
- * How long a BLF lamp must disagree with its AstDB key before the node corrects the lamp. A shorter
+ * How long a lamp must disagree with its AstDB key before the node corrects the lamp. A shorter
  * mismatch may just be a change in progress, since the two are written separately.
  */
 const correctLampAfterMs = 5000
@@ -40,8 +40,8 @@ const astDbFlushDelayMs = 5000
 /**
  * Why the node is checking an AstDB key. If the check finds a change, this decides its timestamp.
  *
- * - `lamp`: the key's BLF lamp has just changed, or an earlier mismatch is being rechecked. The
- *   change is treated as having happened just now.
+ * - `lamp`: the key's lamp has just changed, or an earlier mismatch is being rechecked. The change
+ *   is treated as having happened just now.
  * - `comparison`: a routine check, for example after a poll or a change in the cluster. The change
  *   happened at an unknown time since the previous read, and is backdated.
  */
@@ -50,7 +50,7 @@ type CheckTrigger = 'lamp' | 'comparison'
 export interface UserKeyReconcilerOptions {
   readonly features: readonly UserFeature[]
   readonly settings: AsteriskSettings
-  /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
+  /** Returns whether a device uses the `latest` reducer. */
   readonly isLatest: (device: string) => boolean
   readonly cluster: ClusterChannel<'shared_db'>
   readonly ledger: Ledger
@@ -66,8 +66,8 @@ export interface UserKeyReconcilerOptions {
 
 export class UserKeyReconciler {
   /**
-   * Whether the BLF lamp of each AstDB key is on. A key has no entry if Asterisk has not reported
-   * its lamp since Asterisk started, for example because a filter in pjsip.conf hides it.
+   * Whether the lamp of each AstDB key is on. A key has no entry if Asterisk has not reported its
+   * lamp since Asterisk started, for example because a filter in pjsip.conf hides it.
    */
   readonly #isLampOnByKey = new Map<string, boolean>()
   /** Why each queued read or write of AstDB was requested, by key. The default is `comparison`. */
@@ -110,9 +110,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Handles a device state from Asterisk. If the device is the BLF lamp of a user feature, such as
-   * do not disturb, the feature's AstDB key may have changed too. The key is therefore reread if
-   * the lamp was set just now, or if it is on.
+   * Handles a device state from Asterisk. If the device is the lamp of a user feature, the
+   * feature's AstDB key may have changed too. The key is therefore reread if the lamp was set just
+   * now, or if it is on.
    */
   onLampReport(device: string, { value, isLive }: Report): void {
     const { features, mismatches } = this.options
@@ -128,7 +128,7 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Reads AstDB to find keys that changed while their BLF lamp did not. The key of an active call
+   * Reads AstDB to find keys that changed while their lamp did not. The key of an active call
    * forwarding is read in every poll, because the target number can change while the lamp stays on.
    * The other keys are read a few at a time, in rotation.
    */
@@ -190,8 +190,8 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Queues a check (a compare-and-set) of an AstDB key, unless the key already has one queued. In
-   * that case, the new `trigger` is ignored.
+   * Queues a check of an AstDB key, unless the key already has one queued. In that case, the new
+   * `trigger` is ignored.
    */
   #enqueueCheckIfAbsent(key: string, trigger: CheckTrigger): void {
     const userKey = this.#parseKey(key)
@@ -254,7 +254,7 @@ export class UserKeyReconciler {
     this.#compareLamp(userKey, value)
 
     // Decide whether to treat the AstDB value as set just now. That is the case if a change of the
-    // key's BLF lamp, or the recheck of a mismatch, either prompted this read or occurred while the
+    // key's lamp, or the recheck of a mismatch, either prompted this read or occurred while the
     // read was in flight.
     const isLive = trigger === 'lamp' || this.#checkTriggers.get(key) === 'lamp'
     const notBeforeMs = this.#lastReadAtMs.get(key)
@@ -266,8 +266,7 @@ export class UserKeyReconciler {
     const { cluster, ledger, log } = this.options
     const record = ledger.get(key)
     // To detect a change, the node needs the AstDB key's previous value. If the key has never been
-    // read but its BLF lamp has just changed, assume that the feature (such as do not disturb) was
-    // off until now.
+    // read but its lamp has just changed, assume that the feature was off until now.
     const observed = report.isLive ? (record.observed ?? offValue) : record.observed
     const verdict = classifyReport(report, { ...record, observed })
     logReport(log, key, report.value, verdict)
@@ -309,7 +308,7 @@ export class UserKeyReconciler {
     return parseUserKey(this.options.features, 'key', key)
   }
 
-  // The methods below handle an AstDB key that disagrees with its BLF lamp.
+  // The methods below handle an AstDB key that disagrees with its lamp.
 
   #compareLamp(userKey: UserKey, value: string): void {
     const { key } = userKey
@@ -325,9 +324,9 @@ export class UserKeyReconciler {
   }
 
   /**
-   * Returns whether the next AstDB request should also set the key's BLF lamp, because the lamp has
-   * disagreed with the key for too long. A lamp that uses the `latest` (last-writer-wins) reducer
-   * is never corrected this way, because the cluster decides its state.
+   * Returns whether the next AstDB request should also set the key's lamp, because the lamp has
+   * disagreed with the key for too long. A lamp that uses the `latest` reducer is never corrected
+   * this way, because the cluster decides its state.
    */
   #mustCorrectLamp({ key, lamp }: UserKey): boolean {
     const { settings, isLatest, mismatches } = this.options

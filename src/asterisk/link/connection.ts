@@ -1,7 +1,7 @@
 /**
  * The node's connection to the local Asterisk. It owns the SIP socket, and routes each incoming SIP
- * request to its handler. It also owns two links, one for device states and one for mailboxes. A
- * link is a state machine that tracks whether the node is up to date with Asterisk.
+ * request to its handler. It also owns two links (see `link.ts`), one for device states and one for
+ * mailboxes.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import { setupRemedy, type Problem } from '../problems.ts'
@@ -55,10 +55,7 @@ export class AsteriskConnection {
     return this.#watchdog.isConnected
   }
 
-  /**
-   * The overall state of the connection to Asterisk. Devices and mailboxes are synchronised over
-   * separate links. If the two links are in different states, the less advanced state is returned.
-   */
+  /** The overall state of the connection, which is the less advanced of the two links' states. */
   get state(): LinkState {
     if (!this.isConnected) return 'absent'
     const states = Object.values(this.links).map(({ state }) => state)
@@ -145,8 +142,8 @@ export class AsteriskConnection {
   }
 
   /**
-   * Records Asterisk's entity ID (server ID), taken from a message that Asterisk sent. If the node
-   * was holding back the device states of other servers until it knew that ID, it sends them now.
+   * Records Asterisk's entity ID, taken from a message that Asterisk sent. If the node was holding
+   * back the device states of other servers until it knew that ID, it sends them now.
    */
   #recordAsteriskEntityId(entity: string): void {
     const link = this.links['asterisk-devicestate']

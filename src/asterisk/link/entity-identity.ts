@@ -1,6 +1,6 @@
 /**
- * Makes a node adopt the entity ID (server ID) of its Asterisk, or reports a conflict if the user
- * has configured a different ID for the node.
+ * Makes a node adopt the entity ID of its Asterisk, or reports a conflict if the user has
+ * configured a different ID for the node.
  */
 import type { Log } from '../../cluster/environment.ts'
 import { dockerMacAddresses } from '../../cluster/network/identity.ts'
@@ -63,10 +63,10 @@ export class EntityIdentity {
   }
 
   /**
-   * Restores the entity ID that the node last adopted from Asterisk. A standby server depends on
-   * this, because it has no running Asterisk to learn the ID from. The adopted ID is stored under
-   * the ID that the node started with. If that ID comes from a MAC address, as it normally does, a
-   * copy of the disk on another machine does not inherit the adopted ID.
+   * Restores the entity ID that the node last adopted from Asterisk. A standby depends on this,
+   * because it has no running Asterisk to learn the ID from. The adopted ID is stored under the ID
+   * that the node started with. If that ID comes from a MAC address, as it normally does, a copy of
+   * the disk on another machine does not inherit the adopted ID.
    */
   async restore(): Promise<void> {
     const { node, isEntityFixed, store } = this.options

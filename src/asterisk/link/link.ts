@@ -1,10 +1,10 @@
 /**
  * A link is a state machine that tracks whether the node is up to date with the states that the
- * local Asterisk reports. There is one link for device states and one for mailboxes.
+ * local Asterisk reports. There is one link for device states and one for mailboxes. Each
+ * connection begins with a request called the handshake.
  *
  * After a start or an outage, Asterisk first reports old values, which must not be mistaken for new
- * changes. To find where the old values end, the link sends a marker: a dummy state that Asterisk
- * reports back after all the reports that were already queued (see `marker.ts`).
+ * changes. To find where the old values end, the link sends a marker (see `marker.ts`).
  *
  * ```text
  * any state ── an initial PUBLISH ───────► starting ───┐
@@ -48,9 +48,8 @@ export type LinkState = (typeof linkStates)[number]
 export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
 
 /**
- * Delay before reconnecting after Asterisk rejected the node's first request (the handshake) or a
- * marker. The usual cause is missing configuration, which the user may load into Asterisk at any
- * time.
+ * Delay before reconnecting after Asterisk rejected the handshake or a marker. The usual cause is
+ * missing configuration, which the user may load into Asterisk at any time.
  */
 export const handshakeRetryDelayMs = 5000
 /**
@@ -70,21 +69,15 @@ export interface LinkOptions extends PublicationOptions {
   readonly identity: EntityIdentity
   readonly clock: Clock
   readonly log: Log
-  /** Called when Asterisk accepts the handshake, which is the first request of a connection. */
+  /** Called when Asterisk accepts the handshake. */
   readonly onAccepted: () => void
-  /**
-   * Called when Asterisk rejects one of the link's control requests: the initial handshake, or a
-   * marker (a dummy state that Asterisk should report back).
-   */
+  /** Called when Asterisk rejects the handshake or a marker. */
   readonly onRefused: (response: SipResponse) => void
 }
 
 export class Link {
   readonly publisher: StatePublisher
-  /**
-   * Whether states are known to flow both ways. The node tests this by sending a marker, a dummy
-   * state that Asterisk should report back.
-   */
+  /** Whether states are known to flow both ways, which the node tests with a marker. */
   hasRoundTrip = false
   reportCount = 0
   /** The reconcilers that receive this link's events. Empty before `start` and after `stop`. */
@@ -103,16 +96,15 @@ export class Link {
 
   /**
    * The SIP publication for requests that carry no real state: handshakes, liveness probes and
-   * markers (dummy states). Sharing one publication makes Asterisk process these requests in order.
+   * markers. Sharing one publication makes Asterisk process these requests in order.
    */
   #controlPublication: Publication
   #cancelRetry: Cancel | undefined
   #lastPublishProbeAt = Number.NEGATIVE_INFINITY
 
   /**
-   * The ID that the node currently puts in its markers, the dummy states that Asterisk reports
-   * back. The ID changes when the node reconnects or gives up waiting for a marker, so that an old
-   * marker that comes back late is ignored.
+   * The ID that the node currently puts in its markers. The ID changes when the node reconnects or
+   * gives up waiting for a marker, so that an old marker that comes back late is ignored.
    */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
@@ -134,9 +126,8 @@ export class Link {
   // The methods below move the link from one state to another.
 
   /**
-   * Starts the link by sending Asterisk the first request (the handshake). Reports that have
-   * already arrived are held, and are passed to `reconcilers` once Asterisk has sent all of its
-   * current values.
+   * Starts the link by sending the handshake. Reports that have already arrived are held, and are
+   * passed to `reconcilers` once Asterisk has sent all of its current values.
    */
   start(reconcilers: readonly Reconciler[]): void {
     this.#reconcilers = reconcilers
@@ -311,9 +302,8 @@ export class Link {
   }
 
   /**
-   * Sends the first request of a connection, and starts sending states once Asterisk accepts that
-   * request. Asterisk drops all requests while it boots, so a response proves that Asterisk is
-   * ready.
+   * Sends the handshake, and starts sending states once Asterisk accepts it. Asterisk drops all
+   * requests while it boots, so a response proves that Asterisk is ready.
    */
   #sendHandshake(): void {
     if (this.#reconcilers.length === 0) return
@@ -341,8 +331,7 @@ export class Link {
     })
   }
 
-  // The methods below handle markers. A marker is a dummy state that Asterisk reports back after
-  // all the reports that it has already queued.
+  // The methods below handle markers.
 
   /**
    * Calls `callback` once Asterisk has sent all the reports that are in its queue at this moment,
@@ -354,10 +343,7 @@ export class Link {
     this.#sendNextMarkerIfNeeded()
   }
 
-  /**
-   * Called periodically. The node may be waiting for Asterisk to report back a marker (a dummy
-   * state). Gives up that wait if Asterisk appears to have dropped the marker.
-   */
+  /** Called periodically. Gives up waiting for a marker that Asterisk appears to have dropped. */
   onTick(asterisk: { readonly isResponsive: boolean }): void {
     if (this.#pendingMarker === undefined) return
     this.#pendingMarker.onTick(asterisk)
@@ -381,17 +367,15 @@ export class Link {
     const { callbacks } = this.#pendingMarker
     this.#pendingMarker = undefined
     this.hasRoundTrip = result === 'returned'
-    // The node has given up waiting for this marker (a dummy state sent through Asterisk), but it
-    // may still come back. Use a new ID from now on, so that the late marker is not mistaken for
-    // the next one.
+    // The marker may still come back. Use a new ID from now on, so that the late marker is not
+    // mistaken for the next one.
     if (result === 'lost') this.#markerId = newMarkerId()
 
     for (const callback of callbacks) callback()
 
-    // To find the end of Asterisk's queued mailbox reports, the node sent a dummy mailbox (a
-    // marker), which is still in Asterisk's cache. After a downgrade, an older Lampfield would
-    // replicate it as a real mailbox. Overwrite the dummy under an entity ID other than Asterisk's,
-    // so that Asterisk no longer reports it.
+    // The marker is still in Asterisk's mailbox cache. After a downgrade, an older Lampfield would
+    // replicate it as a real mailbox. Overwrite the marker under an entity ID other than
+    // Asterisk's, so that Asterisk no longer reports it.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendNextMarkerIfNeeded()

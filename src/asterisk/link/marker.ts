@@ -1,8 +1,8 @@
 /**
  * Asterisk queues the states that it reports to the node, and does not signal when the queue is
- * empty. To find out, the node sends a dummy state, called a marker, under Asterisk's own entity ID
- * (server ID). Asterisk reports the marker back like any local state, after all the reports that
- * were already queued. This file builds and recognises markers, and decides when one is lost.
+ * empty. To find out, the node sends a dummy state, called a marker, under Asterisk's own entity
+ * ID. Asterisk reports the marker back like any local state, after all the reports that were
+ * already queued. This file builds and recognises markers, and decides when one is lost.
  */
 import { randomInt } from 'node:crypto'
 import type { Clock } from '../../cluster/environment.ts'
@@ -10,30 +10,30 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { unreportedEntityId, type EventPackage, type StateMessage } from './state-message.ts'
 
 /**
- * Names of the dummy device and mailbox (the markers) that the node sends for Asterisk to report
- * back. No phone subscribes to these names, and typical filters in pjsip.conf let them through.
+ * Names of the device marker and the mailbox marker. No phone subscribes to these names, and
+ * typical filters in pjsip.conf let them through.
  */
 const markerNames = { devicePrefix: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
 
 /**
- * When to stop waiting for Asterisk to report back a marker (dummy state), which a filter in
- * pjsip.conf may have dropped. The node gives up once Asterisk has been responsive but quiet for
- * `durationMs`, which exceeds Asterisk's longest retransmission interval (timer T2 of RFC 3261).
+ * When to stop waiting for a marker, which a filter in pjsip.conf may have dropped. The node gives
+ * up once Asterisk has been responsive but quiet for `durationMs`, which exceeds Asterisk's longest
+ * retransmission interval (timer T2 of RFC 3261).
  *
  * Asterisk counts as quiet if it sends at most `maxReports` reports in that time. While the node is
  * catching up after connecting, a report for a new device or mailbox also restarts the wait.
  */
 const quietPeriod = { durationMs: 6000, maxReports: 300 }
 
-/** A marker (dummy state) that was sent to Asterisk and has not been reported back yet. */
+/** A marker that was sent to Asterisk and has not been reported back yet. */
 export class PendingMarker {
   #quietSince: number
   #reportCount = 0
 
   constructor(
     /**
-     * The entity ID under which the marker (dummy state) was sent. Asterisk reports back only
-     * states that carry Asterisk's own ID, so a marker with any other ID never returns.
+     * The entity ID under which the marker was sent. Asterisk reports back only states that carry
+     * Asterisk's own ID, so a marker with any other ID never returns.
      */
     readonly entity: EntityId,
     readonly callbacks: readonly (() => void)[],
@@ -43,9 +43,9 @@ export class PendingMarker {
   }
 
   /**
-   * Whether to stop waiting for Asterisk to report back this marker (dummy state). Once Asterisk
-   * has been quiet for the whole `quietPeriod`, its queue of reports is assumed to be empty, so the
-   * marker must have been dropped.
+   * Whether to stop waiting for this marker. Once Asterisk has been quiet for the whole
+   * `quietPeriod`, its queue of reports is assumed to be empty, so the marker must have been
+   * dropped.
    */
   get isLost(): boolean {
     return this.clock.now() - this.#quietSince >= quietPeriod.durationMs
@@ -69,9 +69,9 @@ export class PendingMarker {
 export const newMarkerId = (): number => randomInt(1, 2 ** 31)
 
 /**
- * Builds a marker, a dummy state that Asterisk reports back but that lights no lamp. A device
- * marker has `id` in its device name, and is flagged as not cachable. A mailbox marker has no new
- * messages, and carries `id` as its count of old messages.
+ * Builds a marker that lights no lamp. A device marker has `id` in its device name, and is flagged
+ * as not cachable. A mailbox marker has no new messages, and carries `id` as its count of old
+ * messages.
  */
 export function createMarkerMessage(event: EventPackage, id: number, eid: EntityId): StateMessage {
   if (event === 'asterisk-mwi') {
@@ -82,15 +82,13 @@ export function createMarkerMessage(event: EventPackage, id: number, eid: Entity
 }
 
 /**
- * Builds a dummy state that Asterisk accepts but never reports back, because the state's entity ID
- * is not Asterisk's own.
+ * Builds a marker that Asterisk accepts but never reports back, because its entity ID is not
+ * Asterisk's own.
  */
 export const createSilentMarker = (event: EventPackage): StateMessage =>
   createMarkerMessage(event, 0, unreportedEntityId)
 
-/**
- * Returns the ID of a marker (a dummy state sent by the node), or undefined for any other message.
- */
+/** Returns the ID of a marker, or undefined for any other message. */
 export function markerIdOf(message: StateMessage): number | undefined {
   if (message.type === 'mailboxstate' && message.uniqueid === markerNames.mailbox) {
     return message.old

@@ -45,7 +45,7 @@ export class StatePublisher {
     return this.#publications.length > 0
   }
 
-  /** The number of states that are queued or in flight, and that Asterisk has not accepted yet. */
+  /** The number of states that are queued or in flight. */
   get pendingCount(): number {
     return this.#queuedCount + this.#keysInFlight.size
   }

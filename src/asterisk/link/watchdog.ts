@@ -1,7 +1,7 @@
 /**
  * Failure detector for the local Asterisk. While Asterisk is down, the node is put on standby, so
- * that the other server of a failover pair can take over. If state reports from Asterisk may have
- * been lost, the node asks Asterisk for all states again.
+ * that its partner can take over. If state reports from Asterisk may have been lost, the node asks
+ * Asterisk for all states again. See `link.ts` for the links to Asterisk.
  */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'

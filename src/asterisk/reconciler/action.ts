@@ -12,13 +12,13 @@ export interface ActionInputs<Value extends string> {
   readonly observed: Value | undefined
   /** Values that were sent to Asterisk and are not acknowledged yet, oldest first. */
   readonly unacknowledged: readonly Value[]
-  /** Whether the node has joined the cluster, or has waited long enough for the other servers. */
+  /** Whether the node has joined. */
   readonly hasJoined: boolean
   /** Whether Asterisk's value may be published as the cluster's initial value for the key. */
   readonly canSeed?: boolean
   /**
    * Whether sending the desired value would turn off a voicemail lamp. Such a value is not sent
-   * until the node has joined the cluster, because an undiscovered server may have new messages.
+   * until the node has joined, because an undiscovered server may have new messages.
    */
   readonly clearsLamp?: boolean
 }
@@ -26,7 +26,7 @@ export interface ActionInputs<Value extends string> {
 export type Action<Value extends string> =
   /** Publish Asterisk's value as the cluster's initial value, with the timestamp `seedTime`. */
   | { readonly kind: 'seed'; readonly value: Value }
-  /** Do nothing, and leave Asterisk's value unchanged. */
+  /** Leave Asterisk's value unchanged. */
   | { readonly kind: 'leave' }
   /**
    * Asterisk already has the desired value. The caller records the timestamp of the cluster's
@@ -35,7 +35,6 @@ export type Action<Value extends string> =
   | { readonly kind: 'confirm' }
   /** Wait for Asterisk to acknowledge the desired value, which has already been sent. */
   | { readonly kind: 'await' }
-  /** Send the desired value to Asterisk. */
   | { readonly kind: 'send'; readonly value: Value }
 
 /**

@@ -1,8 +1,7 @@
 /**
- * Gives the Asterisk bridge access to one state channel, which is one kind of replicated data, such
- * as `device_state`. The bridge uses it to read the cluster's values and to publish Asterisk's
- * changes. If the node is not configured to subscribe or publish to that state channel, the
- * affected reads return nothing instead of throwing.
+ * Gives the bridge access to one channel. The bridge uses it to read the cluster's values and to
+ * publish Asterisk's changes. If the node is not configured to subscribe or publish to that
+ * channel, the affected reads return nothing instead of throwing.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node, SetOptions } from '../../cluster/node.ts'
@@ -17,15 +16,12 @@ export interface ChannelWatcher<Value> {
    * removed.
    */
   onEntry(key: string, entity: EntityId, value: Value | undefined): void
-  /** Called when the combined, cluster-wide value of a key changes. */
+  /** Called when the cluster state of a key changes. */
   onChange(key: string, before: Value | undefined): void
 }
 
 export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInValues[Name]> {
-  /**
-   * Whether the node has joined the cluster, or has given up waiting for the other servers. Until
-   * then, the entries of other servers may be missing.
-   */
+  /** Whether the node has joined. Until then, the entries of other servers may be missing. */
   hasJoined = false
   readonly #abortController = new AbortController()
   #roles: readonly ChannelRole[] | undefined
@@ -40,10 +36,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return this.#abortController.signal.aborted
   }
 
-  /**
-   * Forwards changes in this state channel, such as `device_state`, to `watcher` until `close` is
-   * called.
-   */
+  /** Forwards changes in this channel to `watcher` until `close` is called. */
   watch(watcher: ChannelWatcher<Value>): void {
     const { signal } = this.#abortController
     this.node.addEventListener(
@@ -66,7 +59,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     this.#abortController.abort()
   }
 
-  /** Returns the combined, cluster-wide value of a key. */
+  /** Returns the cluster state of a key. */
   get(key: string): Value | undefined {
     if (!this.#hasRole('subscribe')) return undefined
     return this.node.get(this.name, key) as Value | undefined
@@ -95,15 +88,11 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return times.length === 0 ? undefined : Math.max(...times)
   }
 
-  /**
-   * Returns the timestamp of the write or deletion that determines a key's current value. This is
-   * meant for lasting (last-writer-wins) keys, whose values outlive the server that wrote them.
-   */
+  /** Returns the timestamp of the version that determines a lasting key's current value. */
   timeOfWinner(key: string): number | undefined {
     return this.#hasRole('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
   }
 
-  /** Returns whether a key has a tombstone: it was explicitly unset, as opposed to never set. */
   hasTombstone(key: string): boolean {
     if (!this.#hasRole('subscribe') || this.get(key) !== undefined) return false
     return this.node.explain(this.name, key).setBy !== undefined

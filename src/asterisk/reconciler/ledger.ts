@@ -1,8 +1,8 @@
 /**
  * The ledger records what the node knows about each device, mailbox or AstDB key in the local
  * Asterisk: the value that Asterisk last reported, and the values that the node has sent but
- * Asterisk has not acknowledged. The records are persisted in a journal, so they survive a restart
- * of the node, unless `isPersistent` excludes the key.
+ * Asterisk has not acknowledged, and may still echo (see `report.ts`). The records are persisted in
+ * a journal, so they survive a restart of the node, unless `isPersistent` excludes the key.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Journal } from '../storage/journal.ts'
@@ -12,7 +12,7 @@ export interface KeyRecord<Value extends string = string> {
   readonly observed?: Value | undefined
   /**
    * Values that Asterisk may still report without anyone having changed the key, oldest first. Most
-   * are values that this node sent, and that Asterisk may echo back.
+   * are values that this node sent, and that Asterisk may echo.
    */
   readonly unacknowledged: readonly Value[]
   /**
@@ -85,9 +85,8 @@ export class Ledger<Value extends string = string> {
   }
 
   /**
-   * Records that Asterisk may report `value` back (an echo), so that the report is not mistaken for
-   * a change. Returns the key's updated list of expected echoes, to be passed to `acknowledge`
-   * later.
+   * Records that Asterisk may echo `value`, so that the report is not mistaken for a change.
+   * Returns the key's updated list of expected echoes, to be passed to `acknowledge` later.
    */
   expectEcho(key: string, value: Value): readonly Value[] {
     const otherValues = this.get(key).unacknowledged.filter(

@@ -1,14 +1,13 @@
 /**
  * The interface of a reconciler, which keeps one kind of data the same in Asterisk and in the
- * cluster. Device states, mailboxes and Asterisk's internal database (AstDB) each have a
- * reconciler.
+ * cluster. Device states, mailboxes and AstDB each have a reconciler.
  */
 import type { Report } from './report.ts'
 
 export interface Reconciler {
   /** Starts watching the cluster. Called once the node is running. */
   start(): void
-  /** Called once the node has joined the cluster, or has waited long enough for other servers. */
+  /** Called once the node has joined. */
   onJoined(): void
   stop(): void
 

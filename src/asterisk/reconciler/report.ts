@@ -1,8 +1,9 @@
 /**
- * Classifies a value reported by Asterisk as a change (newly set), a repetition (an old value
- * reported again) or an echo (a value that this node sent), and chooses the timestamp of a change.
- * Both have to be inferred, because Asterisk never says who set a value or when. The classification
- * follows the rows of the table "What a report means" in `src/asterisk/README.md`.
+ * Classifies a value reported by Asterisk as a change (newly set by a person or a program), a
+ * repetition (an old value reported again) or an echo (a value that this node sent), and chooses
+ * the timestamp of a change. Both have to be inferred, because Asterisk never says who set a value
+ * or when. The classification follows the rows of the table "What a report means" in
+ * `src/asterisk/README.md`.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { KeyRecord } from './ledger.ts'
@@ -33,9 +34,8 @@ export interface Report {
 }
 
 /**
- * The meaning of a report, and the rule that decided it. A `change` was made by a person or a
- * program, a `repetition` is an old value reported again, and an `echo` is a value that this node
- * sent. Only a change may replace a value that another server has set.
+ * The meaning of a report, and the rule that decided it. Only a change may replace a value that
+ * another server has set.
  */
 export type ReportVerdict =
   | { readonly kind: 'change'; readonly rule: 'differs' | 'shared-storage' | 'missed' }
@@ -48,8 +48,7 @@ export function classifyReport(
 ): ReportVerdict {
   const { value, first, isLive, isFromSharedStorage = false } = report
 
-  // Asterisk is reporting back a value that the node expects as an echo, normally because the node
-  // sent it (table row 1).
+  // The node expects this value as an echo, normally because it sent the value (table row 1).
   if (unacknowledged.includes(value)) return { kind: 'echo', rule: 'unacknowledged' }
   // Asterisk has just set a different value, which is an ordinary change (table row 2).
   if (isLive && value !== observed) return { kind: 'change', rule: 'differs' }

@@ -30,10 +30,7 @@ export interface DeviceContext {
 export class DeviceFilter {
   constructor(
     readonly settings: AsteriskSettings,
-    /**
-     * Returns whether a device is a shared switch, such as night mode. Such a device has a single
-     * state for all servers, because it uses the `latest` (last-writer-wins) reducer.
-     */
+    /** Returns whether a device is a switch, meaning that it uses the `latest` reducer. */
     readonly isSharedSwitch: (device: string) => boolean,
   ) {}
 

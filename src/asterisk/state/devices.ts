@@ -27,7 +27,7 @@ const withdrawalPollIntervalMs = 10
 export interface DeviceReconcilerOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /** Returns whether a device uses the `latest` reducer, under which the newest write wins. */
+  /** Returns whether a device uses the `latest` reducer. */
   readonly isLatest: (device: string) => boolean
   readonly link: Link
   readonly identity: EntityIdentity
@@ -89,8 +89,7 @@ export class DeviceReconciler implements Reconciler {
 
   /**
    * Stops reconciling, and clears the device states that the node has set in Asterisk. Waits up to
-   * `timeoutMs` for Asterisk to accept the requests. Switches that all servers share, such as night
-   * mode, are not cleared.
+   * `timeoutMs` for Asterisk to accept the requests. Switches are not cleared.
    */
   async withdrawAll(timeoutMs: number): Promise<void> {
     const { node, sentStates, link, clock, log } = this.#context

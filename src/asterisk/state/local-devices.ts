@@ -1,8 +1,9 @@
 /**
  * Keeps this server's device states the same in Asterisk and in the cluster. A state normally flows
  * from Asterisk to the cluster. It flows the other way if a program set the state through the node,
- * or if all servers share the state, as with night mode (see `ownership.ts`). Asterisk may report
- * such a state back to the node (an echo), which must not be mistaken for a change.
+ * or if the device is a switch (see `ownership.ts`). Asterisk may echo such a state, which must not
+ * be mistaken for a change. See `reconciler/report.ts` for echoes, and `link/marker.ts` for
+ * markers.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
@@ -140,7 +141,7 @@ export class LocalDevices {
   /**
    * Called when Asterisk goes down or refuses this node. Stops publishing the device states that
    * came from Asterisk, because the node can no longer keep them up to date. States that programs
-   * set through the node remain published, and so do shared switches such as night mode.
+   * set through the node remain published, and so do switches.
    */
   onAsteriskLost(): void {
     for (const device of this.#ownership.copiedStates.keys()) {
@@ -165,8 +166,8 @@ export class LocalDevices {
   }
 
   /**
-   * Reconciles the switches that all servers share, such as night mode, after joining the cluster.
-   * If no server has set a switch, Asterisk's state can now be published as its initial value.
+   * Reconciles the switches once the node has joined. If no server has set a switch, Asterisk's
+   * state can now be published as its initial value.
    */
   onJoined(): void {
     for (const device of this.#knownSharedSwitches()) this.reconcile(device)
@@ -182,9 +183,9 @@ export class LocalDevices {
   }
 
   /**
-   * Sends a device's state from the cluster to Asterisk, if a program set the state or if all
-   * servers share it (as with night mode). Does nothing until Asterisk has reported all of its
-   * current states, because one of those may be newer.
+   * Sends a device's state from the cluster to Asterisk, if a program set the state or if the
+   * device is a switch. Does nothing until Asterisk has reported all of its current states, because
+   * one of those may be newer.
    */
   reconcile(device: string): void {
     const { link, cluster } = this.options
@@ -253,9 +254,9 @@ export class LocalDevices {
   }
 
   /**
-   * Sends a device state to Asterisk. Asterisk may or may not report the state back (an echo), so
-   * the node needs to know when to stop expecting that. It therefore follows the state with a
-   * marker, a dummy state that Asterisk reports back after any echo.
+   * Sends a device state to Asterisk. Asterisk may or may not echo the state, so the node needs to
+   * know when to stop expecting an echo. It therefore follows the state with a marker, which comes
+   * back after any echo.
    */
   #send(device: string, state: DeviceState): void {
     const { node, link } = this.options

@@ -1,8 +1,8 @@
 /**
  * Keeps voicemail counts the same in Asterisk and in the cluster. Asterisk caches one count per
- * mailbox, whichever server the count came from, and a phone's message-waiting (MWI) lamp shows
- * that cached count. The node therefore tracks two values per mailbox: what Asterisk last counted
- * in its own voicemail storage (persisted in the `Ledger`), and what Asterisk has in its cache.
+ * mailbox, whichever server the count came from, and a phone's lamp shows that cached count. The
+ * node therefore tracks two values per mailbox: what Asterisk last counted in its own voicemail
+ * storage (persisted in the `Ledger`), and what Asterisk has in its cache.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
@@ -170,7 +170,7 @@ export class MailboxReconciler implements Reconciler {
     if (verdict.kind === 'change') {
       // A change that the node discovers late is normally backdated, and may lose to another
       // server's count. Make an exception for new messages in this server's own storage. They must
-      // light the MWI lamp however old they are, so their count is published with the current time.
+      // light the lamp however old they are, so their count is published with the current time.
       const hasLocalNewMessages =
         counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
       if (isLive || hasLocalNewMessages) {
@@ -185,8 +185,8 @@ export class MailboxReconciler implements Reconciler {
     }
 
     // If this node has not published a count for the mailbox yet, publish this one with the oldest
-    // possible timestamp. The empty mailboxes of a new server then cannot turn off MWI lamps that
-    // other servers have lit.
+    // possible timestamp. The empty mailboxes of a new server then cannot turn off lamps that other
+    // servers have lit.
     if (this.#cluster.ownValue(mailbox) === undefined) {
       this.#cluster.publish(mailbox, counts, { time: seedTime })
     }
@@ -230,7 +230,7 @@ export class MailboxReconciler implements Reconciler {
   /**
    * Sends the cluster's count for a mailbox to Asterisk, unless Asterisk is known to have that
    * count. Pass `isReplaced` if the cluster had a count that has just been changed or removed.
-   * Without that flag, the MWI lamp is not turned off until the node has joined the cluster.
+   * Without that flag, the lamp is not turned off until the node has joined the cluster.
    */
   #reconcile(mailbox: string, { isReplaced = false } = {}): void {
     const { settings, link } = this.options

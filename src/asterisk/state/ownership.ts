@@ -11,8 +11,7 @@ import { noState, type DeviceContext } from './device-context.ts'
  *
  * - `asterisk`: the node publishes a copy of Asterisk's state, for as long as Asterisk has one.
  * - `program`: a program has set or unset the state through the node, and Asterisk must follow.
- * - `cluster`: all servers share one state, as with night mode, so Asterisk must follow the newest
- *   write of any server.
+ * - `cluster`: the device is a switch, so Asterisk must follow the newest write of any server.
  *
  * Between Asterisk and a program, whichever changed the state last owns the device.
  */
@@ -38,8 +37,8 @@ export class DeviceOwnership {
 
   /**
    * Publishes a device state from Asterisk to the cluster, or removes this node's entry if the
-   * state is `noState` (UNKNOWN). The entry is not persisted, because Asterisk reports its states
-   * again after a restart.
+   * state is `noState`. The entry is not persisted, because Asterisk reports its states again after
+   * a restart.
    */
   copyToCluster(device: string, state: DeviceState): void {
     const { cluster } = this.context

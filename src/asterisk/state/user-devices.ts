@@ -1,7 +1,7 @@
 /**
- * Publishes synthetic devices that summarise a FreePBX user. A dialplan hint on another server
- * knows only the user's number, not the user's phones or queues. For user 200, the server that has
- * the phones therefore publishes:
+ * Publishes synthetic devices that summarise a FreePBX user. A hint on another server knows only
+ * the user's number, not the user's phones or queues. For user 200, the server that has the phones
+ * therefore publishes:
  *
  * - `User:200`, the combined state of the user's phones that are not named after the number, such
  *   as `DAHDI/1`.

@@ -78,7 +78,6 @@ export class Journal {
     if (this.#lineCount === 'torn') this.#enqueue('')
   }
 
-  /** Waits for pending writes to finish. */
   async close(): Promise<void> {
     await this.#flushing
   }

@@ -1,7 +1,7 @@
 /**
  * Records which device states the node has set in Asterisk and has yet to clear. Asterisk never
  * expires these states and cannot list them, so the node must remember them, even across a crash.
- * Switches that all servers share, such as night mode, are not recorded.
+ * Switches are not recorded.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Journal } from './journal.ts'

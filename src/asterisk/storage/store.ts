@@ -23,7 +23,7 @@ export class BridgeStore {
   readonly savedStates: SavedStates
   /**
    * Persists the state that Asterisk last reported for each device that Asterisk does not control
-   * itself: devices set by a program, and switches that all servers share, such as night mode.
+   * itself: devices set by a program, and switches.
    */
   readonly deviceJournal: Journal
   /** Persists the voicemail counts that Asterisk last reported. */
