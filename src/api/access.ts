@@ -1,7 +1,6 @@
 /**
  * Authenticates and authorises the HTTP requests that reach the daemon over TCP. Requests on the
- * daemon's local Unix socket (the control socket) skip these checks, because file permissions
- * protect that socket.
+ * control socket (see `server.ts`) skip these checks, because file permissions protect that socket.
  */
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'

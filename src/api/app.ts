@@ -57,10 +57,9 @@ const contentSecurityPolicy =
 export const problemContentType = 'application/problem+json'
 
 /**
- * Returns whether a request comes from an Asterisk dialplan (call routing script), judging by its
- * path (`/where` or `/db`) and by not asking for JSON. Errors on such requests get an empty body,
- * because Asterisk's `CURL()` function ignores the HTTP status and would use the error message as
- * the result.
+ * Returns whether a request comes from an Asterisk dialplan, judging by its path (`/where` or
+ * `/db`) and by not asking for JSON. Errors on such requests get an empty body, because Asterisk's
+ * `CURL()` function ignores the HTTP status and would use the error message as the result.
  */
 export const isDialplanRequest = ({
   url = '',

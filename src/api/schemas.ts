@@ -109,10 +109,7 @@ export const Mailbox = titledObject('Mailbox', {
 })
 export type Mailbox = Static<typeof Mailbox>
 
-/**
- * A value in the cluster's shared key-value database, which Asterisk dialplans can use. As in
- * Asterisk's own database, the key starts with a prefix called the family: `desk/100`.
- */
+/** A shared value. Its key starts with the family, as in `desk/100`. */
 export const DatabaseValue = titledObject('DatabaseValue', { key: text, value: text, expiresAt })
 export type DatabaseValue = Static<typeof DatabaseValue>
 
@@ -250,10 +247,6 @@ export type Hint = Static<typeof Hint>
 export const Setting = titledObject('Setting', { name: text, value: Type.Unknown(), source: text })
 export type Setting = Static<typeof Setting>
 
-/**
- * The value that one server reports for a key, before it is combined with the other servers'
- * values.
- */
 export const EntryView = titledObject('EntryView', {
   key: text,
   entity: text,
@@ -316,10 +309,10 @@ export type LogLevelView = Static<typeof LogLevelView>
 export const Stats = Type.Record(text, Type.Number())
 export type Stats = Static<typeof Stats>
 
-/** Status of the SIP bridge to the local Asterisk. The fields are defined in `src/asterisk`. */
+/** Status of the bridge. The fields are defined in `src/asterisk`. */
 export const Asterisk = Type.Record(text, Type.Unknown())
 
-/** Sent when the cluster state of a key (the combined value of all servers' reports) changes. */
+/** Sent when the cluster state of a key changes. */
 export const ChangeEvent = titledObject('ChangeEvent', {
   type: Type.Literal('change'),
   timestamp: isoTime,
@@ -333,9 +326,9 @@ export const ChangeEvent = titledObject('ChangeEvent', {
 export type ChangeEvent = Static<typeof ChangeEvent>
 
 /**
- * Sent when the value that one server reports for a key changes. After a reconnection, an unchanged
- * value may be sent again. `value` is null if the server removed its value, or if that value no
- * longer counts, for example because the server died.
+ * Sent when one server's entry for a key changes. After a reconnection, an unchanged value may be
+ * sent again. `value` is null if the server removed its value, or if that value no longer counts,
+ * for example because the server died.
  */
 export const EntryEvent = titledObject('EntryEvent', {
   type: Type.Literal('entry'),
@@ -378,9 +371,9 @@ export type EventType = StreamedEvent['type']
 export const eventTypes: readonly EventType[] = ['change', 'entry', 'member', 'alarm']
 
 /**
- * One chunk of a snapshot of all current values in a state channel, such as `device_state`. A
- * snapshot is sent on request at the start of an event stream, and after a `reset` event. `more` is
- * true if another chunk of the same channel follows.
+ * One chunk of a snapshot of all current values in a channel. A snapshot is sent on request at the
+ * start of an event stream, and after a `reset` event. `more` is true if another chunk of the same
+ * channel follows.
  */
 export interface SnapshotEvent {
   readonly type: 'snapshot'

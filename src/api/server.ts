@@ -1,5 +1,7 @@
 /**
  * The daemon's HTTP server: its listeners, access control, reconfiguration and graceful shutdown.
+ * It listens on the control socket, a Unix socket in the data directory, and on a TCP port if one
+ * is configured.
  */
 import { chmod, rm } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
@@ -33,10 +35,7 @@ interface TcpServer {
   tokens: Tokens
 }
 
-/**
- * Serves the HTTP API and the web UI for a running node. It listens on a Unix socket in the data
- * directory (the control socket) and, if configured, on a TCP port.
- */
+/** Serves the HTTP API and the web UI for a running node. */
 export class ApiServer {
   readonly #clock: Clock
   readonly #history: EventHistory
@@ -72,9 +71,9 @@ export class ApiServer {
   }
 
   /**
-   * Starts serving. The local Unix socket (control socket) opens last, because scripts assume that
-   * startup is complete once that socket responds. If that socket cannot be opened, rejects and
-   * leaves nothing listening. A failure to serve over TCP is only reported.
+   * Starts serving. The control socket opens last, because scripts assume that startup is complete
+   * once that socket responds. If that socket cannot be opened, rejects and leaves nothing
+   * listening. A failure to serve over TCP is only reported.
    */
   async start(http?: HttpOptions): Promise<void> {
     const { dataDirectory, counts, log } = this.options
@@ -160,7 +159,7 @@ export class ApiServer {
       (candidate) => candidate !== undefined,
     )
     // Wait for requests in progress, such as a long import, while the listeners are still open.
-    // Asterisk can then continue to send its call routing lookups during the wait.
+    // Asterisk can then continue to send its dialplan lookups during the wait.
     for (const listener of listeners) {
       await listener.waitForRequests((request) => !isEventStream(request), deadline)
     }

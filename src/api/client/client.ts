@@ -1,4 +1,7 @@
-/** The HTTP client that CLI commands use to talk to a running daemon. */
+/**
+ * The HTTP client that CLI commands use to talk to a running daemon, locally through the control
+ * socket (see `../server.ts`) or remotely over TCP.
+ */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -89,10 +92,7 @@ const reconnectDelayMs = 1000
  */
 const maxSocketPathBytes = 103
 
-/**
- * Returns the path of the control socket: the Unix socket in the data directory on which the daemon
- * serves its API. Throws if the path is too long for a Unix socket.
- */
+/** Returns the path of the control socket. Throws if the path is too long for a Unix socket. */
 export function controlSocketPath(dataDirectory: string): string {
   const path = join(dataDirectory, 'control.sock')
   if (Buffer.byteLength(path) <= maxSocketPathBytes) return path
@@ -106,10 +106,7 @@ export interface EventSubscription {
   /** Only keys that match this pattern are reported. `*` matches any string. */
   readonly pattern?: string | undefined
   readonly channel?: string | undefined
-  /**
-   * The event types to receive. The default is every type except `entry`, which reports each
-   * server's individual value for a key.
-   */
+  /** The event types to receive. The default is every type except `entry`. */
   readonly types?: readonly EventType[]
   /** Whether the stream starts with a snapshot of the current cluster state. */
   readonly snapshot?: boolean
@@ -158,10 +155,7 @@ export class ApiClient {
   channels = (): Promise<Channel[]> => this.#request('/channels')
   hints = (): Promise<Hint[]> => this.#request('/hints')
   check = (): Promise<Check> => this.#requestWithLongTimeout('/check')
-  /**
-   * Returns the status of the SIP bridge to Asterisk. Rejects with `not-found` if the daemon runs
-   * without a bridge.
-   */
+  /** Returns the status of the bridge. Rejects with `not-found` if the daemon runs without one. */
   asterisk = <Status>(): Promise<Status> => this.#request('/asterisk')
 
   logLevel = (): Promise<LogLevelView> => this.#request('/logLevel')
@@ -175,7 +169,7 @@ export class ApiClient {
 
   /**
    * Returns the device states that one server reports. For a dead server, returns the last known
-   * states. `server` is the server's name or its unique entity ID.
+   * states. `server` is the server's name or its entity ID.
    */
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
     this.#request('/entries', { query: { server, pattern } })
@@ -223,19 +217,15 @@ export class ApiClient {
       query: { deviceState, ttlMs },
     })
   /**
-   * Removes the state that this server reports for a device. A device in last-writer-wins mode (the
-   * `latest` setting) loses its state on all servers. Returns false if there was no state to
-   * remove.
+   * Removes the state that this server reports for a device. A device that matches the `latest`
+   * setting loses its state on all servers. Returns false if there was no state to remove.
    */
   unsetDeviceState = (name: string): Promise<boolean> =>
     this.#deleteIfExists(`/deviceStates/${encodeKeyForPath(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> =>
     this.#requestWithLongTimeout('/db', { query: { family } })
-  /**
-   * Looks up a key in the cluster's shared key-value database. Returns undefined if the key does
-   * not exist.
-   */
+  /** Looks up a shared value. Returns undefined if the key does not exist. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
     this.#request<DatabaseValue>(`/db/${encodeKeyForPath(key)}`).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
@@ -244,17 +234,14 @@ export class ApiClient {
   deleteValue = (key: string): Promise<boolean> =>
     this.#deleteIfExists(`/db/${encodeKeyForPath(key)}`)
   /**
-   * Writes many values to the cluster's shared database, and resolves with the final progress
-   * report. Nothing is written if the daemon rejects any of the values.
+   * Writes many shared values, and resolves with the final progress report. Nothing is written if
+   * the daemon rejects any of the values.
    */
   importValues = (
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> => this.#requestBulk({ method: 'POST', body: { values } }, onProgress)
-  /**
-   * Replaces the contents of a family (a key prefix, as in Asterisk's database) with `values`,
-   * deleting the family's other keys.
-   */
+  /** Replaces the contents of a family with `values`, deleting the family's other keys. */
   replaceValues = (
     family: string,
     values: readonly DatabaseValue[],

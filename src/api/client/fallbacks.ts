@@ -16,7 +16,7 @@ export const ifNotFound = createFallbackFactory('not-found')
 
 /**
  * Returns a `catch` handler that yields a fallback value if the node does not subscribe to the
- * requested channel (a kind of state, such as mailboxes).
+ * requested channel.
  */
 export const ifUnsubscribed = createFallbackFactory('channel-closed')
 

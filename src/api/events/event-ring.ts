@@ -90,10 +90,7 @@ export class EventRing {
     return { type, sequence, timeMs, detail: value } as RecordedEvent
   }
 
-  /**
-   * Yields the recorded events for a key, oldest first: both the individual servers' reports
-   * (`entry`) and the changes to their combined value (`change`).
-   */
+  /** Yields the recorded `entry` and `change` events for a key, oldest first. */
   *eventsOfKey(channel: string, key: string): Generator<RecordedEvent> {
     for (let sequence = this.firstSequence; sequence <= this.lastSequence; sequence += 1) {
       const slot = (sequence - 1) % this.capacity

@@ -1,8 +1,8 @@
 /**
  * Records a bounded history of the node's events: state changes, membership changes and alarms. All
  * event streams of the HTTP API read from this one buffer, so a slow or reconnecting client needs
- * no queue of its own. The history also lets an administrator find out why a phone's busy lamp
- * (BLF) showed a certain state earlier.
+ * no queue of its own. The history also lets an administrator find out why a lamp showed a certain
+ * state earlier.
  */
 import type { Clock } from '../../cluster/environment.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'
@@ -13,8 +13,8 @@ import type { EventType, History as HistoryView, StreamedEvent } from '../schema
 
 /**
  * Capacity of the event history, which uses about 15 MB when full. A device state change produces
- * two events: one for the server's own report, and one for the resulting cluster-wide value. At 28
- * changes per second, the history therefore covers an hour.
+ * two events: one for the entry, and one for the resulting cluster state. At 28 changes per second,
+ * the history therefore covers an hour.
  */
 const maxRecordedEvents = 200_000
 
@@ -116,8 +116,8 @@ export class EventHistory {
   }
 
   /**
-   * Returns what each server has reported for a key since `sinceMs`, and how the key's cluster-wide
-   * value changed as a result.
+   * Returns what each server has reported for a key since `sinceMs`, and how the key's cluster
+   * state changed as a result.
    */
   historyOfKey(channel: string, key: string, sinceMs = 0): HistoryView {
     const events = [...this.#events.eventsOfKey(channel, key)]

@@ -36,7 +36,7 @@ const batchLimits = { events: 1000, keys: 500 }
 
 export interface StreamRequest {
   readonly types: ReadonlySet<EventType>
-  /** If set, only keys of this channel (a kind of state, such as `device_state`) are reported. */
+  /** If set, only keys of this channel are reported. */
   readonly channel?: string | undefined
   readonly pattern: string
   /** Whether the stream starts with a snapshot of the current cluster state. */
@@ -103,7 +103,7 @@ export class EventStreams {
 
   /**
    * Opens an event stream and returns the response body. Throws if too many streams are open, or if
-   * this node does not subscribe to the requested state channel, such as `device_state`.
+   * this node does not subscribe to the requested channel.
    */
   open(request: StreamRequest, response: ServerResponse): Readable {
     if (this.#streams.size >= maxStreams) {
@@ -217,8 +217,7 @@ export class EventStreams {
   }
 
   /**
-   * Maps each key of a state channel, such as `device_state`, to the entity ID of the server that
-   * reported the key most recently.
+   * Maps each key of a channel to the entity ID of the server that reported the key most recently.
    */
   async #findNewestReporters(channel: string): Promise<Map<string, string>> {
     const newestByKey = new Map<string, { readonly entity: string; readonly time: number }>()

@@ -1,7 +1,7 @@
 /**
- * Works out which servers are directly connected, for the cluster map in the web UI. A node knows
- * only its own connections, so each daemon publishes a list of its connections in its member
- * metadata, which all other servers receive.
+ * Works out which servers are neighbours, for the cluster map in the web UI. A node knows only its
+ * own connections, so each daemon publishes a list of its connections in its member metadata, which
+ * all other servers receive.
  */
 import type { MemberView } from '../../cluster/views.ts'
 
@@ -19,8 +19,8 @@ export const maxServersOnMap = 9
 const shortPeerIdOf = ({ peer }: MemberView): string => peer.slice(-8)
 
 /**
- * Builds the metadata in which this node tells the other servers whom it is directly connected to.
- * Returns an empty object if the cluster is too large for the web UI to draw a map.
+ * Builds the metadata in which this node lists its neighbours. Returns an empty object if the
+ * cluster is too large for the web UI to draw a map.
  */
 export function createConnectionsMetadata(members: readonly MemberView[]): {
   readonly connections?: string
@@ -35,10 +35,9 @@ export function createConnectionsMetadata(members: readonly MemberView[]): {
 }
 
 /**
- * Returns the peer IDs of the members that are directly connected to `member`. Each member
- * publishes a list of its connections, but a list may be missing or outdated. Two live members
- * therefore count as connected if each lists the other, or if one does and the other has published
- * no list.
+ * Returns the peer IDs of the neighbours of `member`. Each member publishes a list of its
+ * connections, but a list may be missing or outdated. Two live members therefore count as connected
+ * if each lists the other, or if one does and the other has published no list.
  */
 export function connectedPeersOf(member: MemberView, members: readonly MemberView[]): string[] {
   const reportsConnection = (from: MemberView, to: MemberView): boolean | undefined => {

@@ -2,6 +2,8 @@
  * Looks for states that a deleted phone extension may have left behind: a lit feature lamp (such as
  * do-not-disturb) or new voicemail on one server, while the phone is on another. Asterisk never
  * clears these states, so the `/check` and `/explain` routes tell the administrator how to do it.
+ *
+ * Servers with the `follow` setting replicate their users' features to each other.
  */
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
@@ -11,8 +13,8 @@ import { userFeatures } from '../../model/user-features.ts'
 import { isReachablePhone } from './duplicate-phones.ts'
 
 /**
- * Matches the device that FreePBX uses for the lamp of a feature such as do-not-disturb, either for
- * a user (`Custom:DND100`) or for one of the user's phones (`Custom:DEVDND100`).
+ * Matches the device that FreePBX uses for the lamp of a feature, either for a user
+ * (`Custom:DND100`) or for one of the user's phones (`Custom:DEVDND100`).
  */
 const featureLampPattern = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\d+)$/
 const userMailboxPattern = /^(?<number>\d+)@[\w-]+$/
@@ -45,14 +47,14 @@ export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[
     if (lampStates === undefined || entry.value !== lampStates.on) return []
 
     const remotePhone = phones.findPhoneElsewhere(number, entry)
-    // A lit feature lamp, such as do-not-disturb, is suspicious only if the user's phone is on
-    // another server. Even then, don't warn if the feature is on in the shared database, because
-    // the `follow` setting then lights the lamp on all of the user's servers on purpose.
+    // A lit feature lamp is suspicious only if the user's phone is on another server. Even then,
+    // don't warn if the feature is on in the shared values, because the `follow` setting then
+    // lights the lamp on all of the user's servers on purpose.
     if (remotePhone === undefined || isFeatureSharedByFollow(node, `${family}/${number}`)) return []
 
     // Besides turning the stale lamp off, suggest deleting the feature's key (such as `DND/100`)
-    // from Asterisk's database. The key controls call routing, so a leftover key would make the
-    // next user of this number unreachable.
+    // from AstDB. The key controls call routing, so a leftover key would make the next user of this
+    // number unreachable.
     const deleteKeyCommands = ofPhone === undefined ? [`database del ${family} ${number}`] : []
     const clearLampCommand = `devstate change ${entry.key} ${lampStates.off}`
     const commands = [...deleteKeyCommands, clearLampCommand].map(
@@ -109,10 +111,6 @@ class PhoneIndex {
    * there.
    */
   readonly #numbersByServer = new Map<EntityId, Set<string>>()
-  /**
-   * The servers with the `follow` setting, which syncs users' features such as do-not-disturb
-   * between servers.
-   */
   readonly #serversWithFollow: ReadonlySet<EntityId>
 
   constructor(node: Node, devices: readonly EntryView[]) {
@@ -139,7 +137,7 @@ class PhoneIndex {
   /**
    * Looks for a reachable phone with this number on a server other than `entity`. Returns undefined
    * if the phone is also reachable on `entity` itself, or on a server that has the same users as
-   * `entity` (an active/active pair).
+   * `entity`.
    */
   findPhoneElsewhere(number: string, { entity }: EntryView): EntryView | undefined {
     const phones = this.#reachablePhonesByNumber.get(number) ?? []
@@ -150,11 +148,11 @@ class PhoneIndex {
   }
 
   /**
-   * Guesses whether two servers serve the same users (an active/active pair). In such a pair, it is
-   * normal for one server to report states for a phone that is registered on the other.
+   * Guesses whether two servers serve the same users (active/active). If they do, it is normal for
+   * one server to report states for a phone that is registered on the other.
    *
-   * Two servers count as a pair if both have the `follow` setting, which syncs user features. They
-   * also count if most phone numbers of `phoneServer`, apart from `number`, exist on `server` too.
+   * The guess is yes if both have the `follow` setting, or if most phone numbers of `phoneServer`,
+   * apart from `number`, exist on `server` too.
    */
   #serveSameUsers(server: EntityId, phoneServer: EntityId, number: string): boolean {
     if (this.#serversWithFollow.has(server) && this.#serversWithFollow.has(phoneServer)) return true

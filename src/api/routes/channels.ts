@@ -1,6 +1,6 @@
 /**
- * Read-only HTTP routes that work for any state channel (a kind of shared state, such as device
- * states or mailboxes): `/channels`, `/entries`, `/explain` and `/history`.
+ * Read-only HTTP routes that work for any channel: `/channels`, `/entries`, `/explain` and
+ * `/history`.
  */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
@@ -19,10 +19,9 @@ import {
 } from './route.ts'
 
 /**
- * Returns whether a state channel, such as `device_state`, should appear in the API's lists of
- * channels. Only `shared_db`, the key-value database that every node has, is ever hidden. It is
- * left out while it is empty, so that scripts see no unexpected channel on clusters that don't use
- * it.
+ * Returns whether a channel should appear in the API's lists of channels. Only `shared_db`, which
+ * every node has, is ever hidden. It is left out while it is empty, so that scripts see no
+ * unexpected channel on clusters that don't use it.
  */
 export function isChannelListed(node: Node, channel: string): boolean {
   const isAlwaysOpen = findBuiltInChannel(channel)?.isAsteriskEvent === false
@@ -40,9 +39,9 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
       'The kinds of state that are shared',
       listOf(schemas.Channel),
     ),
-    // An empty `shared_db` state channel is normally hidden, but list it if it still holds records
-    // of deleted keys (tombstones). `lampfield join` looks for tombstones, to warn that the
-    // deletions would spread to the cluster being joined.
+    // An empty `shared_db` is normally hidden, but list it if it still holds tombstones.
+    // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
+    // being joined.
     () =>
       node
         .channels()
@@ -109,7 +108,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
     ),
     ({ params, query }) => {
       const name = resolveKey(node, query.channel, params['*'])
-      // Called only as a check: `get` throws if this node does not subscribe to the state channel.
+      // Called only as a check: `get` throws if this node does not subscribe to the channel.
       node.get(query.channel, name)
       return history.historyOfKey(
         query.channel,

@@ -1,7 +1,6 @@
 /**
- * Implements the HTTP API's bulk changes to the cluster's shared key-value database: importing
- * values, and replacing or deleting all keys under a prefix. Each operation validates all of its
- * input first, and then writes in batches.
+ * Implements the HTTP API's bulk changes to shared values: importing values, and replacing or
+ * deleting a family. Each operation validates all of its input first, and then writes in batches.
  */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
@@ -16,10 +15,10 @@ import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
 /**
- * Size limits for an import into the shared database. `values` equals the default of the
- * `entries_max` setting. `megabytes` and `lines` limit the input file, and `requestBytes` limits
- * the HTTP request. `lines` and `requestBytes` allow for JSON, in which a value needs up to five
- * lines, and about 50 bytes more than in CSV.
+ * Size limits for an import of shared values. `values` equals the default of the `entries_max`
+ * setting. `megabytes` and `lines` limit the input file, and `requestBytes` limits the HTTP
+ * request. `lines` and `requestBytes` allow for JSON, in which a value needs up to five lines, and
+ * about 50 bytes more than in CSV.
  */
 export const importLimits = {
   values: 250_000,
@@ -43,9 +42,8 @@ const expiryToleranceMs = 1000
 export type ProgressReporter = (progress: Progress) => void
 
 /**
- * Returns whether a key belongs to a family, which is Asterisk's term for a key prefix. For
- * example, the family `desk` contains `desk/100` and `desk` itself, but not `desktop/1`. Every key
- * matches if `family` is undefined.
+ * Returns whether a key belongs to a family. For example, the family `desk` contains `desk/100` and
+ * `desk` itself, but not `desktop/1`. Every key matches if `family` is undefined.
  */
 export const isInFamily = (key: string, family: string | undefined): boolean =>
   family === undefined || `${key}/`.startsWith(`${family.replaceAll(/^\/|\/$/g, '')}/`)
@@ -81,9 +79,8 @@ export class BulkWriter {
   ) {}
 
   /**
-   * Writes the given values to the shared database, even if they are unchanged. Two kinds of value
-   * are skipped: those that have expired, and call forwarding numbers, which must not be set over
-   * HTTP.
+   * Writes the given shared values, even if they are unchanged. Two kinds of value are skipped:
+   * those that have expired, and call forwarding numbers, which must not be set over HTTP.
    */
   importValues(
     values: readonly DatabaseValue[],
@@ -103,8 +100,8 @@ export class BulkWriter {
   }
 
   /**
-   * Replaces the contents of a family (a key prefix) with `values`. Changed values are written
-   * before obsolete keys are deleted, so readers never see the family empty.
+   * Replaces the contents of a family with `values`. Changed values are written before obsolete
+   * keys are deleted, so readers never see the family empty.
    */
   replaceFamily(
     family: string,
@@ -190,9 +187,8 @@ export class BulkWriter {
 
   #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node } = this
-    // Check that the import keeps the cluster below 90% of its limit on entries. An entry is one
-    // server's value for one key, so the import adds an entry for every key that this server has
-    // not set yet.
+    // Check that the import keeps the cluster below 90% of its limit on entries. The import adds an
+    // entry for every key that this server has not set yet.
     const liveMembers = node
       .members()
       .filter(({ status }) => status !== 'dead' && status !== 'left')
@@ -201,9 +197,9 @@ export class BulkWriter {
       values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
     )
 
-    // Shared values remain after the server that wrote them has gone, so the check above, which
-    // counts only the entries of live servers, misses them. To cover those values, also check the
-    // cluster's total number of keys against the entry limit.
+    // Shared values are lasting, so the check above, which counts only the entries of live servers,
+    // misses them. To cover those values, also check the cluster's total number of keys against the
+    // entry limit.
     this.#assertBelowEntryLimit(
       node.channels().reduce((sum, { keys }) => sum + keys, 0),
       values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,

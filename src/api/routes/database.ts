@@ -1,7 +1,7 @@
 /**
- * HTTP routes for shared values: a cluster-wide key-value database whose keys have the form
- * `family/key`, as in Asterisk's own database. There is a JSON API, and plain-text routes with
- * which Asterisk's dialplan function `CURL()` can read and write single values.
+ * HTTP routes for shared values, whose keys have the form `family/key`. There is a JSON API, and
+ * plain-text routes with which Asterisk's dialplan function `CURL()` can read and write single
+ * values.
  */
 import { PassThrough, type Readable } from 'node:stream'
 import { Type } from 'typebox'
@@ -35,9 +35,9 @@ const putValueRequest = {
 }
 
 /**
- * Sets a value in the shared database, but throws if the key is for a user's call forwarding number
- * (`CF/...`). HTTP on loopback needs no token, so any local program could otherwise redirect calls
- * to an arbitrary number.
+ * Sets a shared value, but throws if the key is for a user's call forwarding number (`CF/...`).
+ * HTTP on loopback needs no token, so any local program could otherwise redirect calls to an
+ * arbitrary number.
  */
 async function putValue(
   node: Node,

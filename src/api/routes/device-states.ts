@@ -1,7 +1,7 @@
 /**
- * The `/deviceStates` routes, modelled on Asterisk's REST interface. A GET returns the cluster-wide
+ * The `/deviceStates` routes, modelled on Asterisk's REST interface. A GET returns the cluster
  * state of a device. A PUT or DELETE changes the state that this server reports for the device, or
- * the state on all servers if the device matches the `latest` setting (last writer wins).
+ * the state on all servers if the device matches the `latest` setting.
  */
 import { Type } from 'typebox'
 import { normalizeDeviceName } from '../../model/device-name.ts'

@@ -1,7 +1,4 @@
-/**
- * The `/hints` route. In Asterisk, a hint maps a phone extension to one or more devices. The
- * extension's busy lamp (BLF) shows the combined state of those devices.
- */
+/** The `/hints` route. */
 import { extensionStateOf } from '../../model/hint.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'

@@ -1,6 +1,6 @@
 /**
  * The `/mailboxes` routes, modelled on Asterisk's REST interface. They read and write the voicemail
- * counts that drive message waiting (MWI) lamps.
+ * counts that drive MWI lamps.
  */
 import { Type } from 'typebox'
 import { maxMessageCount, parseMailbox, type MailboxCounts } from '../../model/mailbox.ts'

@@ -1,6 +1,6 @@
 /**
  * HTTP routes for the local daemon itself: its status (`/node`), `/settings`, `/stats`,
- * `/logLevel`, and the status of its SIP bridge to Asterisk (`/asterisk`).
+ * `/logLevel`, and the status of its bridge (`/asterisk`).
  */
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'

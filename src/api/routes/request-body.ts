@@ -66,10 +66,10 @@ const withoutNulls = (fields: RequestFields): RequestFields =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))
 
 /**
- * Validates the fields of a request that writes to the shared database, and drops optional fields
- * that are null. Throws if `value` is null or a number too large to be exact, because the schema
- * validator would silently turn either into the wrong string. `[null]` is rejected too, because the
- * validator unwraps arrays.
+ * Validates the fields of a request that writes a shared value, and drops optional fields that are
+ * null. Throws if `value` is null or a number too large to be exact, because the schema validator
+ * would silently turn either into the wrong string. `[null]` is rejected too, because the validator
+ * unwraps arrays.
  */
 export function parseValueFields(
   fields: RequestFields,

@@ -1,6 +1,7 @@
 /**
  * Types and helpers shared by the routes of the HTTP API: their dependencies, builders for their
- * OpenAPI schemas, and the handling of keys (such as device names) in URL paths.
+ * OpenAPI schemas, and the handling of keys (such as device names) in URL paths. See `../server.ts`
+ * for the control socket.
  */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
@@ -25,15 +26,14 @@ export type App = FastifyInstance<
 /** Information that the routes need from the daemon, because the node does not have it. */
 export interface DaemonContext {
   /**
-   * The daemon's data directory, in which the API server creates its Unix socket (the control
-   * socket). Only one daemon may use a data directory at a time.
+   * The daemon's data directory, in which the API server creates the control socket. Only one
+   * daemon may use a data directory at a time.
    */
   readonly dataDirectory: string
   readonly version: string
   /**
-   * The node's limit on entries (values stored for keys) in the whole cluster. It covers device
-   * states, mailboxes and shared database values, including values whose author has left the
-   * cluster.
+   * The node's limit on entries in the whole cluster. It covers device states, mailboxes and shared
+   * values, including values whose author has left the cluster.
    */
   readonly entriesMax: number
   /**
@@ -41,24 +41,18 @@ export interface DaemonContext {
    * settings and hints while it runs.
    */
   readonly settings: () => readonly schemas.Setting[]
-  /**
-   * Returns the configured Asterisk hints by extension (such as `1234@default`). A hint lists the
-   * devices whose combined state is shown on the extension's busy lamp (BLF).
-   */
+  /** Returns the configured hints by extension, such as `1234@default`. */
   readonly hints: () => ReadonlyMap<string, Hint>
   /**
    * The daemon's log level. It is mutable, because an administrator can change it through the API.
    */
   readonly logLevel: { level: LogLevel }
   /**
-   * Returns the daemon's own counters, such as those for hooks and the Asterisk bridge. The API
-   * reports them together with the node's statistics.
+   * Returns the daemon's own counters, such as those for hooks and the bridge. The API reports them
+   * together with the node's statistics.
    */
   readonly counts?: () => Readonly<Record<string, number>>
-  /**
-   * Returns the status of the SIP bridge to Asterisk as plain data. The function is absent if the
-   * daemon has no bridge.
-   */
+  /** Returns the status of the bridge as plain data. Absent if the daemon has no bridge. */
   readonly asterisk?: (() => { readonly problems: readonly string[] }) | undefined
 }
 

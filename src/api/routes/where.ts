@@ -1,6 +1,6 @@
 /**
- * The `/where` routes. Asterisk's dialplan (call routing script) uses them to find the servers on
- * which a phone is reachable.
+ * The `/where` routes. Asterisk's dialplan uses them to find the servers on which a phone is
+ * reachable.
  */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
