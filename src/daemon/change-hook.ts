@@ -24,8 +24,8 @@ const maxPendingChanges = 10_000
 const joinTimeoutMs = 30_000
 
 /**
- * Maps a state channel and a key, such as `device_state PJSIP/100`, to that key's state as it is
- * passed to the hook program.
+ * Maps a channel and a key, such as `device_state PJSIP/100`, to that key's state as it is passed
+ * to the hook program.
  */
 type StatesById = Map<string, string>
 
@@ -237,8 +237,8 @@ export class ChangeHook {
 }
 
 /**
- * Splits an ID such as `device_state PJSIP/100` into its state channel and key. The split is at the
- * first space, because only keys can contain spaces.
+ * Splits an ID such as `device_state PJSIP/100` into its channel and key. The split is at the first
+ * space, because only keys can contain spaces.
  */
 function splitId(id: string): [channel: string, key: string] {
   const spaceIndex = id.indexOf(' ')

@@ -22,7 +22,7 @@ export function suggestNextSteps(
   const messages: string[] = []
 
   // Suggest a command for starting a second node only if the two nodes would not clash over a port,
-  // a configured server ID or the connection to Asterisk. A node with a custom name is assumed to
+  // a configured entity ID or the connection to Asterisk. A node with a custom name is assumed to
   // be the second node already.
   const isFirstNode =
     ['listen', 'entity_id', 'name'].every((name) => isDefault(settingViews, name)) &&

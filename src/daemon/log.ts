@@ -38,7 +38,6 @@ function openOutput(): DestinationStream {
   return { write: (line) => void (output ??= openStream()).write(line) }
 }
 
-/** Creates a logger that writes to standard output, either as JSON or as human-readable lines. */
 export function createLogger(
   { logLevel, logFormat }: Settings['general'],
   { env, stdout }: Terminal,

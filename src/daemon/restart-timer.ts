@@ -1,7 +1,6 @@
 /**
  * Estimates how long a planned restart of this node will take. The other servers retain this node's
- * device states for up to that long, so that the busy lamps (BLF) on phones do not go off during
- * the restart.
+ * device states for up to that long, so that lamps do not go off during the restart.
  */
 import { join } from 'node:path'
 import { RestartFile } from '../asterisk/storage/restart-file.ts'

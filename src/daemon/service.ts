@@ -1,7 +1,7 @@
 /**
  * Starts, reloads and stops the daemon's components: the user's hook programs, the cluster node,
- * the bridge to Asterisk and the HTTP server. They start in that order. To stop, they first finish
- * their work concurrently, and are then closed in reverse order.
+ * the bridge and the HTTP server. They start in that order. To stop, they first finish their work
+ * concurrently, and are then closed in reverse order.
  */
 import type { Logger } from 'pino'
 import type { Bridge } from '../asterisk/bridge.ts'
@@ -44,8 +44,7 @@ const stopGracePeriodMs = 5000
 const clearAsteriskStatesTimeoutMs = 6000
 
 /**
- * Some values, such as mailbox counts, must remain in the cluster after the node that wrote them
- * has left. This is how long a shutdown waits for peers to acknowledge those values. A restart
+ * How long a shutdown waits for the handoff of lasting values, such as mailbox counts. A restart
  * skips the wait.
  */
 const handoffTimeoutMs = 3000
@@ -53,7 +52,7 @@ const handoffTimeoutMs = 3000
 interface StopContext {
   /**
    * Whether the daemon is stopping for a planned restart. If so, its device states stay in effect
-   * on all servers, so the lamps on phones don't change.
+   * on all servers, so lamps don't change.
    */
   readonly isRestart: boolean
   readonly deadline: AbortSignal
@@ -190,7 +189,7 @@ export class Service {
       reload: async ({ hooks }) => configureHooks(hooks),
       // Stop starting new hooks. For a restart, also wait for the running hooks here. For a
       // shutdown, `close` waits for them after the node has left the cluster, because a slow hook
-      // would otherwise delay clearing this server's lamps on phones.
+      // would otherwise delay clearing this server's lamps.
       finish: async ({ isRestart, deadline }) => {
         if (!isRestart) return configureHooks(undefined)
         this.#alarmHook.configure(undefined)
@@ -205,9 +204,8 @@ export class Service {
     const node = this.#node
     return {
       start: async (signal) => {
-        // Prepare the Asterisk bridge as part of the node's start. `bridge.prepare` needs the node
-        // to stay open, so a shutdown that is requested meanwhile takes effect only after that
-        // call.
+        // Prepare the bridge as part of the node's start. `bridge.prepare` needs the node to stay
+        // open, so a shutdown that is requested meanwhile takes effect only after that call.
         const prepare = async (): Promise<void> => {
           await this.#bridge?.prepare()
           signal.throwIfAborted()
@@ -232,8 +230,8 @@ export class Service {
       finish: async ({ isRestart }) => {
         if (!isRestart) await this.#bridge?.stop({ withdrawMs: clearAsteriskStatesTimeoutMs })
       },
-      // For a planned restart, stop the Asterisk bridge here rather than in the earlier `finish`
-      // step, so that it continues to exchange states with Asterisk for as long as possible.
+      // For a planned restart, stop the bridge here rather than in the earlier `finish` step, so
+      // that it continues to exchange states with Asterisk for as long as possible.
       close: async ({ isRestart }) => {
         if (isRestart) await this.#bridge?.stop({ returns: isRestart })
       },

@@ -1,8 +1,8 @@
 /**
  * Checks for common settings that are well-formed, but that would make the daemon fail to start or
  * would disable a feature, such as an unreadable token file. Where possible, the checks reuse the
- * daemon's own validation functions. They never open the configured ports or the node's on-disk
- * store, because a running daemon may be using both.
+ * daemon's own validation functions. They never open the configured ports or the node's store,
+ * because a running daemon may be using both.
  */
 import { once } from 'node:events'
 import { statSync } from 'node:fs'

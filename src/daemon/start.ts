@@ -1,6 +1,6 @@
 /**
  * Implements `lampfield start`: reads the configuration, runs the daemon until a signal stops it,
- * and notifies systemd once the daemon is ready.
+ * and notifies systemd once the daemon is ready. See `api/server.ts` for the control socket.
  */
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -31,9 +31,9 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
     addUserDirectoryRemedy(error, configuration, flags, terminal.env)
   if (configuration.errors.length > 0) throw withRemedy(configurationError(configuration))
 
-  // Refuse to start if another daemon is listening on the Unix socket in this data directory. The
-  // lock on the node's on-disk store is not enough to detect one, because a node on a full disk
-  // runs without opening its store.
+  // Refuse to start if another daemon is listening on the control socket. The lock on the node's
+  // store is not enough to detect one, because a node on a full disk runs without opening its
+  // store.
   const { general } = configuration.settings
   if (await isDaemonRunning(general.dataDir)) {
     throw withRemedy(storeInUseError(join(general.dataDir, 'store')))
@@ -62,9 +62,8 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
 }
 
 /**
- * Resolves to true if a daemon accepts connections on the Unix socket in the data directory.
- * Checking that the socket file exists is not enough, because a killed daemon leaves the file
- * behind.
+ * Resolves to true if a daemon accepts connections on the control socket. Checking that the socket
+ * file exists is not enough, because a killed daemon leaves the file behind.
  */
 function isDaemonRunning(dataDirectory: string): Promise<boolean> {
   return new Promise((resolve) => {

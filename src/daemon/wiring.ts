@@ -1,6 +1,6 @@
 /**
- * Builds the cluster node and its bridge to Asterisk from the daemon's settings. Also describes the
- * ports that the daemon listens on, and the URL of its web UI.
+ * Builds the cluster node and its bridge from the daemon's settings. Also describes the ports that
+ * the daemon listens on, and the URL of its web UI.
  */
 import { join } from 'node:path'
 import { Bridge } from '../asterisk/bridge.ts'
@@ -29,10 +29,9 @@ export function createDaemonNode(
   return createNode({
     cluster: general.cluster,
     name: general.name,
-    // Unless the server's unique ID (entity ID) is configured, derive it from the MAC address, as
-    // Asterisk does. There are two exceptions. A node with a custom data directory may be one of
-    // several on this machine, so it generates an ID. A data directory from version 0.1 already
-    // contains an ID.
+    // Unless the entity ID is configured, derive it from the MAC address, as Asterisk does. There
+    // are two exceptions. A node with a custom data directory may be one of several on this
+    // machine, so it generates an ID. A data directory from version 0.1 already contains an ID.
     entityId:
       general.entityId ??
       (usesDefaultDirectory && !hasPersistedEntityId ? entityIdFromInterfaces() : undefined),
@@ -50,7 +49,7 @@ export function createDaemonNode(
   })
 }
 
-/** Creates the Asterisk bridge, or returns undefined if the Asterisk `mode` setting is `off`. */
+/** Creates the bridge, or returns undefined if the Asterisk `mode` setting is `off`. */
 export function createBridge(settings: Settings, node: Node, log: Log): Bridge | undefined {
   const { general, asterisk, reducers } = settings
   if (asterisk.mode === 'off') return undefined
@@ -78,9 +77,9 @@ export function describePorts({ general, asterisk }: Settings, node: Node): stri
 }
 
 /**
- * Returns the state channels (kinds of replicated data) that the node publishes and subscribes to.
- * The settings can turn off device states and mailboxes, in each direction. The other built-in
- * state channel, `shared_db`, is always enabled.
+ * Returns the channels that the node publishes and subscribes to. The settings can turn off device
+ * states and mailboxes, in each direction. The other built-in channel, `shared_db`, is always
+ * enabled.
  */
 function channelRolesOf({ publishEvent, subscribeEvent }: Settings['general']): ChannelRole[] {
   const roles = builtInChannelNames.map((channel) => {

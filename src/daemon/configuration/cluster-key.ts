@@ -1,7 +1,4 @@
-/**
- * Generates and parses the contents of a cluster key file. The cluster key is an optional shared
- * secret. If a cluster has one, only servers that know it can join.
- */
+/** Generates and parses the contents of a cluster key file. The cluster key is optional. */
 import { randomBytes } from 'node:crypto'
 import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
 import { invalidArgument } from '../../model/error.ts'
@@ -13,7 +10,6 @@ import { invalidArgument } from '../../model/error.ts'
 const keyFileHeader = '/key/swarm/psk/1.0.0/\n/base16/\n'
 const maxKeys = 8
 
-/** Returns the contents of a key file that holds the given cluster keys. */
 export const formatClusterKeyFile = (keys: readonly Uint8Array[]): string =>
   keyFileHeader + keys.map((key) => `${Buffer.from(key).toString('hex')}\n`).join('')
 

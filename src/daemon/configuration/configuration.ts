@@ -180,7 +180,6 @@ export function formatProblemLines(
     : [...lines, `and ${hiddenCount} more ${noun}${hiddenCount === 1 ? '' : 's'}`]
 }
 
-/** Returns an error whose message lists the errors in a configuration. */
 export const configurationError = ({ errors }: Pick<Configuration, 'errors'>): LampfieldError =>
   new LampfieldError('file-invalid', formatProblemLines(errors, 'error').join('\n'))
 
@@ -288,8 +287,8 @@ const isListOfPeerIds = (value: string): boolean =>
 
 /**
  * Converts a hint line copied from an Asterisk dialplan, such as `exten => 1234,hint,PJSIP/alice`,
- * into Lampfield's `hint` setting, which maps an extension to its devices. Adds an error instead if
- * the line is not a hint, or uses an extension pattern or a variable.
+ * into Lampfield's `hint` setting. Adds an error instead if the line is not a hint, or uses an
+ * extension pattern or a variable.
  */
 function addDialplanHint(entry: ConfEntry, entries: ConfEntry[], errors: ConfigProblem[]): void {
   const [, extension = '', devices = ''] = /^([^,]+),\s*hint\s*,(.+)$/i.exec(entry.value) ?? []

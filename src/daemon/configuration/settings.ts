@@ -354,9 +354,8 @@ type SettingDefinitions = typeof settingDefinitions
 type SettingValueOf<TSetting> = TSetting extends Setting<infer Value> ? Value : never
 
 /**
- * Returns the settings for the Asterisk bridge, which callers may need even while the bridge is
- * disabled. The returned type has no `off` mode, so `off` is replaced with the normal mode,
- * `bridge`.
+ * Returns the settings for the bridge, which callers may need even while the bridge is disabled.
+ * The returned type has no `off` mode, so `off` is replaced with the normal mode, `bridge`.
  */
 export function bridgeSettingsOf({
   asterisk: { mode, username, password, passwordFile, ...others },
@@ -509,8 +508,8 @@ export function resolvePath(text: string, directory: string): string {
 }
 
 /**
- * Parses a `hint` setting, which maps a phone extension to its devices: `EXTENSION[@CONTEXT],
- * DEVICES`. As in Asterisk's dialplan, an omitted context means `default`.
+ * Parses a `hint` setting: `EXTENSION[@CONTEXT], DEVICES`. As in Asterisk's dialplan, an omitted
+ * context means `default`.
  */
 function parseHintSetting(text: string): readonly [extension: string, hint: Hint] {
   const withoutQuotes = text.replaceAll(/["“”]/g, '')
@@ -555,7 +554,7 @@ function parseProgramPath(text: string, directory: string): string {
  *
  * The service's directory is the default even for ordinary users, so that their CLI commands reach
  * the running service. This also prevents starting a second node by accident. That node would have
- * the same identity (entity ID) as the service, and would replace the service's states.
+ * the same entity ID as the service, and would replace the service's states.
  */
 function defaultDataDirectory(): string {
   const serviceDirectory = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
