@@ -45,7 +45,6 @@ type SetupOptions = Readonly<{
 interface SetupContext {
   readonly options: SetupOptions
   readonly terminal: Terminal
-  /** API client for the daemon on this server. */
   readonly client: ApiClient
 }
 

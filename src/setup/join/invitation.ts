@@ -11,10 +11,7 @@ export interface Invitation {
   readonly keys: readonly Uint8Array[]
   /** Addresses of cluster members, as they are written after `peer =` in lampfield.conf. */
   readonly peers: readonly string[]
-  /**
-   * The cluster's `latest` setting: name patterns of the last-writer-wins devices, such as a night
-   * mode switch, whose state is whatever any server wrote most recently.
-   */
+  /** The cluster's `latest` setting: the name patterns of the devices that are switches. */
   readonly latest: readonly string[]
 }
 

@@ -47,7 +47,6 @@ interface JoinContext {
   readonly args: readonly string[]
   readonly options: JoinOptions
   readonly terminal: Terminal
-  /** API client for the daemon on this server. */
   readonly client: ApiClient
 }
 

@@ -1,7 +1,7 @@
 /**
- * Builds the warning for a server that joins a cluster while it has lasting (persistent) data of
- * its own. The server's stored values and deletions are merged into the new cluster, where they can
- * overwrite or delete existing values.
+ * Builds the warning for a server that joins a cluster while it has lasting values of its own. The
+ * server's stored values and deletions are merged into the new cluster, where they can overwrite or
+ * delete existing values.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -37,7 +37,7 @@ async function describeLastingData(
 ): Promise<string | undefined> {
   const channels = await client.channels().catch(ifUnreachable(undefined))
   // If the node is not running, its stored values cannot be counted. In that case, warn whenever
-  // the node's database exists.
+  // the node's store exists.
   if (channels === undefined) {
     return existsSync(storePath) ? 'any lasting values and deletions in its store' : undefined
   }

@@ -14,18 +14,16 @@ import { pollUntil } from '../../wait.ts'
  */
 const startTimeoutMs = 60_000
 /**
- * How long to wait for the restarted node to finish its initial sync. This is enough to sync with
- * all running servers. The timeout is needed because the node may keep waiting for a server that is
- * down.
+ * How long to wait for the restarted node to join. This is enough to sync with all running servers.
+ * The timeout is needed because the node may keep waiting for a server that is down.
  */
 const joinTimeoutMs = 10_000
 
 export interface OwnMailbox {
   readonly name: string
   /**
-   * The entity ID (Asterisk's identifier for a server) under which this server reported the
-   * mailbox. The ID is recorded before `--undo` runs, because the node may get a different ID once
-   * Asterisk is disconnected.
+   * The entity ID under which this server reported the mailbox. The ID is recorded before `--undo`
+   * runs, because the node may get a different ID once Asterisk is disconnected.
    */
   readonly entity: string
 }

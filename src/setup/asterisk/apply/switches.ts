@@ -1,8 +1,7 @@
 /**
- * Preserves the states of shared switches when `lampfield asterisk setup --undo` disconnects
- * Asterisk from the node. A shared switch is a `Custom:` device with one state for the whole
- * cluster, such as night mode. Asterisk does not persist states that it receives from the node, so
- * each switch would otherwise revert to the state that was last set on this server.
+ * Preserves the states of switches when `lampfield asterisk setup --undo` disconnects Asterisk from
+ * the node. Asterisk does not persist states that it receives from the node, so each switch's
+ * `Custom:` device would otherwise revert to the state that was last set on this server.
  */
 import { dayNightSwitchFormat } from '../../../asterisk/astdb/keys.ts'
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
@@ -15,16 +14,13 @@ import { undefinedIfUnavailable } from '../inspect/running-node.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
 
 /**
- * Matches the `Custom:` devices that FreePBX uses for its BLF lamps, such as `Custom:DND101`. Such
- * a device mirrors a setting in this server's Asterisk database (`DND/101`), so `--undo` must not
- * overwrite the device with the cluster's state.
+ * Matches the `Custom:` devices that FreePBX uses for its lamps, such as `Custom:DND101`. Such a
+ * device mirrors a setting in this server's AstDB (`DND/101`), so `--undo` must not overwrite the
+ * device with the cluster's state.
  */
 const freepbxLampPattern = /^Custom:[A-Z]+\d/
 
-/**
- * Returns the shared switches whose states the node currently publishes to Asterisk. A shared
- * switch is a `Custom:` device with one state for the whole cluster, such as night mode.
- */
+/** Returns the switches whose states the node currently publishes to Asterisk. */
 export async function readSharedSwitches(
   client: ApiClient,
   nodeConf: NodeConf,
@@ -38,9 +34,9 @@ export async function readSharedSwitches(
 }
 
 /**
- * Makes Asterisk persist the states of cluster-wide switches such as night mode, by running
- * `devstate change` for each switch. Call this only after Asterisk is disconnected from the node,
- * or Asterisk would publish the states to the cluster as new changes.
+ * Makes Asterisk persist the states of switches, by running `devstate change` for each switch. Call
+ * this only after Asterisk is disconnected from the node, or Asterisk would publish the states to
+ * the cluster as new changes.
  */
 export async function storeSwitchesInAsterisk(
   pbx: Pbx,
@@ -60,8 +56,7 @@ export async function storeSwitchesInAsterisk(
 
 /**
  * Returns the state that the lamp of each FreePBX day/night switch should show. The state is
- * derived from the switch's entry in Asterisk's database, which decides how calls are actually
- * routed.
+ * derived from the switch's AstDB key, which decides how calls are actually routed.
  */
 async function readNightSwitches(): Promise<DeviceState[]> {
   const { keyPrefix, lampPrefix, modes } = dayNightSwitchFormat

@@ -1,7 +1,7 @@
 /**
- * Checks the dialplan hints for two mistakes: a hint that misses the states from other servers
- * because a device name is misspelled, and a hint that unintentionally shows another server's
- * queue, parking slot or conference.
+ * Checks the hints for two mistakes: a hint that misses the states from other servers because a
+ * device name is misspelled, and a hint that unintentionally shows another server's queue, parking
+ * slot or conference.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { DeviceFilter } from '../../../asterisk/state/device-context.ts'

@@ -46,8 +46,7 @@ function findPickupFeature(extensions: readonly Extension[]): PickupFeature | un
 
   // Find the pickup extensions of ring group members, such as `**104`, but not those of whole ring
   // groups, such as `**600`. Both look alike, but a group's extension has extra steps that check
-  // who may pick up. The two can therefore be told apart by the step number (priority) of their
-  // `Hangup()`.
+  // who may pick up. The two can therefore be told apart by the priority of their `Hangup()`.
   const memberExtensions = extensions
     .filter((extension) => findHangupPriority(extension) === hangupPriority)
     .map(({ name }) => name)

@@ -22,11 +22,7 @@ export class NodeConf {
   /** The node's current Asterisk settings, before any planned change. */
   readonly settings: AsteriskSettings
   readonly isOff: boolean
-  /**
-   * Whether a device has a single state for the whole cluster, like a night mode switch. Such
-   * devices are listed in the `latest` setting, and the most recent write from any server decides
-   * their state.
-   */
+  /** Whether a device is a switch, meaning that it is listed in the `latest` setting. */
   readonly isSharedSwitch: (device: string) => boolean
   readonly #settingViews: readonly SettingView[]
   readonly #lines: readonly string[]

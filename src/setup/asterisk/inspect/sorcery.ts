@@ -6,7 +6,7 @@ import type { Pbx } from './pbx.ts'
 
 /**
  * For each PJSIP object type that the setup writes, the section of sorcery.conf that says where
- * Asterisk loads that type from (a file or a database).
+ * Asterisk loads that type from.
  */
 export const sorcerySections = {
   transport: 'res_pjsip',

@@ -33,7 +33,7 @@ const requiredModules = [
 
 /**
  * Extra modules that are needed to share do-not-disturb and call forwarding (the `follow` setting).
- * The generated dialplan uses them to read and write Asterisk's database.
+ * The generated dialplan uses them to read and write AstDB.
  */
 const userFeatureModules = [
   'res_pjsip_messaging.so',

@@ -14,7 +14,7 @@ import { pollUntil } from '../../wait.ts'
 const discoveryTimeoutMs = 15_000
 
 export interface ClusterReport {
-  /** The live members of the cluster, excluding this node. */
+  /** The live members, excluding this node. */
   readonly otherMembers: readonly Member[]
   readonly check: Check
   readonly conditions: readonly Condition[]
@@ -29,9 +29,9 @@ export interface ClusterReport {
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
   await pollUntil(async () => {
-    // Find out whether the node is still in its initial sync with the cluster. That state raises an
-    // alarm of its own, which must not end the wait: the alarm that names the cause, such as a
-    // firewall, comes a few seconds later.
+    // Find out whether the node is still joining. That state raises an alarm of its own, which must
+    // not end the wait: the alarm that names the cause, such as a firewall, comes a few seconds
+    // later.
     const { conditions = [] } = await client.node()
     const isJoining = conditions.some(({ kind }) => kind === 'joining')
 
