@@ -1,7 +1,6 @@
 /**
  * Lets `lampfield status --node` work against a node of release 0.7 or older. Such a node does not
- * report a list of conditions (alarms and notes), so this module derives the list from the node's
- * other responses.
+ * report a list of conditions, so this module derives the list from the node's other responses.
  */
 import type { Member, NodeInfo } from '../../api/schemas.ts'
 import {

@@ -1,6 +1,6 @@
 /**
  * The CLI commands that read and set device states (`devices`, `get`, `where`, `set` and `unset`),
- * and the `hints` command, which lists what each extension's BLF lamp shows.
+ * and the `hints` command.
  */
 import type { ApiClient } from '../../api/client/client.ts'
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
@@ -100,8 +100,8 @@ export const deviceCommands: readonly Command[] = [
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device], terminal }) {
       // Ask the node what kind of device this is, in order to print the right message afterwards.
-      // Unsetting normally removes only the state that this server reports. For a last-writer-wins
-      // device, recognisable by `setBy`, unsetting deletes the state on all servers.
+      // Unsetting normally removes only the state that this server reports. For a switch,
+      // recognisable by `setBy`, unsetting deletes the state on all servers.
       const { setBy } = await client
         .explain('device_state', device)
         .catch(ifUnsubscribed({ setBy: undefined }))

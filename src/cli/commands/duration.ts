@@ -27,7 +27,7 @@ function parseTtlMs(duration: string): number {
   )
 }
 
-/** The `--for` flag, shared by the commands that can write a value with a time to live (TTL). */
+/** The `--for` flag, shared by the commands that can write a value with a TTL. */
 export const ttlFlag = {
   '--for <duration>':
     'expire the value after this time, such as 30s or 1h30m, unless it is set again',

@@ -108,8 +108,8 @@ export const explainAndWatchCommands: readonly Command[] = [
 ]
 
 /**
- * Guesses which state channel (`device_state`, `mwi` or `shared_db`) a name belongs to, when the
- * user gave no `--channel`. Devices look like `PJSIP/100` or `Custom:door`, and mailboxes like
+ * Guesses which channel (`device_state`, `mwi` or `shared_db`) a name belongs to, when the user
+ * gave no `--channel`. Devices look like `PJSIP/100` or `Custom:door`, and mailboxes like
  * `100@default`. A shared value such as `desk/104` also looks like a device, so the node is asked
  * what exists.
  */
@@ -124,7 +124,7 @@ async function guessChannel(name: string, client: ApiClient): Promise<string> {
 
 /**
  * Formats the history of a device, mailbox or shared value: what each server reported, and how the
- * cluster-wide state changed as a result.
+ * cluster state changed as a result.
  */
 function formatHistory({ since, events }: History, output: Output): string[] {
   return [

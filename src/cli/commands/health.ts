@@ -76,15 +76,14 @@ export const healthCommands: readonly Command[] = [
   }),
 ]
 
-/** Fetches the status of the node's bridge to Asterisk, or undefined if the node has no bridge. */
+/** Fetches the status of the node's bridge, or undefined if the node has none. */
 export function fetchBridgeStatus(client: ApiClient): Promise<BridgeStatus | undefined> {
   return client.asterisk<BridgeStatus>().catch(ifNotFound(undefined))
 }
 
 /**
- * Inspects Asterisk's configuration and returns the problems found as conditions (alarms and
- * notes). This check runs in the CLI because the daemon's user normally cannot read
- * Asterisk's files.
+ * Inspects Asterisk's configuration and returns the problems found as conditions. This check runs
+ * in the CLI because the daemon's user normally cannot read Asterisk's files.
  */
 export async function findSetupConditions(
   { entity, name }: NodeInfo,

@@ -1,4 +1,4 @@
-/** The commands that read and change the voicemail counts behind message-waiting (MWI) lamps. */
+/** The commands that read and change the voicemail counts behind MWI lamps. */
 import { maxMessageCount, parseMailbox } from '../../model/mailbox.ts'
 import { parseWholeNumber } from '../../daemon/configuration/settings.ts'
 import { formatTable } from '../../user-io/terminal.ts'

@@ -1,6 +1,6 @@
 /**
- * Three CLI commands: `members` lists the cluster's servers, `channels` lists the state channels
- * (such as `device_state` and `mwi`), and `forget` removes a decommissioned server.
+ * Three CLI commands: `members` lists the cluster's servers, `channels` lists the channels, and
+ * `forget` removes a decommissioned server.
  */
 import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import type { Member } from '../../api/schemas.ts'

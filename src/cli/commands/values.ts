@@ -212,7 +212,7 @@ function formatPhoneBookCommand(
   return `lampfield db import ${[path, family ?? 'cidname', ...flags].map(shellQuote).join(' ')}`
 }
 
-/** Deletes all values of a family (a key prefix), and resolves with whether there were any. */
+/** Deletes all values of a family, and resolves with whether there were any. */
 async function deleteFamily(
   client: ApiClient,
   family: string,

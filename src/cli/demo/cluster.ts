@@ -107,10 +107,10 @@ export class DemoCluster {
   }
 
   /**
-   * Waits until every node classifies its live peers as near (LAN) rather than far (WAN). After a
-   * slow handshake, a peer is classified as far until a ping has measured the link. Far peers get a
-   * longer failure timeout, which would delay the detection of the demo's partition. If this wait
-   * times out, the demo continues anyway.
+   * Waits until every node classifies its live peers as near. After a slow handshake, a peer is
+   * classified as far until a ping has measured the link. Far peers get a longer failure timeout,
+   * which would delay the detection of the demo's partition. If this wait times out, the demo
+   * continues anyway.
    */
   async waitUntilLinksAreNear(): Promise<void> {
     const deadline = performance.now() + linkMeasurementTimeoutMs

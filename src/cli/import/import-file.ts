@@ -31,8 +31,8 @@ const maxColumnsShown = 200
 
 interface ImportFileOptions {
   /**
-   * The family (key prefix) to import, such as `desk` for `desk/104`. Keys of other families are
-   * skipped. If the file has only bare keys such as `104`, the family is prepended to each key.
+   * The family to import, such as `desk` for `desk/104`. Keys of other families are skipped. If the
+   * file has only bare keys such as `104`, the family is prepended to each key.
    */
   readonly family: string | undefined
   readonly encoding: string | undefined
@@ -102,9 +102,9 @@ export async function readImportFile(
 }
 
 /**
- * Returns a hint for a user who typed a family (key prefix) in the wrong letter case, such as
- * `DESK` when `keys` contains `desk/104`. The hint is appended to the "no such family" message, and
- * is empty if no key is similar.
+ * Returns a hint for a user who typed a family in the wrong letter case, such as `DESK` when `keys`
+ * contains `desk/104`. The hint is appended to the "no such family" message, and is empty if no key
+ * is similar.
  */
 export function formatFamilyCaseHint(family: string, keys: readonly string[]): string {
   const similarKey = keys.find((key) => isInFamily(key.toLowerCase(), family.toLowerCase()))

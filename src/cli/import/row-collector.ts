@@ -9,8 +9,8 @@ import { parseCallerId } from './phone-number.ts'
 import { sanitizeForTerminal, importRefusedError, type RowProblem, type ImportRow } from './row.ts'
 
 /**
- * Accumulates the rows of an import file, optionally filtered by family (key prefix), and stores
- * each key once. Throws as soon as a value exceeds the import's count or size limit.
+ * Accumulates the rows of an import file, optionally filtered by family, and stores each key once.
+ * Throws as soon as a value exceeds the import's count or size limit.
  */
 export class RowCollector {
   readonly #family: string | undefined
