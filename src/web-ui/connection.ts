@@ -23,9 +23,9 @@ import type { LampStates, StateStore } from './state-store.ts'
 const pollIntervalMs = 2000
 const hintsPollIntervalMs = 30_000
 /**
- * The web UI polls for the expiry times of shared database values, because extending a value's
- * lifetime emits no event. Each poll makes the daemon scan all values, so the interval grows by
- * this much per value. With 100,000 values, the interval is 30 s.
+ * The web UI polls for the expiry times of shared values, because extending a value's lifetime
+ * emits no event. Each poll makes the daemon scan all values, so the interval grows by this much
+ * per value. With 100,000 values, the interval is 30 s.
  */
 const expiryPollIntervalMsPerValue = 0.3
 

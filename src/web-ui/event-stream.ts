@@ -13,8 +13,8 @@ import { readLocalStorage, writeLocalStorage } from './browser.ts'
  */
 const gatherMs = 100
 /**
- * Number of past events that the web UI requests at startup, to fill its list of recent events (the
- * "Live feed" card). This is the maximum that the API allows.
+ * Number of past events that the web UI requests at startup, to fill the "Live feed" card. This is
+ * the maximum that the API allows.
  */
 const pastEventCount = 1000
 
@@ -81,9 +81,8 @@ export class EventStream {
   }
 
   #dispatchEvents(source: EventSource, { isPast }: { readonly isPast: boolean }): void {
-    // The daemon splits the snapshot of each channel (a kind of state, such as mailboxes) into
-    // chunks, which are collected here. The chunks arrive consecutively, with no other events in
-    // between.
+    // The daemon splits the snapshot of each channel into chunks, which are collected here. The
+    // chunks arrive consecutively, with no other events in between.
     const snapshotParts: SnapshotEvent['values'][] = []
 
     const onMessage = ({ data, lastEventId }: MessageEvent<string>): void => {

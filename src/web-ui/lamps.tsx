@@ -1,6 +1,6 @@
 /**
- * The main panel of the web UI: a grid that shows each device's state as a lamp, like the busy lamp
- * field (BLF) of a phone. The panel also has the controls to group and filter the lamps.
+ * The main panel of the web UI: a grid that shows each device's state as a lamp. The panel also has
+ * the controls to group and filter the lamps.
  */
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'

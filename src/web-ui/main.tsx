@@ -1,6 +1,6 @@
 /**
- * Entry point of the web UI: renders its header, and lays out the grid of device states (lamps),
- * the sidebar cards and the dialogs.
+ * Entry point of the web UI: renders its header, and lays out the grid of lamps, the sidebar cards
+ * and the dialogs.
  */
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'

@@ -9,8 +9,8 @@ import type { DeviceState } from '../model/device-state.ts'
 import type { ChangeEvent, SnapshotEvent } from '../api/schemas.ts'
 
 /**
- * The cluster-wide value of a key. `by` is the entity ID of the server that last reported the key
- * or caused its value to change.
+ * The cluster state of a key. `by` is the entity ID of the server that last reported the key or
+ * caused its value to change.
  */
 export interface KeyState<Value = unknown> {
   readonly value: Value
@@ -36,8 +36,8 @@ export class StateStore {
    */
   readonly #recentlyRemovedLamps = new Map<string, KeyState>()
   /**
-   * Cache of the sorted keys of each state channel, such as `device_state`. A channel's list is
-   * invalidated when a key is added or removed.
+   * Cache of the sorted keys of each channel. A channel's list is invalidated when a key is added
+   * or removed.
    */
   readonly #sortedKeys = new Map<string, readonly string[]>()
 
@@ -50,7 +50,7 @@ export class StateStore {
     >
   }
 
-  /** Returns the keys and values of a state channel, such as `mwi` (mailboxes), sorted by key. */
+  /** Returns the keys and values of a channel, sorted by key. */
   sortedEntries<Name extends BuiltInChannelName>(
     channel: Name,
   ): (KeyState<BuiltInValues[Name]> & { readonly key: string })[] {

@@ -1,6 +1,5 @@
 /**
- * The web UI's "Hints" card. An Asterisk hint maps a phone extension to one or more devices. The
- * card lists each extension with its devices and their combined state.
+ * The web UI's "Hints" card, which lists each extension with its devices and their combined state.
  */
 import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../model/device-state.ts'

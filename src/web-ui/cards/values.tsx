@@ -1,7 +1,4 @@
-/**
- * The web UI's "Values" card, which lists and edits the cluster's shared key-value database, like
- * `lampfield db`.
- */
+/** The web UI's "Values" card, which lists and edits shared values, like `lampfield db`. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DatabaseValue } from '../../api/schemas.ts'

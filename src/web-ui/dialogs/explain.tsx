@@ -29,8 +29,8 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   const path = encodeKeyForPath(device)
 
   // Fetch the explanation of the device's state again when that state changes, and after every
-  // status poll (each poll replaces `live.node`). Polling is needed because one server's report can
-  // change without affecting the cluster-wide state.
+  // status poll (each poll replaces `live.node`). Polling is needed because one server's entry can
+  // change without affecting the cluster state.
   const { data, error } = useQuery<Explanation>(`/explain/${path}`, {
     refreshOn: [state, live.node],
   })

@@ -1,7 +1,4 @@
-/**
- * The web UI's dialog that adds, changes or deletes a value in the cluster's shared key-value
- * database.
- */
+/** The web UI's dialog that adds, changes or deletes a shared value. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { encodeKeyForPath } from '../../api/client/path.ts'
