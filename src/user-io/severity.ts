@@ -3,9 +3,8 @@ import { formatCondition, type Condition, type Severity } from '../model/conditi
 import { colourize, type Output } from './terminal.ts'
 
 /**
- * Returns the severity of a problem message by looking it up in `conditions`, the node's structured
- * list of current problems. A message that is not in the list, for example because it comes from
- * release 0.7 or earlier, gets the severity `alarm`.
+ * Returns the severity of a problem message by looking it up in `conditions`. A message that is not
+ * in the list, for example because it comes from release 0.7 or earlier, gets the severity `alarm`.
  */
 export function severityOf(message: string, conditions: readonly Condition[] = []): Severity {
   return conditions.find((condition) => formatCondition(condition) === message)?.severity ?? 'alarm'

@@ -90,8 +90,8 @@ export function expiryColumn<Row extends { readonly expiresAt?: number }>(
 }
 
 /**
- * Formats a value for display. Built-in state channels, such as `mwi` for mailboxes, have their own
- * format. Values in other state channels are shown as JSON.
+ * Formats a value for display. Built-in channels have their own format. Values in other channels
+ * are shown as JSON.
  */
 export function formatValue(channel: string, value: unknown): string {
   if (value === null || value === undefined) return 'nothing'
