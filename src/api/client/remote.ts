@@ -5,7 +5,7 @@
 import type { ClientRequest, RequestOptions } from 'node:http'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { readTokenFile } from '../token.ts'
-import { requestUrl } from './request.ts'
+import { sendRequestToUrl } from './request.ts'
 
 /** The address and credentials of a daemon on another machine that serves HTTP. */
 export interface RemoteNode {
@@ -39,7 +39,7 @@ export function requestRemote(
 ): ClientRequest {
   const address = new URL(url.pathname.replace(/\/$/, '') + target, url)
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
-  return requestUrl(address, { ...options, headers })
+  return sendRequestToUrl(address, { ...options, headers })
 }
 
 /** Builds an error that explains why the connection to a remote daemon failed. */

@@ -21,7 +21,7 @@ export function requestLocal(
   return process.getBuiltinModule('node:http').request(local)
 }
 
-export function requestUrl(url: URL, options: RequestOptions): ClientRequest {
+export function sendRequestToUrl(url: URL, options: RequestOptions): ClientRequest {
   const { request } = process.getBuiltinModule(
     url.protocol === 'https:' ? 'node:https' : 'node:http',
   )
