@@ -1,7 +1,7 @@
 /**
- * Detects the health problems that leave this node without the states of other servers: this node
- * has not finished its initial sync, a server is dead or missing, or all other servers have left
- * the cluster. `lampfield status` shows these problems alongside the alarms from `alarms.ts`.
+ * Detects the conditions that leave this node without the states of other servers: this node has
+ * not joined yet, a server is dead or missing, or all other servers have left the cluster.
+ * `lampfield status` shows them alongside the alarms from `alarms.ts`.
  */
 import type { Symptom } from '../../model/condition.ts'
 import { shellQuote } from '../../model/name.ts'
@@ -27,9 +27,9 @@ export function* absenceSymptomsOf({
     }
   }
 
-  // Report a previously known server that has not appeared since this node started as a `pending`
-  // problem, rather than raising an alarm at once. After a site-wide power failure, that server may
-  // still be booting.
+  // Report a known server that has not appeared since this node started as a pending condition,
+  // rather than raising an alarm at once. After a site-wide power failure, that server may still be
+  // booting.
   const missingServers = knownServers.missingServers()
   for (const server of missingServers) yield { ...deadServerSymptom(server), severity: 'pending' }
 

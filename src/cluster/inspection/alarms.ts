@@ -153,7 +153,7 @@ function* ignoredServers({ memberlist, settings }: InspectedNode): Generator<Ala
 
 /**
  * Reports values from any server that this node has rejected as invalid. There is one alarm per
- * server and state channel (such as `mwi`), with the first rejected key as an example.
+ * server and channel, with the first rejected key as an example.
  */
 function* rejectedValueAlarms({ memberlist, replica }: InspectedNode): Generator<AlarmSymptom> {
   for (const [channel, { rejectedValues }] of replica.states) {
@@ -235,9 +235,9 @@ function* differingChannels(node: InspectedNode): Generator<AlarmSymptom> {
 }
 
 /**
- * Whether two servers use the same rule for combining the entries of a state channel. Each server
- * publishes its rule as text, such as "asterisk, latest for Custom:a*, Custom:b*". A pattern that
- * is configured twice appears twice in that text, so this comparison ignores duplicates.
+ * Whether two servers use the same reducer for a channel. Each server describes its reducer in a
+ * `rule` text, such as "asterisk, latest for Custom:a*, Custom:b*". A pattern that is configured
+ * twice appears twice in that text, so this comparison ignores duplicates.
  *
  * The duplicates must stay in the published text, because some earlier releases compare the texts
  * exactly, and would otherwise raise an alarm about a server with the same configuration.
@@ -251,10 +251,7 @@ function isSameRule(a: string, b: string): boolean {
 const liveServersOf = ({ memberlist }: InspectedNode): DescribedMember[] =>
   memberlist.live().filter(isDescribed)
 
-/**
- * Formats the absolute value of a duration in seconds, minutes or hours, whichever is easiest to
- * read.
- */
+/** Formats the absolute value of a duration in seconds, minutes or hours, whichever reads best. */
 function formatDuration(ms: number): string {
   const seconds = Math.round(Math.abs(ms) / 1000)
   if (seconds < 120) return `${seconds} s`

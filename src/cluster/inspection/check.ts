@@ -1,7 +1,7 @@
 /**
  * The consistency check behind `lampfield check`, `Node.check` and `Node.settled`. It compares this
- * node's data with the data of each server that it can reach directly. Other servers are reported
- * as unreachable, unless they have left the cluster.
+ * node's data with the data of each neighbour. Other servers are reported as unreachable, unless
+ * they have left the cluster.
  */
 import { conditionKinds, formatConditions } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
@@ -24,7 +24,6 @@ import { StateComparison } from './state-comparison.ts'
  */
 const sampling = { count: 4, intervalMs: 250, lateUpdateGraceMs: 3000 }
 
-/** How often a check polls while it waits for a newly started node to join the cluster. */
 const joinPollIntervalMs = 50
 
 interface CheckOutcome {
@@ -42,7 +41,7 @@ export interface ClusterCheckResult {
   /**
    * Whether replication has caught up: all reachable members have received the same data, as far as
    * their entry limits allow. The members may still compute different states from that data, for
-   * example if they combine entries by different rules.
+   * example if they use different reducers.
    */
   readonly isReplicated: boolean
 }
@@ -194,10 +193,10 @@ async function compareUntilDecided(
         ...stateComparison.addSample(stateQuery, result.header.shown ?? []),
       ]
 
-      // Detect a member that refuses to store this node's feed (update log) because the feed
-      // exceeds that member's entry limit. Such a member has no copy of the feed, but claims to
-      // have one in its sync requests, so that no peer sends the feed again. That claim
-      // distinguishes it from a member that is still fetching the feed.
+      // Detect a member that refuses to store this node's feed because the feed exceeds that
+      // member's entry limit. Such a member has no copy of the feed, but claims to have one in its
+      // sync requests, so that no peer sends the feed again. That claim distinguishes it from a
+      // member that is still fetching the feed.
       const hasNoCopy = feedLengthIn(result.header, node.memberlist.self.peer) === 0
       const isInactive = replicaFindings.some(({ kind }) => kind === 'inactive-there')
       if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
@@ -222,8 +221,8 @@ async function compareUntilDecided(
     }
 
     // Pause before comparing the two nodes again. Also pause before giving up after a failed sync,
-    // because the member may be shutting down. If its goodbye message arrives during the pause, the
-    // check reports the shutdown instead of the sync error.
+    // because the member may be shutting down. If its goodbye arrives during the pause, the check
+    // reports the shutdown instead of the sync error.
     const isFailureFinal = member.isConnected || hasEnoughSamples
     await sleep(clock, sampling.intervalMs, leaving)
     if (result.kind === 'failed' && isFailureFinal) {
@@ -234,9 +233,7 @@ async function compareUntilDecided(
   }
 }
 
-/**
- * Returns the reason why this node cannot sync with a member directly, or undefined if it can try.
- */
+/** Returns why this node cannot sync with a member directly, or undefined if it can try. */
 function findUnreachableReason(member: Member): Finding | undefined {
   if (member.status === 'dead') return { kind: 'gone' }
   if (member.status === 'left') return { kind: 'left' }
@@ -252,9 +249,5 @@ const unreachableOutcome = (finding: Finding): CheckOutcome => ({
 const isRelayed = (member: Member): boolean =>
   member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
 
-/**
- * Whether a member is known only from discovery or a handshake, and no message from it has arrived
- * yet.
- */
 const isDiscoveredButUnheard = ({ status, contact }: Member): boolean =>
   status === 'unheard' && contact.addresses.length > 0

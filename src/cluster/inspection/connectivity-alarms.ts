@@ -46,8 +46,8 @@ export function* connectivityAlarms({
     else yield { kind: 'unheard', subject: 'network', entity, message }
   }
   if (isolation.kind === 'alone') {
-    // Report each reason why this server is isolated only once. A peer that has restarted is known
-    // under several peer IDs, and each of them can produce the same reason.
+    // Report each reason why this server is isolated only once. A server that has restarted is
+    // known under several peer IDs, and each of them can produce the same reason.
     const causes = new Map(isolation.causes.map((cause) => [subjectOf(cause), cause]))
     for (const [subject, cause] of causes) {
       const advice = adviceFor(cause)

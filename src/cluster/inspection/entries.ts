@@ -1,7 +1,7 @@
 /**
- * The code behind `Node.entries` and `Node.explain`. It lists entries (the value that one server
- * publishes for a key), and explains how a key's entries are combined into its cluster-wide value.
- * It also looks up when values expire, and which values a departed server has left behind.
+ * The code behind `Node.entries` and `Node.explain`. It lists entries, and explains how a key's
+ * entries are combined into its cluster state. It also looks up when values expire, and which
+ * values a departed server has left behind.
  */
 import { isLasting, keyErrorMessage, reducerOf } from '../../model/channel.ts'
 import type { ClusterState } from '../../model/cluster-state.ts'
@@ -22,8 +22,7 @@ export interface EntryFilter {
   readonly matches: (key: string) => boolean
   /**
    * Lists only the entries of the server with this name or entity ID. By default, the list covers
-   * all servers whose entries count towards the cluster state, and the values that have outlived
-   * their author.
+   * all active feeds, and the lasting values that have outlived their author.
    */
   readonly server?: string | undefined
 }
@@ -75,9 +74,9 @@ export function explain(node: InspectedNode, state: ClusterState, key: string): 
 }
 
 /**
- * Returns when a key's value expires, if this node knows that. A lasting value (one that outlives
- * its author) is replicated together with its expiry time. For any other key, the time is known
- * only if this node is the key's sole publisher.
+ * Returns when a key's value expires, if this node knows that. A lasting value is replicated
+ * together with its expiry time. For any other key, the time is known only if this node is the
+ * key's sole publisher.
  */
 export function expiryOf(node: InspectedNode, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
@@ -97,7 +96,7 @@ export function expiryOf(node: InspectedNode, state: ClusterState, key: string):
 /**
  * Returns the keys whose value was left behind by one of the given servers (`entities`): that
  * server wrote the current value, and no live member publishes a value for the key. This only
- * happens with lasting keys, whose values outlive their author.
+ * happens with lasting keys.
  */
 export function orphanedKeysOf(
   node: InspectedNode,
@@ -166,7 +165,7 @@ function publishedEntryViews(
 }
 
 /**
- * Lists a key's value if the cluster still retains it although none of `servers` publishes it any
+ * Lists a lasting value that the cluster still retains although none of `servers` publishes it any
  * more, for example because the server that wrote it was removed. Returns one row for such a value,
  * and otherwise an empty list.
  */

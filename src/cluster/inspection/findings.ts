@@ -7,12 +7,12 @@
 export type Finding =
   /** The server is dead, or has not been seen since this node started. */
   | { readonly kind: 'gone' }
-  /** The server left the cluster during the consistency check. */
+  /** The server left the cluster during the check. */
   | { readonly kind: 'left' }
   | { readonly kind: 'restarts' }
   /**
-   * The server is reachable only through other nodes, for example because a branch office connects
-   * only to the head office.
+   * The server is reachable only through a relay, for example because a branch office connects only
+   * to the head office.
    */
   | { readonly kind: 'relayed' }
   | { readonly kind: 'only-found' }
@@ -41,15 +41,15 @@ export type Finding =
     }
 
   /**
-   * A checksum shows that the two compared nodes disagree on at least one of these keys. The
-   * consistency check cannot tell which key, because the values are too long to be sent in full.
+   * A checksum shows that the two compared nodes disagree on at least one of these keys. The check
+   * cannot tell which key, because the values are too long to be sent in full.
    */
   | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
 
 /**
  * Whether a finding is harmless: the server could not be compared, but only because it is
- * restarting, has just left, or is reachable only through other nodes. Such a finding does not fail
- * the consistency check.
+ * restarting, has just left, or is reachable only through a relay. Such a finding does not fail the
+ * check.
  */
 export const isHarmless = ({ kind }: Finding): boolean =>
   kind === 'relayed' || kind === 'restarts' || kind === 'left'
@@ -62,10 +62,7 @@ export const isHarmless = ({ kind }: Finding): boolean =>
 export const isClusterStateDifference = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
 
-/**
- * Returns the message for a finding of the consistency check. In these messages, "it" is the server
- * that was compared with this node.
- */
+/** Returns a finding's message, in which "it" is the server that was compared with this node. */
 export function describeFinding(finding: Finding): string {
   switch (finding.kind) {
     case 'gone':

@@ -30,10 +30,7 @@ export interface InspectedNode {
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
   readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss'>
-  /**
-   * Sends sync requests, which consistency checks and latency measurements use to query other
-   * nodes.
-   */
+  /** Consistency checks and latency measurements use syncs to query other nodes. */
   readonly syncClient: Pick<SyncClient, 'sync'>
   readonly syncServer: Pick<SyncServer, 'claimedLengthOf'>
 }

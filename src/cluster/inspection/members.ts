@@ -1,6 +1,6 @@
 /**
  * Builds the plain objects that `Node.members`, `Node.leader` and `Node.channels` return, which
- * describe the cluster's servers and this node's state channels (such as `device_state`).
+ * describe the cluster's servers and this node's channels.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Registers } from '../../model/crdt/registers.ts'
@@ -81,10 +81,8 @@ function lastingCountsOf(
 }
 
 /**
- * Returns the member that represents a server (`entity`) in listings. Several members can have the
- * same entity ID, such as the server's old and new processes after a restart. The member whose
- * entries are in use is preferred, and then one that is alive. Pass `name` to select one server of
- * a standby pair, whose two servers also share an entity ID.
+ * Returns the member that represents a server in listings: its active incarnation, or else one that
+ * is alive. Pass `name` to select one server of a pair.
  */
 export function activeIncarnationOf(
   memberlist: Memberlist,
@@ -106,9 +104,7 @@ export function statusOf(member: Member, { self }: Memberlist): MemberStatus {
   return member.status === 'unheard' ? 'dead' : member.status
 }
 
-/**
- * Returns a phrase that explains why a member is suspect or dead, or undefined for other statuses.
- */
+/** Returns a phrase that explains why a member is suspect or dead, and otherwise undefined. */
 export const statusReasonOf = ({ health }: Member): string | undefined =>
   statusReasonPhrases[health.verdict.reason]
 

@@ -1,7 +1,6 @@
 /**
  * The part of the consistency check (`lampfield check`) that tests whether this node and another
- * one have replicated the same data: the same feeds (each node's log of changes) and the same
- * lasting values (which outlive their author).
+ * one have replicated the same data: the same feeds and the same lasting values.
  *
  * In a busy cluster, two nodes are never completely equal at any one moment, so the comparison
  * takes several samples. A feed counts as equal once both copies have reached the length that the
@@ -18,14 +17,14 @@ type RemoteFeedState = SyncResponse['feeds'][number]
 
 export class ReplicaComparison {
   /**
-   * For each peer's feed (update log), the length that both nodes' copies must reach to count as
-   * equal. The value becomes `reached` once both copies are that long.
+   * For each feed, the length that both nodes' copies must reach to count as equal. The value
+   * becomes `reached` once both copies are that long.
    */
   readonly #targetLengths = new Map<string, number | 'reached'>()
   /**
-   * For each state channel, the Merkle subtrees (`groups`) that have differed between this node and
-   * the other one every time they were compared. `initialChangeNumber` is the local tree's change
-   * counter at the first comparison, and shows whether a subtree has changed since then.
+   * For each channel, the groups that have differed in every sample. `initialChangeNumber` is the
+   * local Merkle tree's change counter at the first sample, and shows whether a group has changed
+   * since then.
    */
   readonly #treeDifferences = new Map<
     string,
@@ -34,7 +33,7 @@ export class ReplicaComparison {
 
   constructor(private readonly node: Pick<InspectedNode, 'memberlist' | 'lasting'>) {}
 
-  /** Whether some subtree of the two nodes' Merkle trees has differed in every sample so far. */
+  /** Whether some group has differed in every sample so far. */
   get differs(): boolean {
     return [...this.#treeDifferences.values()].some(
       ({ groups }) => groups.differingIndexes.length > 0,
@@ -42,7 +41,7 @@ export class ReplicaComparison {
   }
 
   /**
-   * Takes one sample: compares this node's data with the log lengths and checksums in another
+   * Takes one sample: compares this node's data with the feed lengths and checksums in another
    * node's sync response. Returns the differences that updates in flight do not explain so far.
    */
   addSample({ feeds, groups = [] }: SyncResponse): Finding[] {
@@ -59,8 +58,8 @@ export class ReplicaComparison {
     }
 
     for (const [channel, { merkleTree }] of this.node.lasting.registers) {
-      // The other node's sync response omits the state channels whose checksums equal ours, so use
-      // the local checksums for those channels.
+      // The other node's sync response omits the channels whose checksums equal ours, so use the
+      // local checksums for those channels.
       const remoteChecksums =
         groups.find((remoteTree) => remoteTree.channel === channel)?.sums ??
         merkleTree.groupChecksums
@@ -72,12 +71,12 @@ export class ReplicaComparison {
   }
 
   /**
-   * Compares this node's Merkle tree for a state channel with the other node's tree, as one of
-   * several samples. Returns true if writes in flight can explain all differences.
+   * Compares this node's Merkle tree for a channel with the other node's tree, as one of several
+   * samples. Returns true if writes in flight can explain all differences.
    *
-   * Only a subtree (group) that has differed in every sample can be a real difference. It counts as
-   * one in two cases:
-   * 1. The subtree has not changed locally since the first sample.
+   * Only a group that has differed in every sample can be a real difference. It counts as one in
+   * two cases:
+   * 1. The group has not changed locally since the first sample.
    * 2. The XOR of the two nodes' checksums was the same in most samples. A write that reaches both
    *    nodes leaves that XOR unchanged, so the writes are not the cause.
    */

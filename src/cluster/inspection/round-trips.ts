@@ -1,6 +1,6 @@
 /**
  * The latency measurement behind `Node.roundTrips`. It writes test changes, and times how long each
- * directly connected node takes to receive and acknowledge them.
+ * neighbour takes to receive and acknowledge them.
  */
 import type { Member } from '../membership/member.ts'
 import { hasCaughtUp } from '../replication/sync/client.ts'

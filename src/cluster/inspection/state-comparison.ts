@@ -3,6 +3,8 @@
  * one compute the same value for each key. The values are compared several times, because changes
  * in flight make different keys differ each time, whereas a real inconsistency affects the same
  * keys in every sample.
+ *
+ * Keys are hashed into _slots_, and the nodes first compare one checksum per slot.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
@@ -16,25 +18,18 @@ import {
 } from '../replication/sync/state-query.ts'
 import type { Finding } from './findings.ts'
 
-/** The maximum number of differing keys that a consistency check reports per state channel. */
+/** The maximum number of differing keys that are reported per channel. */
 const maxReportedKeys = 5
 
 export class StateComparison {
   /**
-   * For each state channel, the keys that have changed locally while this node is being compared
-   * with another one. Differences in these keys are not reported, because the change may still be
-   * on its way to the other node.
+   * For each channel, the keys that have changed locally during the comparison. Differences in
+   * these keys are not reported, because the change may still be on its way to the other node.
    */
   readonly #changedKeys: ReadonlyMap<string, ReadonlySet<string>>
-  /**
-   * For each state channel, the slots (hash buckets of keys) whose checksums have differed between
-   * this node and the other one every time they were compared.
-   */
+  /** For each channel, the slots whose checksums have differed in every sample. */
   readonly #slotDifferences = new Map<string, ChecksumDifferences>()
-  /**
-   * The differences found the last time that the two nodes were compared, serialised as JSON so
-   * that they can be matched against the next ones.
-   */
+  /** The last sample's findings, as JSON so that they can be matched against the next ones. */
   #lastFindings: ReadonlySet<string> = new Set()
 
   /**
@@ -50,9 +45,7 @@ export class StateComparison {
     )
   }
 
-  /**
-   * Whether some slot (hash bucket of keys) has differed between the nodes in every sample so far.
-   */
+  /** Whether some slot has differed in every sample so far. */
   get differs(): boolean {
     return [...this.#slotDifferences.values()].some(
       ({ differingIndexes }) => differingIndexes.length > 0,
@@ -68,10 +61,10 @@ export class StateComparison {
   }
 
   /**
-   * Creates the query that asks the other node for checksums of its state, one per slot (hash
-   * bucket of keys). With `withValues`, the query also requests the values in up to `maxQuerySlots`
-   * slots per channel that have differed so far. Listing values is expensive, because both nodes
-   * must scan all their keys.
+   * Creates the query that asks the other node for checksums of its state, one per slot. With
+   * `withValues`, the query also requests the values in up to `maxQuerySlots` slots per channel
+   * that have differed so far. Listing values is expensive, because both nodes must scan all their
+   * keys.
    */
   createQuery({ withValues }: { readonly withValues: boolean }): StateQuery {
     return [...this.states.keys()].map((channel) => {
