@@ -1,7 +1,7 @@
 /**
  * A node's internal queue of events and long-running jobs. Components, such as the failure
- * detector, queue events here for the `Engine` class, which coordinates the components. Events and
- * jobs only run after the method that queued them has returned, so no component is ever re-entered.
+ * detector, queue events here for the `Engine`. Events and jobs only run after the method that
+ * queued them has returned, so no component is ever re-entered.
  *
  * - An error aborts only the event or job that threw it, and is reported once.
  * - Nothing runs after `stop`: paused jobs are abandoned, and new events and jobs are dropped.

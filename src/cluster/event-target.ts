@@ -25,7 +25,7 @@ export interface ListenerOptions {
 interface Registration {
   readonly listener: (event: NodeEvent<any>) => void
   readonly once: boolean
-  /** If set, the listener only receives events for this state channel, such as `device_state`. */
+  /** If set, the listener only receives events for this channel. */
   readonly channel: string | undefined
   readonly removed: AbortController
 }
@@ -63,8 +63,8 @@ export class TypedEventTarget<Events extends object> {
   }
 
   /**
-   * @internal Adds a listener. If `channel` names a state channel, such as `device_state`, the
-   * listener only receives that channel's events.
+   * @internal Adds a listener. If `channel` is set, the listener only receives that channel's
+   * events.
    */
   protected listen<Name extends keyof Events & string>(
     name: Name,

@@ -137,25 +137,18 @@ export interface NodeOptions {
   readonly storage?: () => Promise<Storage>
   /** Replaces the key pair and peer ID that the node generates at each start, for tests. */
   readonly identity?: () => Identity
-  /**
-   * @internal Overrides how many deleted keys (tombstones) are remembered per state channel, for
-   * tests.
-   */
+  /** @internal Overrides how many tombstones are retained per channel, for tests. */
   readonly deletionsMax?: number
 }
 
-/**
- * A state channel (such as `device_state`) that the node is configured with, and whether the node
- * publishes and subscribes to it.
- */
+/** A channel that the node is configured with, and whether it publishes and subscribes to it. */
 export interface ConfiguredChannel {
   readonly channel: AnyChannel
   readonly publish: boolean
   readonly subscribe: boolean
   /**
-   * Describes how this state channel combines the values of several servers. This is the channel's
-   * `rule` option or, by default, the `name` of its reducer. Nodes compare this string to detect
-   * mismatched channel definitions.
+   * Identifies the channel's reducer. This is the channel's `rule` option or, by default, the
+   * `name` of its reducer. Nodes compare this string to detect mismatched channel definitions.
    */
   readonly rule: string
 }
@@ -214,9 +207,7 @@ const channelOptionTypes: OptionTypes<ChannelOption> = {
   subscribe: aBoolean,
 }
 
-/**
- * Validates the options and fills in the defaults. Throws `invalid-argument` for an invalid option.
- */
+/** Fills in the defaults, and throws `invalid-argument` for an invalid option. */
 export function readOptions(rawOptions: NodeOptions): Settings {
   const options = validateOptions('createNode', rawOptions, nodeOptionTypes)
   // `validateOptions` treats null as "not set". Reject a null cluster key here, so that a failed

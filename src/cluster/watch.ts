@@ -66,9 +66,7 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     return this.next()
   }
 
-  /**
-   * Closes the watch and discards its pending changes, which ends the consumer's `for await` loop.
-   */
+  /** Closes the watch and discards its pending changes, which ends the consumer's loop. */
   end(): void {
     if (!this.#isOpen) return
     this.#isOpen = false
@@ -91,8 +89,8 @@ interface OpenOptions {
 type WatchGroup = Map<Watch, (change: ChangeEvent) => boolean>
 
 /**
- * All open watches (`Node.watch` iterators) of a node. A watch on a single key is indexed by that
- * key, so that changes to other keys do not have to be matched against it.
+ * All open watches of a node. A watch on a single key is indexed by that key, so that changes to
+ * other keys do not have to be matched against it.
  */
 export class Watches {
   /**
