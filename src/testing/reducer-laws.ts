@@ -1,7 +1,4 @@
-/**
- * A property-based test that applications can run on their own reducers. A reducer is the function
- * that combines the values of several servers for a key into one.
- */
+/** A property-based test that applications can run on their own reducers. */
 import assert from 'node:assert/strict'
 import type { Entries, Entry, Reducer } from '../model/reducer.ts'
 import { seededRandom } from './virtual-clock.ts'

@@ -3,9 +3,7 @@ import type { Cancel, Clock } from '../cluster/environment.ts'
 
 interface Task {
   readonly atMs: number
-  /**
-   * Breaks ties, so that tasks due at the same time run in the order in which they were scheduled.
-   */
+  /** Breaks ties, so that tasks due at the same time run in the order of their scheduling. */
   readonly sequence: number
   run: (() => void) | undefined
 }
@@ -95,8 +93,7 @@ export class VirtualClock implements Clock {
       await flushMicrotasks()
       afterEach?.()
     }
-    // Never move the clock backwards: a concurrent `advance` call may already have gone past
-    // `endMs`.
+    // Never move the clock backwards: a concurrent `advance` may already have passed `endMs`.
     this.#nowMs = Math.max(this.#nowMs, endMs)
   }
 

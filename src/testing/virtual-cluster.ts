@@ -223,9 +223,8 @@ function advanceTimeInStopAndDrain(node: Node, network: VirtualNetwork): void {
       return advanceWhilePending(network, stop(options))
     }
 
-    // A stopping node normally waits for other nodes to acknowledge its last writes. Skip that wait
-    // if the node is killed or suspended, because its timers do not fire and the wait would never
-    // end.
+    // Skip the handoff if the node is killed or suspended, because its timers do not fire and the
+    // wait would never end.
     return stop({ handOverMs: 0, ...(typeof options === 'object' ? options : {}) })
   }
 }

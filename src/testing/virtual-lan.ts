@@ -46,8 +46,8 @@ export class VirtualLan {
   /** The virtual time of the last change to `loss` or to the partitions. */
   changedAt = 0
   /**
-   * @internal Whether nodes forward the gossip (broadcast) messages that they receive. If false, a
-   * message only reaches the nodes that are directly connected to its author.
+   * @internal Whether nodes forward the gossip that they receive. If false, a message only reaches
+   * its author's neighbours.
    */
   isForwarding = true
   /**
