@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 import { largeHeap } from './support/large-heap.ts'
+import { isFullLevel } from './support/level.ts'
 
 const source = join(import.meta.dirname, '..', 'src')
 
@@ -12,14 +13,26 @@ const long = ['test/**/*.long.test.ts']
 const e2e = ['test/e2e/**/*.test.ts']
 const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
 
-/**
- * Starts the tests of the largest clusters first. Otherwise they would run last and alone, leaving
- * one core idle.
- */
-class LargestFirst extends BaseSequencer {
+/** The files that only the full level runs. See `support/level.ts`. */
+const fullLevelOnly = isFullLevel ? [] : ['test/**/large-clusters.long.test.ts']
+
+/** Parts of the paths of the files that take longest, in descending order within each tier. */
+const longestFiles = [
+  'large-clusters.long',
+  'engine.long',
+  'packages/',
+  'asterisk/setup',
+  'wan-links',
+  'rolling-upgrade',
+]
+
+/** Starts the longest files first. Otherwise one of them could run last and alone. */
+class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const rankOf = ({ moduleId }: TestSpecification): number =>
-      Number(!moduleId.includes('/large-clusters.'))
+    const rankOf = ({ moduleId }: TestSpecification): number => {
+      const index = longestFiles.findIndex((part) => moduleId.includes(part))
+      return index === -1 ? longestFiles.length : index
+    }
     return (await super.sort(files)).sort((a, b) => rankOf(a) - rankOf(b))
   }
 }
@@ -46,7 +59,7 @@ const config: ViteUserConfig = defineConfig({
       reporter: ['text-summary', 'html', 'json'],
       reportOnFailure: true,
     },
-    sequence: { sequencer: LargestFirst },
+    sequence: { sequencer: LongestFirst },
     projects: [
       {
         extends: true,
@@ -64,18 +77,24 @@ const config: ViteUserConfig = defineConfig({
       // tests with real servers leave over.
       {
         extends: true,
-        test: { name: 'long', include: long, testTimeout: 4_500_000, execArgv: largeHeap },
+        test: {
+          name: 'long',
+          include: long,
+          exclude: fullLevelOnly,
+          testTimeout: 4_500_000,
+          execArgv: largeHeap,
+        },
       },
-      // Run one file at a time, because these tests start real processes that compete for two small
-      // cores.
+      // The files of the last two tiers run side by side like all others, so a test must bring its
+      // own namespaces, ports and directories.
       {
         extends: true,
         test: {
           name: 'live',
           include: e2e,
           exclude: debian,
+          globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
           sequence: { groupOrder: 1 },
-          fileParallelism: false,
         },
       },
       {
@@ -84,7 +103,6 @@ const config: ViteUserConfig = defineConfig({
           name: 'asterisk',
           include: debian,
           sequence: { groupOrder: 2 },
-          fileParallelism: false,
           hookTimeout: 1_200_000,
         },
       },

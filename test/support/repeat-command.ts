@@ -1,11 +1,12 @@
 /** Prints the command that reruns a failed test. */
 import { beforeEach } from 'vitest'
+import { isFullLevel } from './level.ts'
 
 beforeEach(({ task, onTestFailed }) => {
   onTestFailed(() => {
     const { projectName, name } = task.file
     const script = projectName === 'quick' ? 'test' : `run test:${projectName}`
-    const command = `npm ${script} -- ${name}`
+    const command = `${isFullLevel ? 'TEST_LEVEL=full ' : ''}npm ${script} -- ${name}`
     // Replace special characters, because the name is used as a regular expression inside shell
     // quotes.
     const pattern = task.name.replaceAll(/[$'()*+?[\\\]^{|}]|^-/g, '.')

@@ -51,7 +51,8 @@ cd /mnt/lampfield
 }
 
 beforeAll(() => {
-  execFileSync('npm', ['run', 'build'], { cwd: root })
+  // Build all but the web UI, which is already built and which parallel tests are serving.
+  execFileSync('sh', ['-c', 'npx tsc -p src && npm run build:program'], { cwd: root })
   rmSync(scratchDirectory, { recursive: true, force: true })
   mkdirSync(scratchDirectory, { recursive: true })
 })

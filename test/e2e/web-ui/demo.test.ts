@@ -1,14 +1,13 @@
 /**
  * Runs `lampfield demo --web` in a terminal as an unprivileged user, and drives it with Chromium.
  */
-import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, readdirSync } from 'node:fs'
 import { chromium, type Page } from 'playwright-core'
 import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
-import { root } from '../../support/manual-pages.ts'
 
 const directory = makeTempDirectory()
 const nobody = { uid: 65_534, gid: 65_534 }
@@ -30,7 +29,6 @@ describe('demo --web', () => {
   test.runIf(hasPrerequisites('chromium', 'script', 'pgrep'))(
     'shows a partition, a crash and their recovery, and cleans up on Ctrl-C',
     async (t) => {
-      execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
       chmodSync(directory, 0o777)
       const command = `exec '${process.execPath}' '${await bundle('src/cli/main.ts')}' demo --web`
       const demo = spawn('script', ['-qfec', command, '/dev/null'], {

@@ -1,12 +1,10 @@
 /** Tests the web UI for an office with 150 phones, at desktop and mobile screen sizes. */
-import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { chromium, type Browser, type Locator, type Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest, vi } from 'vitest'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
-import { root } from '../../support/manual-pages.ts'
 import { NodeProcess } from '../../support/servers.ts'
 
 const test = anyTest.runIf(hasPrerequisites('chromium'))
@@ -19,7 +17,6 @@ let pbx1: NodeWithApi
 let pbx2: NodeWithApi
 
 beforeAll(async () => {
-  execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
   browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
   pbx1 = await NodeWithApi.start('pbx1')
   pbx2 = await NodeWithApi.start('pbx2', [pbx1])

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest,
 import { bundle } from '../../support/bundle.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { freePort, hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
-import { example, root } from '../../support/manual-pages.ts'
+import { example } from '../../support/manual-pages.ts'
 
 const test = anyTest.runIf(hasPrerequisites('apache2', 'nginx', 'openssl', 'chromium'))
 
@@ -30,7 +30,6 @@ const serveHttp = (): Promise<void> =>
   })
 
 beforeAll(async () => {
-  execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
   // Make the directory readable, because Apache and nginx run their workers as another user under
   // root.
   chmodSync(directory, 0o755)

@@ -25,7 +25,6 @@ const errors: string[] = []
 const problems: string[] = []
 
 beforeAll(async () => {
-  execFileSync('npm', ['run', '--silent', 'build:web-ui'], { cwd: root })
   browser = await chromium.launch({
     executablePath: '/usr/bin/chromium',
     args: ['--no-sandbox', '--disable-gpu'],

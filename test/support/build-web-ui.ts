@@ -1,0 +1,12 @@
+/**
+ * Builds the web UI once, before the live tests. A test that built it would overwrite files that a
+ * parallel test is serving.
+ */
+import { execFileSync } from 'node:child_process'
+import { join } from 'node:path'
+
+export function setup(): void {
+  execFileSync('npm', ['run', '--silent', 'build:web-ui'], {
+    cwd: join(import.meta.dirname, '../..'),
+  })
+}
