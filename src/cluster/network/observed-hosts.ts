@@ -8,7 +8,7 @@ import { isLoopback, portOf, withoutPort } from './address.ts'
 const maxHosts = 3
 
 export class ObservedHosts {
-  /** Multiaddresses without a port, in the order in which they were first reported, newest first. */
+  /** Multiaddresses without a port, ordered by when they were first reported, newest first. */
   #hosts: readonly string[] = []
 
   /** Records the address that a peer has reported, and returns whether its host is new. */
