@@ -1,14 +1,13 @@
 /**
- * Enforces the `entries_max` setting, which limits how many entries (values that a server publishes
- * for a key) the whole cluster holds.
+ * Enforces the `entries_max` setting, which limits how many entries the whole cluster holds.
  *
  * When the cluster is nearly full, each node that has used up its equal share of the limit refuses
  * new keys from its own application, so that no existing entry is lost. A member that is configured
  * with a higher limit, or runs release 0.2, may keep adding keys. As a last resort, the other nodes
  * then ignore all of that member's entries.
  *
- * Lasting values stay after the server that wrote them has gone, and then belong to no server's
- * share. The limit therefore also applies to the total number of keys in the cluster state.
+ * Lasting values whose author has gone belong to no server's share. The limit therefore also
+ * applies to the total number of keys in the cluster state.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -72,10 +71,9 @@ export class EntryLimit {
   }
 
   /**
-   * Returns the state channels (such as `shared_db`) that accept no new lasting keys (keys that
-   * outlive their author), because the cluster has reached its entry limit. A channel below its
-   * equal share of the limit is exempt, so that a large phone book, for example, does not block a
-   * new mailbox.
+   * Returns the channels that accept no new lasting keys, because the cluster has reached its entry
+   * limit. A channel below its equal share of the limit is exempt, so that a large phone book, for
+   * example, does not block a new mailbox.
    */
   fullChannels(): string[] {
     const { states, lasting } = this.deps
@@ -122,8 +120,8 @@ export class EntryLimit {
   }
 
   /**
-   * Throws `limit-reached` if the cluster is full, and a write would add a new lasting key (one
-   * that outlives its author) to a state channel that has used up its share of the entry limit.
+   * Throws `limit-reached` if the cluster is full, and a write would add a new lasting key to a
+   * channel that has used up its share of the entry limit.
    */
   assertLastingCapacity(channel: string, key: string): void {
     if (!this.fullChannels().includes(channel)) return

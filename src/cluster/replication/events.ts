@@ -1,7 +1,6 @@
 /**
- * The internal events that the replication code emits, such as a request for a sync with a peer,
- * and the types that this code shares. The engine, which connects a node's components, passes each
- * event to the components that react to it.
+ * The internal events that the replication code emits, and the types that this code shares. The
+ * engine passes each event to the components that react to it.
  */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import type { DeliveryPath } from '../feed/feed-copy.ts'
@@ -14,8 +13,8 @@ export interface Delivery extends HeartbeatSource {
 }
 
 /**
- * Why this node starts a sync (fetches missing data from a peer). The reason appears in the debug
- * log, and decides how thorough the sync is.
+ * Why this node starts a sync. The reason appears in the debug log, and decides how thorough the
+ * sync is.
  */
 export type SyncTrigger =
   | 'new connection'
@@ -44,26 +43,16 @@ export type ReplicationEvent =
   | { readonly type: 'sync-wanted'; readonly peer: string; readonly trigger: SyncTrigger }
   /** A member has gossiped a hash (`view`) of the set of members that it considers live. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
-  /**
-   * A lasting key (one that outlives its author) may need clean-up, for one of two reasons. Either
-   * the value was deleted or has expired, or the value was set with an `AbortSignal` and must be
-   * deleted when the process that wrote it ends.
-   */
+  /** A lasting key may need clean-up: its value was deleted, has expired, or is a bound value. */
   | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
   /**
    * Expiry times must be checked again, because they depend on the neighbours' wall clocks. Emitted
    * when a neighbour's clock has jumped, and after the first sync on each new connection.
    */
   | { readonly type: 'clock-moved' }
-  /**
-   * A member has published a new description of itself (name, addresses, state channels and
-   * metadata).
-   */
+  /** A member has published a new description. */
   | { readonly type: 'described'; readonly member: Member }
-  /** The entries that this member publishes are now included in the cluster state. */
+  /** This member's feed has become active. */
   | { readonly type: 'activated'; readonly member: Member }
-  /**
-   * The entries of at least one member are no longer included in the cluster state, for example
-   * because the member has died.
-   */
+  /** At least one feed has become inactive, for example because its author has died. */
   | { readonly type: 'deactivated' }

@@ -1,8 +1,7 @@
 /**
- * Broadcasts this node's changes and heartbeats to the cluster through gossipsub, libp2p's
- * publish/subscribe protocol. Each message has a signed head, which states the length and hash of
- * the node's feed (its append-only log of changes). The message also has the feed's new updates,
- * unless they are too large, in which case the receivers fetch them with a sync.
+ * Broadcasts this node's changes and heartbeats through gossip. Each message has a head and the
+ * feed's new updates. If the updates are too large, they are left out, and the receivers fetch them
+ * with a sync.
  *
  * This file also passes incoming gossip to the `Receiver`, and decides which messages gossipsub
  * forwards.
@@ -27,8 +26,8 @@ const minBurstChanges = 100
 
 /**
  * The size limit for sending a batch of changes through gossip. The `far` limit applies if any
- * member is across a WAN link. For a larger batch, gossip only announces that the batch exists.
- * Each receiver then fetches the batch with a sync, at its own pace, and compressed on a WAN link.
+ * member is far. For a larger batch, gossip only announces that the batch exists. Each receiver
+ * then fetches the batch with a sync, at its own pace, and compressed on a WAN link.
  */
 const maxMessageBytes = { near: 256 * 1024, far: 16 * 1024 }
 
@@ -38,7 +37,7 @@ const maxMessageBytes = { near: 256 * 1024, far: 16 * 1024 }
  *
  * The limit is needed because gossipsub has no back-pressure. When the 4 MB send buffer for a
  * neighbour is full, gossipsub aborts the stream and loses all buffered messages, possibly
- * including the announcement that this node is stopping.
+ * including this node's goodbye.
  */
 const maxBacklogBytes = 1024 * 1024
 
@@ -47,8 +46,7 @@ type GossipPhase =
   | { readonly kind: 'publishing' }
   /**
    * This node has stopped gossiping, but may still take part in syncs. Each sync must repeat the
-   * node's goodbye (the announcement that it is stopping), or other nodes would think that the node
-   * is running again.
+   * node's goodbye, or other nodes would think that the node is running again.
    */
   | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
 
@@ -92,9 +90,8 @@ export class Gossip {
   }
 
   /**
-   * Appends all changes made before the network starts to this node's feed (the log that other
-   * nodes replicate). Otherwise other nodes could start using the feed while some of the initial
-   * entries are still missing.
+   * Commits all changes made before the network starts. Otherwise other nodes could activate this
+   * node's feed while some of the initial entries are still missing.
    */
   async prepare(): Promise<void> {
     while (this.#ownFeed.hasChanges) {
@@ -107,9 +104,7 @@ export class Gossip {
     this.#phase = { kind: 'publishing' }
   }
 
-  /**
-   * Publishes the remaining changes, and then a goodbye that says whether this node will be back.
-   */
+  /** Publishes the remaining changes, and then the goodbye. */
   stop(goodbye: Goodbye): void {
     const wasPublishing = this.isPublishing
     this.commitAll()
@@ -145,10 +140,7 @@ export class Gossip {
     return message.signature.length > 0 && memberlist.needsForwarding(connections)
   }
 
-  /**
-   * Signs a new head (the length and hash of this node's feed, with a heartbeat number) for use in
-   * a sync, without publishing it through gossip.
-   */
+  /** Signs a new head for use in a sync, without publishing it through gossip. */
   signHead(): Message {
     return this.#ownFeed.signHead(this.#livenessFields())
   }

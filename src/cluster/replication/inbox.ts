@@ -1,7 +1,7 @@
 /**
  * Queues the replication messages that this node receives, until their updates can be applied.
- * There is a separate queue for each cluster member that writes messages, so one member's messages
- * are applied in order without delaying those of other members.
+ * There is a separate queue for each author, so one author's messages are applied in order without
+ * delaying those of other authors.
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'

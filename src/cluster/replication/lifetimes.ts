@@ -20,9 +20,7 @@ interface ActiveLifetime {
 export class Lifetimes {
   readonly #activeLifetimes = new Map<string, ActiveLifetime>()
 
-  /**
-   * `onEnd` is called with an entry's key when its time to live runs out or its signal is aborted.
-   */
+  /** `onEnd` is called with an entry's key when its time to live runs out or its signal fires. */
   constructor(
     private readonly clock: Clock,
     private readonly onEnd: (key: ChannelKey) => void,

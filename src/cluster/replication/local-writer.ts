@@ -1,8 +1,8 @@
 /**
  * Handles the writes and deletions that this node's application makes. `LocalWriter` gives each
- * entry (a key's value) a timestamp and publishes it, and saves it to disk if the key is
- * persistent. A lasting entry, which outlives this node, also gets a unique write ID. An entry is
- * removed again when its time to live runs out or its `AbortSignal` fires.
+ * entry a timestamp and publishes it, and saves it to the store if the key is persistent. A lasting
+ * entry also gets a dot. An entry is removed again when its time to live runs out or its
+ * `AbortSignal` fires.
  */
 import { isLasting, isPersistent, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
@@ -26,9 +26,8 @@ import type { Replica } from './replica.ts'
 import type { Acknowledgements } from './sync/acknowledgements.ts'
 
 /**
- * How long this node keeps a tombstone (the record of a deletion) in the log that it publishes, so
- * that the live nodes receive the deletion. After that, the tombstone spreads only when two nodes
- * compare their stored values in a sync.
+ * How long this node keeps a tombstone in its feed, so that the live nodes receive the deletion.
+ * After that, the tombstone spreads only through Merkle diffs.
  */
 const tombstoneInFeedMs = 60_000
 
@@ -38,8 +37,7 @@ export interface WriteOptions extends Lifetime {
 }
 
 /**
- * Why a key is being removed. The reason matters for lasting keys, whose values outlive their
- * author.
+ * Why a key is being removed. The reason matters for lasting keys.
  *
  * - `deletion`: a user asked for it. A tombstone is written even if this node knows no value, to
  *   override earlier writes that have not arrived yet.
@@ -59,12 +57,9 @@ export interface LocalWriterDependencies {
   readonly store: Pick<NodeStore, 'claimEntries' | 'persistEntry'>
 }
 
-/** The keys of one state channel that the periodic `cleanUp` still has to examine. */
+/** The keys of one channel that the periodic `cleanUp` still has to examine. */
 interface CleanupKeys {
-  /**
-   * Keys to examine in the next `cleanUp`. Either the key's value was deleted or has expired, or
-   * the value must be deleted when the process that wrote it ends.
-   */
+  /** Keys for the next `cleanUp`, whose value was deleted, has expired, or is a bound value. */
   readonly keysToCheck: Set<string>
   /**
    * For each key whose tombstone this node still publishes, when `cleanUp` first saw the tombstone.
@@ -76,10 +71,7 @@ interface CleanupKeys {
 export class LocalWriter {
   readonly #dotGenerator: DotGenerator
   readonly #lifetimes: Lifetimes
-  /**
-   * The keys that the periodic `cleanUp` has to examine, by state channel. Grouping them avoids
-   * building a combined string of channel and key for each lookup.
-   */
+  /** Grouped by channel, to avoid building a combined string of channel and key for each lookup. */
   readonly #cleanupKeys = new Map<string, CleanupKeys>()
   #isStopped = false
 
@@ -112,8 +104,7 @@ export class LocalWriter {
 
   /**
    * Returns when this node's entry for a key expires, in milliseconds since 1970. Returns undefined
-   * for lasting values (which outlive their author), because those store their expiry time
-   * themselves.
+   * for lasting values, because they store their expiry time themselves.
    */
   expiresAt(key: ChannelKey): number | undefined {
     return this.#lifetimes.expiresAt(key)
@@ -165,9 +156,9 @@ export class LocalWriter {
     }
     const diskWrite = store.persistEntry(channel, key, kept ? entry : undefined, expiry)
 
-    // Schedule the automatic removal of the entry. For a lasting value (one that outlives its
-    // author), pass only the abort signal: the time to live is replicated with the value, and every
-    // node expires the value independently.
+    // Schedule the automatic removal of the entry. For a lasting value, pass only the abort signal:
+    // the time to live is replicated with the value, and every node expires the value
+    // independently.
     this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
     if (isLastingKey) acks.onWrite({ isPersisted: kept && isPersistent(channel, key) })
     this.#publish(channel, key, entry)
@@ -175,9 +166,8 @@ export class LocalWriter {
   }
 
   /**
-   * Removes this node's entry for a key. A lasting (last-writer-wins) key has a single value for
-   * the whole cluster, so that value is deleted on all nodes. Resolves with whether there was a
-   * visible value to remove.
+   * Removes this node's entry for a key. A lasting key has a single value for the whole cluster, so
+   * that value is deleted on all nodes. Resolves with whether there was a visible value to remove.
    */
   async withdraw(channel: AnyChannel, key: string, intent: WithdrawalIntent): Promise<boolean> {
     const { ownFeed, replica, lasting } = this.deps
@@ -203,10 +193,7 @@ export class LocalWriter {
     return wasVisible
   }
 
-  /**
-   * Deletes the lasting (last-writer-wins) values that this node set with an `AbortSignal`, as if
-   * the signals had fired.
-   */
+  /** Deletes this node's lasting bound values, as if their signals had fired. */
   deleteBoundValues(): void {
     for (const key of this.#lifetimes.keys()) {
       if (this.deps.lasting.canBeLasting(key)) this.#onLifetimeEnd(key)
@@ -220,9 +207,8 @@ export class LocalWriter {
   /**
    * Removes what this node should no longer publish. Call it periodically.
    *
-   * - Deletes the values that an earlier process of this server set with an `AbortSignal`, because
-   *   such a value must not outlive the process that set it.
-   * - Removes the entries of deleted and expired keys from this node's feed (its update log).
+   * - Deletes the bound values of this server's earlier incarnations.
+   * - Removes the entries of deleted and expired keys from this node's feed.
    */
   *cleanUp(): Work {
     const now = this.deps.settings.clock.now()
@@ -268,8 +254,8 @@ export class LocalWriter {
         this.#deleteWinningValue(channel, key)
       }
       // The key has a stored value, so decide whether this node must keep publishing its entry. It
-      // must if the value is still visible, or was set with an `AbortSignal`, whose handler needs
-      // the entry. Otherwise the value has expired, and the entry is removed below. `LastingValues`
+      // must if the value is still visible, or is a bound value, whose abort listener needs the
+      // entry. Otherwise the value has expired, and the entry is removed below. `LastingValues`
       // keeps a copy of the expired value.
       if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return
     }
@@ -372,8 +358,8 @@ export class LocalWriter {
   }
 
   /**
-   * Deletes the current value of a lasting (last-writer-wins) key. The tombstone's timestamp is
-   * only 1 ms after the value's, so that the tombstone cannot override a later write.
+   * Deletes the current value of a lasting key. The tombstone's timestamp is only 1 ms after the
+   * value's, so that the tombstone cannot override a later write.
    */
   #deleteWinningValue(channel: AnyChannel, key: string): void {
     const winner = this.deps.lasting.winnerOf(channel.name, key)

@@ -1,12 +1,10 @@
 /**
- * Limits how often a node broadcasts its changes to the cluster, like a token bucket, so that rapid
- * changes are batched into fewer messages. Each message costs about 0.5 ms of CPU time on every
- * node in the cluster.
+ * Limits how often a node gossips its changes, like a token bucket, so that rapid changes are
+ * batched into fewer messages. Each message costs about 0.5 ms of CPU time on every node in the
+ * cluster.
  */
 
-/**
- * The average interval between two messages under sustained load, if each message has one change.
- */
+/** The average interval between messages under sustained load, if each message has one change. */
 const averageIntervalMs = 10
 
 /**
@@ -22,10 +20,7 @@ const burstAllowance = 3
 const busyBackoff = { delayPerChangeMs: 1, maxIntervalMs: 30 }
 
 export class PublishRateLimiter {
-  /**
-   * When the token bucket will be full again. Each message that is sent moves this time further
-   * into the future.
-   */
+  /** When the token bucket will be full again. Each message moves this time further ahead. */
   #bucketFullAt = Number.NEGATIVE_INFINITY
 
   /** Returns how long the next message must wait. Zero or less means that it can be sent now. */

@@ -1,8 +1,6 @@
 /**
- * Receives the signed messages of other nodes, whether broadcast through gossip or fetched in a
- * sync. A message can have updates of its author's feed (log of changes), which are queued to be
- * applied. Each message also has a header (the head) with a heartbeat number, which goes to the
- * failure detector immediately.
+ * Receives the messages of other nodes, whether they come through gossip or a sync. A message's
+ * updates are queued to be applied, and its head goes to the failure detector immediately.
  *
  * Nodes relay their copies of each other's feeds, and such a copy can be wrong even though it is
  * longer than the original:
@@ -82,8 +80,8 @@ export class Receiver {
   }
 
   /**
-   * Passes the signed header (head) of a verified message to the failure detector, as evidence that
-   * the author is alive. A header with an outdated heartbeat number is ignored.
+   * Passes the head of a verified message to the failure detector, as evidence that the author is
+   * alive. A head with an outdated heartbeat number is ignored.
    */
   receiveHead(member: OtherMember, head: Head, evidence: HeartbeatSource): void {
     const { detector, network } = this.deps
@@ -99,8 +97,8 @@ export class Receiver {
 
     // If a third node has relayed a higher heartbeat number for this member than the one in this
     // message, the member may have been restored from a snapshot, and the relayed entries may no
-    // longer be true. Accepting the heartbeat would make this node start using those entries, so
-    // ignore it unless they are already in use.
+    // longer be true. Accepting the heartbeat would activate the member's feed, so ignore it unless
+    // the feed is already active.
     if (!feed.isActive && head.heartbeat < feed.newestRelayedHeartbeat) return
     if (isRelayed && isLiveNeighbour(member)) return
 
@@ -129,16 +127,16 @@ export class Receiver {
   *#apply(member: OtherMember, message: Message, delivery: Delivery): Work {
     const { from, via } = delivery
     const { memberlist, replica, entryLimit, events } = this.deps
-    // Skip the message if its author was removed from the member list while the message was queued,
-    // for example because the server restarted and joined as a new member.
+    // Skip the message if its author was removed from the memberlist while the message was queued,
+    // for example because a new incarnation has replaced it.
     if (memberlist.find(member.peer) !== member) return
 
     if (via === 'sync' && from !== member.peer) {
       const { feed } = member
       feed.newestRelayedHeartbeat = Math.max(feed.newestRelayedHeartbeat, message.heartbeat)
-      // Ignore a third node's copy of a member's update log (feed) if this node is connected to
-      // that member and already has all its updates. Any extra updates in the copy may date from
-      // before the member was restored from a snapshot.
+      // Ignore a third node's copy of a neighbour's feed if this node already has all of that
+      // neighbour's updates. Any extra updates in the copy may date from before the neighbour was
+      // restored from a snapshot.
       if (isLiveNeighbour(member) && feed.isActive && feed.isComplete) return
       feed.entryCount = message.entries
     }

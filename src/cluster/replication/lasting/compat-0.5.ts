@@ -9,10 +9,10 @@ import type { PersistedExpiry, PersistedVersion } from '../../storage/node-store
 import { clockJitterMs } from './expiry-clock.ts'
 
 /**
- * Returns a value's absolute expiry time. A value from release 0.5 has only a time to live (TTL),
- * so its expiry time is derived as the write's timestamp (`time`) plus the TTL, which gives the
- * same result on all nodes. The timestamp may come from a wrong clock, though. If the sum is far
- * from the caller's own estimate (`estimateMs`), that estimate is returned instead.
+ * Returns a value's absolute expiry time. For a value from release 0.5, the expiry time is derived
+ * as the write's timestamp (`time`) plus the TTL, which gives the same result on all nodes. The
+ * timestamp may come from a wrong clock, though. If the sum is far from the caller's own estimate
+ * (`estimateMs`), that estimate is returned instead.
  */
 export function expiresAtOf(ttl: Ttl, time: number, estimateMs: number): number {
   if (ttl.expiresAt !== undefined) return ttl.expiresAt
@@ -30,10 +30,7 @@ export function estimateFeedExpiry(ttl: Ttl, time: number, wallMs: number): numb
   return derivedMs > wallMs ? Math.min(derivedMs, wallMs + ttl.ms) : wallMs + ttl.ms
 }
 
-/**
- * Whether release 0.5 stored this value as definitely expired, which it marks with an expiry time
- * of 0.
- */
+/** Whether release 0.5 stored this value as definitely expired: with an expiry time of 0. */
 export const wasStoredAsExpired = ({ entry, localExpiresAt }: PersistedVersion): boolean =>
   localExpiresAt === 0 && entry.metadata?.ttl?.expiresAt === undefined
 

@@ -1,22 +1,21 @@
 /**
- * Issues a write ID, called a dot, for each lasting value (one that outlives its author) that this
- * node writes. A dot is a writer ID and a serial number, and is unique within a state channel such
- * as `shared_db`. Nodes use dots to record which writes have been overwritten or deleted.
+ * Issues a dot for each lasting value that this node writes. A dot is unique within its channel,
+ * and names the incarnation by a writer ID.
  */
 import { hash } from 'node:crypto'
 import { entityDigitsOf, type Dot } from '../../../model/crdt/version.ts'
 import type { OwnFeed } from '../../feed/own-feed.ts'
 
 /**
- * A writer ID that this process has used to label its writes, together with the inputs from which
- * the ID was derived. When one of the inputs changes, the process needs a new writer ID.
+ * A writer ID that this incarnation has used, together with the inputs from which the ID was
+ * derived. When one of the inputs changes, the incarnation needs a new writer ID.
  */
 interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfterHeartbeat'> {
   readonly id: string
 }
 
 export class DotGenerator {
-  /** The last serial number that this process has given to a write, for each state channel. */
+  /** The last serial number that this incarnation has issued in each channel. */
   readonly #lastSerials = new Map<string, number>()
   readonly #writers: Writer[] = []
 
@@ -33,22 +32,18 @@ export class DotGenerator {
   }
 
   /**
-   * Returns the dot (write ID: writer and serial number) for a deletion. The serial number is
-   * always 0, because old tombstones are discarded by timestamp and need no unique ID.
+   * Returns the dot for a tombstone. The serial number is always 0, because old tombstones are
+   * discarded by timestamp and need no unique ID.
    */
   tombstoneDot(): Dot {
     return { writer: this.#currentWriterId(), serial: 0 }
   }
 
-  /**
-   * Whether a writer ID was issued by this server, either by the current process or before a
-   * restart.
-   */
+  /** Whether a writer ID was issued by any incarnation of this server. */
   isThisServer(writer: string): boolean {
     return writer.startsWith(this.#serverId())
   }
 
-  /** Whether a writer ID was issued by an earlier process of this server, before a restart. */
   isEarlierIncarnation(writer: string): boolean {
     return this.isThisServer(writer) && this.#writers.every(({ id }) => id !== writer)
   }
@@ -63,9 +58,9 @@ export class DotGenerator {
   }
 
   /**
-   * Returns the writer ID for new writes. Two different writes must never have the same writer ID
-   * and serial number, even if the disk or the whole machine was restored from a backup. The ID
-   * therefore changes at each start, and when this node notices a rollback to a snapshot.
+   * Returns the writer ID for new writes. Two different writes must never have the same dot, even
+   * if the disk or the whole machine was restored from a backup. The ID therefore changes at each
+   * start, and when this node notices a rollback to a snapshot.
    */
   #currentWriterId(): string {
     const { peer, entity, continuedAfterHeartbeat } = this.ownFeed

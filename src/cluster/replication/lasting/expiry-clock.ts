@@ -1,6 +1,6 @@
 /**
- * Decides when a lasting value (one that outlives its author) with a time to live expires, even if
- * the servers' wall clocks disagree.
+ * Decides when a lasting value with a time to live expires, even if the servers' wall clocks
+ * disagree. An expired value is _hidden_ from readers until a tombstone replaces it.
  *
  * The node that writes a value computes the expiry time from the wall clock that is furthest ahead,
  * out of its own and its neighbours' clocks. Reading nodes compare the expiry time with the clock
@@ -62,26 +62,20 @@ export class ExpiryClock {
     return true
   }
 
-  /**
-   * Returns the expiry time for a value written now, according to the clock that is furthest ahead.
-   */
+  /** Returns the expiry time for a value written now, by the clock that is furthest ahead. */
   expiresAtFor(ttlMs: number): number {
     const { local, latest } = this.#bases
     return Math.round(this.clock.wallMs() + (latest - local) + ttlMs)
   }
 
-  /**
-   * Returns the time on the monotonic clock at which a value counts as expired, and is hidden from
-   * readers.
-   */
+  /** Returns the time on the monotonic clock at which a value is hidden. */
   hiddenAt({ expiresAt, upperBoundAt }: Expiry): number {
     return Math.min(upperBoundAt, expiresAt - this.#bases.earliest)
   }
 
   /**
-   * Returns the time on this node's wall clock at which a value counts as expired, and is hidden
-   * from readers. If all servers' clocks agree, the result is exactly the expiry time that the
-   * value's author set.
+   * Returns the time on this node's wall clock at which a value is hidden. If all servers' clocks
+   * agree, the result is exactly the expiry time that the value's author set.
    */
   hiddenAtWallMs({ expiresAt, upperBoundAt }: Expiry): number {
     const { local, earliest } = this.#bases

@@ -1,8 +1,7 @@
 /**
- * Manages lasting values, which outlive the server that wrote them, such as mailbox counts. Every
- * node keeps a last-writer-wins register for each such key, and merges all writes (versions) into
- * the register. A node also keeps registers for state channels (named sets of keys) that it does
- * not use itself, in order to relay their values.
+ * Manages lasting values, such as mailbox counts. Every node keeps a register for each lasting key,
+ * and merges all versions into the register. A node also keeps registers for channels that it has
+ * not opened, in order to relay their values.
  *
  * Whenever a merge changes a register, `LastingValues` updates the value that applications read,
  * resets the key's expiry timer, and saves the change to disk if the key is persistent.
@@ -41,23 +40,17 @@ import {
 } from './compat-0.5.ts'
 import { ExpiryClock } from './expiry-clock.ts'
 
-/**
- * How many tombstones (records of deleted or expired keys) each state channel keeps by default.
- * Older ones are forgotten.
- */
+/** How many tombstones each channel keeps by default. Older ones are discarded. */
 export const defaultMaxTombstones = 10_000
 
 /**
- * The most state channels (such as `device_state`) for which a node stores values. A node's
- * application can open at most 16 channels, but the node also stores and relays the channels that
- * only other nodes have opened.
+ * The most channels for which a node keeps registers. A node's application can open at most 16
+ * channels, but the node also relays the channels that only other nodes have opened.
  */
 const maxChannels = 256
 
 export interface LastingValuesDependencies {
-  /**
-   * The current values of each state channel (such as `device_state`) that this node has opened.
-   */
+  /** The cluster state of each channel that this node has opened. */
   readonly states: ReadonlyMap<string, ClusterState>
   readonly memberlist: Memberlist
   readonly store: Pick<
@@ -70,10 +63,7 @@ export interface LastingValuesDependencies {
 
 export class LastingValues {
   readonly expiryClock: ExpiryClock
-  /**
-   * The last-writer-wins registers of each state channel, including channels that this node only
-   * relays.
-   */
+  /** The registers of each channel, including channels that this node only relays. */
   readonly #registers = new Map<string, Registers>()
   /** The expiry timer of each key whose value has a time to live. */
   readonly #expiryTimers = new Map<string, ChannelKey & { readonly cancel: Cancel }>()
@@ -86,17 +76,14 @@ export class LastingValues {
 
   // Methods that read the stored values
 
-  /**
-   * The last-writer-wins registers of each state channel, by name. Callers must not modify them.
-   */
+  /** The registers of each channel, by name. Callers must not modify them. */
   get registers(): ReadonlyMap<string, Registers> {
     return this.#registers
   }
 
   /**
-   * Whether a key may be lasting, meaning that its value outlives the server that wrote it. Only
-   * the channel's definition says which keys are lasting, so this returns true for every key of a
-   * channel that this node has not opened.
+   * Whether a key may be lasting. Only the channel's definition says which keys are lasting, so
+   * this returns true for every key of a channel that this node has not opened.
    */
   canBeLasting({ channel, key }: ChannelKey): boolean {
     const state = this.deps.states.get(channel)
@@ -104,8 +91,8 @@ export class LastingValues {
   }
 
   /**
-   * Returns the write that decides a key's value, which may be a tombstone or an expired value.
-   * Invalid values are skipped, and the channel's reducer chooses between writes with the same
+   * Returns the version that decides a key's value, which may be a tombstone or an expired value.
+   * Invalid values are skipped, and the channel's reducer chooses between versions with the same
    * timestamp. Returns undefined if the key is not lasting, or this node has not opened the
    * channel.
    */
@@ -126,8 +113,7 @@ export class LastingValues {
   }
 
   /**
-   * Returns the current value of a lasting (last-writer-wins) key, or undefined if the key is
-   * unset, deleted or expired.
+   * Returns the current value of a lasting key, or undefined if it is unset, deleted or expired.
    */
   valueOf(channel: string, key: string): ValueVersion | undefined {
     const winner = this.winnerOf(channel, key)
@@ -141,35 +127,27 @@ export class LastingValues {
 
   /**
    * Returns the timestamp that a new write of the key must exceed in order to win. The key may have
-   * had a tombstone that has since been discarded, so the result is at least the timestamp of the
-   * newest tombstone discarded in the channel.
+   * had a tombstone that has since been discarded, so the result is at least the channel's horizon.
    */
   newestTime(key: ChannelKey): number {
     const horizon = this.#registers.get(key.channel)?.tombstoneHorizon ?? 0
     return Math.max(this.#versionsOf(key)[0]?.time ?? 0, horizon)
   }
 
-  /**
-   * Whether this node's write of a key is still current, that is, no later write has replaced it.
-   */
   isOwnEntryNewest(key: ChannelKey, entry = this.#ownFeed.get(key.channel, key.key)): boolean {
     return this.#versionsOf(key).some((version) => matchesEntry(version, entry))
   }
 
   // Methods for starting and stopping
 
-  /**
-   * Loads the registers from disk: the values and tombstones, and the record of which earlier
-   * writes have been replaced.
-   */
+  /** Loads the registers and their causal context from the store. */
   restore(): void {
     const { states, store } = this.deps
     for (const [channel, registers] of this.#registers) {
       if (!states.has(channel)) continue
       for (const range of store.claimDotRanges(channel)) Array.from(registers.supersedeRange(range))
-      // The loop above restored the ranges of obsolete write IDs, and each restored range was
-      // automatically queued to be written to disk. Discard that queue, because the ranges are
-      // already on disk.
+      // Restoring the causal context has queued each of its ranges to be persisted. Discard that
+      // queue, because the ranges are already in the store.
       registers.drainRangeMerges()
 
       for (const [key, persisted] of store.claimVersions(channel)) {
@@ -192,9 +170,9 @@ export class LastingValues {
   // Methods that merge new writes
 
   /**
-   * Returns the last-writer-wins registers of a state channel. Creates them for an unknown channel,
-   * so that this node can relay that channel's values. Returns undefined if the name is invalid, or
-   * if there are too many channels.
+   * Returns the registers of a channel. Creates them for an unknown channel, so that this node can
+   * relay that channel's values. Returns undefined if the name is invalid, or if there are too many
+   * channels.
    */
   openChannel(channel: string): Registers | undefined {
     const isNew = !this.#registers.has(channel) && nameErrorMessage(channel, 64) === undefined
@@ -202,26 +180,20 @@ export class LastingValues {
     return this.#registers.get(channel)
   }
 
-  /**
-   * Merges a write (version) into the key's last-writer-wins register. Returns whether the register
-   * changed.
-   */
+  /** Merges a version into the key's register. Returns whether the register changed. */
   merge(key: ChannelKey, version: Version): boolean {
     const hasChanged = this.#addVersion(key, version)
     if (hasChanged) this.#commit(key, version.entity)
     return hasChanged
   }
 
-  /**
-   * Merges another node's write of a key, read from that node's feed (its update log), into the
-   * key's last-writer-wins register.
-   */
+  /** Merges a key's entry in another node's feed into the key's register. */
   mergeEntry(feed: Feed, key: ChannelKey, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
-    // Only lasting values (which outlive their author) are stored here. If this node has not opened
-    // the entry's state channel, it does not know which keys are lasting. It then relies on the
-    // write metadata, which only lasting entries have, and skips an entry without it.
+    // If this node has not opened the entry's channel, it does not know which keys are lasting. It
+    // then relies on the write metadata, which only lasting entries have, and skips an entry
+    // without it.
     if (entry.metadata === undefined && !this.deps.states.has(key.channel)) return
 
     // An entry with a time to live (TTL) expires at most one TTL from now. Gossip delivers an entry
@@ -231,9 +203,8 @@ export class LastingValues {
   }
 
   /**
-   * Merges this node's own write of a key into the key's last-writer-wins register. Call it
-   * whenever this node sets or removes its entry for a lasting key (one whose value outlives the
-   * node).
+   * Merges this node's own entry into the key's register. Call it whenever this node sets or
+   * removes its entry for a lasting key.
    */
   mergeOwnEntry(key: ChannelKey, expiryOptions: { readonly isLoose: boolean }): void {
     const ownFeed = this.#ownFeed
@@ -250,8 +221,8 @@ export class LastingValues {
   }
 
   /**
-   * Marks a range of write IDs (dots) as obsolete, and removes the values with those IDs. A range
-   * of the special `tombstoneWriter` holds timestamps instead, and removes the tombstones up to its
+   * Adds a range of dots to the causal context, and removes the values with those dots. A range of
+   * the special `tombstoneWriter` holds timestamps instead, and removes the tombstones up to its
    * end. Yields after each affected key, and returns whether any key was affected.
    */
   *supersedeRange(channel: string, range: DotRange): Generator<void, boolean> {
@@ -280,12 +251,11 @@ export class LastingValues {
   }
 
   /**
-   * Forgets the oldest tombstones (deletion records) of each state channel that has more than
-   * `maxTombstones`. Call it periodically, once the node has joined and so has measured the clocks
-   * of its neighbours.
+   * Discards the oldest tombstones of each channel that has more than `maxTombstones`. Call it
+   * periodically, once the node has joined and so has measured the clocks of its neighbours.
    *
-   * Every later write is dated after the discarded tombstones, and that cannot be undone. The
-   * earliest clock of any live member therefore decides which tombstones are in the past.
+   * Every later write is dated after the horizon, and that cannot be undone. The earliest clock of
+   * any live member therefore decides which tombstones are in the past.
    */
   *pruneTombstones(maxTombstones: number = defaultMaxTombstones): Work {
     const { memberlist, clock } = this.deps
@@ -298,7 +268,7 @@ export class LastingValues {
     }
   }
 
-  // Helpers that look up, create and store the versions (writes) of a key
+  // Helpers that look up, create and store the versions of a key
 
   get #ownFeed(): Feed {
     return this.deps.memberlist.self.feed
@@ -323,9 +293,9 @@ export class LastingValues {
   }
 
   /**
-   * Rebuilds a write (version) that was loaded from disk. For a value with a time to live (TTL),
-   * the monotonic deadline restarts at a full TTL from now. The downtime cannot be subtracted,
-   * because only the wall clock could measure it, and that clock may be wrong.
+   * Rebuilds a version that was loaded from the store. For a value with a TTL, the monotonic
+   * deadline restarts at a full TTL from now. The downtime cannot be subtracted, because only the
+   * wall clock could measure it, and that clock may be wrong.
    */
   #restoreVersion(key: string, persisted: PersistedVersion): Version {
     const { entity, entry } = persisted
@@ -346,8 +316,8 @@ export class LastingValues {
     if (this.#isStopped || nameErrorMessage(key) !== undefined) return false
 
     const hasChanged = this.openChannel(channel)?.add(key, version) ?? false
-    // Persist the list of obsolete write IDs even if the key did not change. A write that loses to
-    // a newer one leaves the key as it is, but adds its own ID to that list.
+    // Persist the causal context even if the key did not change. A version that loses to a newer
+    // one leaves the key as it is, but adds its own dot to the causal context.
     this.#persistSupersededRanges(channel)
     return hasChanged
   }
@@ -370,12 +340,12 @@ export class LastingValues {
   }
 
   /**
-   * Marks this node's entry for a key as obsolete, if the entry was written by release 0.4 or
-   * earlier and a newer write has replaced it.
+   * Supersedes this node's entry for a key, if the entry was written by release 0.4 or earlier and
+   * has lost to a newer version.
    *
-   * A replaced write is normally recorded as obsolete automatically, but not if both it and the
-   * newer write lack a write ID, as writes of those releases do. This node keeps publishing its old
-   * entry. Without this record, the old value would come back once the key has been deleted and the
+   * A losing version is normally superseded automatically, but not if both it and the newer version
+   * lack a dot, as writes of those releases do. This node keeps publishing its old entry. Unless
+   * that entry is superseded, the old value would come back once the key has been deleted and the
    * tombstone discarded.
    */
   #supersedeLosingOwnEntry(key: ChannelKey, entry: WrittenEntry | undefined): void {
@@ -389,8 +359,8 @@ export class LastingValues {
   }
 
   /**
-   * Persists the current writes (versions) of a key. If the only write is this node's own entry, no
-   * copy is stored, because `LocalWriter` has already persisted that entry.
+   * Persists the current versions of a key. If the only version is this node's own entry, no copy
+   * is stored, because `LocalWriter` has already persisted that entry.
    */
   #persistVersions({ channel, key }: ChannelKey, ownEntry: WrittenEntry | undefined): void {
     const { states, store } = this.deps

@@ -1,16 +1,16 @@
 /**
- * Tracks whether this node's lasting writes, which must survive after the node stops, have reached
- * other nodes. A stopping node uses this to decide whether to wait, or to warn about lost writes.
+ * Tracks whether this node's lasting writes have reached other nodes. A stopping node uses this to
+ * decide whether to wait, or to warn about lost writes.
  *
- * Writes are broadcast through gossip, which has no acknowledgements. Instead, each sync response
- * reports how much of this node's feed (log of changes) the responder has.
+ * Gossip does not confirm delivery, so the acknowledgements come from syncs: each sync response
+ * reports how much of this node's feed the responder has.
  */
 import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Member } from '../../membership/member.ts'
 
 /**
- * A point in this node's feed (its log of changes). A peer that has the first `length` updates has
- * received at least `writeCount` of the writes that need an acknowledgement.
+ * A point in this node's feed. A peer that has the first `length` updates has received at least
+ * `writeCount` of the lasting writes.
  */
 export interface FeedPosition {
   readonly length: number
@@ -19,17 +19,13 @@ export interface FeedPosition {
 
 export class Acknowledgements {
   /**
-   * How many of this node's lasting writes (which must survive after the node stops) each member
-   * has acknowledged.
+   * How many of this node's lasting writes each member has acknowledged.
    *
    * Invariant: no count exceeds `#maxAcknowledged`. Otherwise this node would warn at shutdown
    * about writes that have in fact arrived.
    */
   readonly #acknowledgedCounts = new WeakMap<Member, number>()
-  /**
-   * How many lasting writes (which must survive after it stops) this node has made since it
-   * started.
-   */
+  /** How many lasting writes this incarnation has made. */
   #writeCount = 0
   /**
    * The highest number of writes that any member has acknowledged, even one that is gone by now.
@@ -43,18 +39,14 @@ export class Acknowledgements {
 
   constructor(private readonly ownFeed: OwnFeed) {}
 
-  /**
-   * How many of this node's lasting writes (which must survive after the node stops) no other node
-   * has acknowledged yet.
-   */
+  /** How many of this node's lasting writes no other node has acknowledged yet. */
   get unacknowledgedCount(): number {
     return this.#writeCount - this.#maxAcknowledged
   }
 
   /**
-   * The current length of this node's feed (log of changes), and how many of the writes that need
-   * an acknowledgement the feed contains. While changes are still waiting to be appended to the
-   * feed, the write count is unknown and is reported as 0.
+   * The current end of this node's feed. While changes are still waiting to be committed, the write
+   * count is unknown and is reported as 0.
    */
   get position(): FeedPosition {
     return {
@@ -63,7 +55,7 @@ export class Acknowledgements {
     }
   }
 
-  /** Whether a write has been neither acknowledged nor persisted, so that a restart would lose it. */
+  /** Whether a write is neither acknowledged nor persisted, so that a restart would lose it. */
   get hasWritesOnlyInMemory(): boolean {
     return this.#lastUnpersistedWrite > this.#maxAcknowledged
   }
@@ -79,8 +71,8 @@ export class Acknowledgements {
 
   /**
    * Handles a sync response in which a member reports that it has `length` updates of this node's
-   * feed (log of changes). If `length` reaches `position`, the writes up to that position count as
-   * acknowledged. The caller must read `position` before sending the request.
+   * feed. If `length` reaches `position`, the writes up to that position count as acknowledged. The
+   * caller must read `position` before sending the request.
    */
   onFeedLength(member: Member, length: number, position: FeedPosition): void {
     if (length < position.length) return

@@ -1,11 +1,10 @@
 /**
- * Lets a stopping node determine whether a neighbour has received all the lasting values (which
- * outlive their author) that this node had when it began to stop, so that none is lost.
+ * Lets a stopping node determine whether a neighbour has received all the lasting values that this
+ * node had when it began to stop, so that none is lost.
  *
- * Nodes compare these values by the checksums of a Merkle tree. While other nodes keep writing, two
- * nodes' trees are rarely equal at the same moment. This node therefore records the checksums that
- * each group (subtree) has had since it began to stop. Values only ever get newer, so a neighbour
- * that reports any recorded checksum is up to date for that group.
+ * While other nodes keep writing, two nodes' Merkle trees are rarely equal at the same moment. This
+ * node therefore records the checksums that each group has had since it began to stop. Values only
+ * ever get newer, so a neighbour that reports any recorded checksum is up to date for that group.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 import type { Member } from '../../membership/member.ts'
@@ -14,19 +13,19 @@ import type { LastingValues } from '../lasting/lasting-values.ts'
 interface GroupHistory {
   readonly channel: string
   readonly index: number
-  /** The checksums that this subtree of the local Merkle tree has had in the samples so far. */
+  /** The checksums that this group has had on this node in the samples so far. */
   readonly checksums: Set<number>
 }
 
 export class ChecksumHistory {
   readonly #groups: readonly GroupHistory[]
   /**
-   * For each neighbour, the groups (Merkle subtrees) that the neighbour may still lack, because it
-   * has not yet reported a checksum that this node has had too.
+   * For each neighbour, the groups that the neighbour may still lack, because it has not yet
+   * reported a checksum that this node has had too.
    */
   readonly #unmatchedGroups = new Map<Member, readonly GroupHistory[]>()
 
-  /** Starts the history with the current Merkle tree checksums of each state channel. */
+  /** Starts the history with the current group checksums of each channel. */
   constructor(private readonly registers: LastingValues['registers']) {
     this.#groups = [...registers].flatMap(([channel, { merkleTree }]) =>
       Array.from(merkleTree.groupChecksums, (checksum, index) => ({
@@ -50,8 +49,8 @@ export class ChecksumHistory {
   }
 
   /**
-   * Compares the subtree checksums in a neighbour's sync response with this node's recorded
-   * checksums, and marks each matching subtree as received by the neighbour. The sync must have
+   * Compares the group checksums in a neighbour's sync response with this node's recorded
+   * checksums, and marks each matching group as received by the neighbour. The sync must have
    * started after this object was created.
    */
   recordResponse(member: Member, { differs, groups }: SyncResponse): void {
@@ -61,7 +60,7 @@ export class ChecksumHistory {
     this.sample()
 
     const isUnmatched = ({ channel, index, checksums }: GroupHistory): boolean => {
-      // A sync response omits the state channels whose checksums equal those in the request, so an
+      // A sync response omits the channels whose checksums equal those in the request, so an
       // omitted channel counts as a match.
       const reported = groups?.find((group) => group.channel === channel)?.sums[index]
       return reported !== undefined && !checksums.has(reported)

@@ -1,9 +1,7 @@
 /**
- * The requesting side of a sync (anti-entropy), in which this node fetches the data that it has
- * missed from one neighbour. The request describes what this node has: the length of each node's
- * feed (log of changes) as stored here, and checksums of the lasting values (which outlive their
- * author). The neighbour responds with what this node lacks, and with evidence that other nodes are
- * alive.
+ * The requesting side of a sync. The request describes what this node has: the length of its copy
+ * of each feed, and checksums of the lasting values. The neighbour responds with what this node
+ * lacks, and with evidence that other nodes are alive.
  *
  * The response also lets this node measure the neighbour's clock, and notice that its own machine
  * was restored from a snapshot.
@@ -77,7 +75,7 @@ export class SyncClient {
   /**
    * Which kind of member this node has completed a sync with so far:
    *
-   * - `joined`: at least one member that had finished joining the cluster.
+   * - `joined`: at least one member that had joined.
    * - `starting`: only members that were still starting up.
    * - `none`: no member yet.
    */
@@ -90,17 +88,17 @@ export class SyncClient {
   }
 
   /**
-   * Fetches the data that a peer has and this node lacks. A background sync may leave some of that
-   * data for later, because it may postpone the comparison of the two nodes' Merkle trees (see
-   * `MerkleDiffPolicy`). Never rejects.
+   * Fetches the data that a peer has and this node lacks. A routine sync may leave some of that
+   * data for later, because it may postpone the Merkle diff (see `MerkleDiffPolicy`). Never
+   * rejects.
    */
   sync(peer: string, trigger: SyncTrigger, stateQuery: StateQuery = []): Promise<SyncResult> {
     return this.#runSync(peer, trigger, (sync) => this.#fetchAll(sync, stateQuery))
   }
 
   /**
-   * Performs a cheap sync that skips the Merkle tree comparison. Callers use it to learn how many
-   * of this node's updates the peer has received.
+   * Performs a cheap sync that skips the Merkle diff. Callers use it to learn how many of this
+   * node's updates the peer has received.
    */
   syncFeeds(peer: string, trigger: SyncTrigger): Promise<SyncResult> {
     return this.#runSync(peer, trigger, (sync) => this.#performRequest(sync, { lasting: [] }))
@@ -143,8 +141,8 @@ export class SyncClient {
     const { memberlist, receiver, lastingExchange, diffPolicy, clock } = this.deps
     const header = await this.#performRequest(sync, { inquiry: stateQuery })
     // If the two nodes' checksums differ, the updates that came with this response usually contain
-    // most of the missing values. Wait until those updates are applied, so that the Merkle tree
-    // comparison does not fetch the same values again.
+    // most of the missing values. Wait until those updates are applied, so that the Merkle diff
+    // does not fetch the same values again.
     if (header.differs === true) await receiver.whenApplied()
 
     const responder = memberlist.find(sync.peer)
@@ -191,9 +189,8 @@ export class SyncClient {
   }
 
   /**
-   * Sends one sync request and processes the response, which has three sections: a header,
-   * last-writer-wins (lasting) values, and the missing updates of each node's log. Returns the
-   * header.
+   * Sends one sync request and processes the response, which has three sections: a header, lasting
+   * values, and the missing updates of each feed. Returns the header.
    */
   async #performRequest(sync: OutgoingSync, overrides: RequestOverrides): Promise<SyncResponse> {
     const { memberlist, lastingExchange, acks, clock, events } = this.deps
@@ -255,8 +252,8 @@ export class SyncClient {
       versions: [{ peer: ownFeed.peer, length: ownFeed.length }, ...feedLengths],
       lasting: responder === undefined ? [] : digestExchange.digestsForRequest(responder),
       // Ask for a compressed response if the link to the neighbour may be slow, that is, unless
-      // pings have shown the neighbour to be on the LAN. At the first sync, they may not have shown
-      // that yet. Periodic syncs are compressed even on a LAN, because their response repeats any
+      // pings have shown the neighbour to be near. At the first sync, they may not have shown that
+      // yet. Periodic syncs are compressed even on a LAN, because their response repeats any
       // updates that are still queued on a busy link.
       deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
@@ -290,7 +287,7 @@ export class SyncClient {
    * Differing checksums are not enough, because writes in flight make them differ in every sync of
    * a busy cluster. One of these must also be true:
    *
-   * - The responder is the first fully joined node that this node syncs with.
+   * - The responder is the first joined node that this node syncs with.
    * - The responder knows a server that is new to this node.
    */
   #indicatesMissingValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
@@ -339,8 +336,8 @@ export class SyncClient {
   }
 
   /**
-   * Handles one chunk of a member's updates in a sync response. The hash over the member's updates
-   * can be verified only after the last chunk, so the updates accumulate in `collected` until then.
+   * Handles one part of a feed's updates in a sync response. The hash over the updates can be
+   * verified only after the last part, so the updates accumulate in `collected` until then.
    */
   #handleFeedPart(
     data: Uint8Array,
@@ -361,7 +358,7 @@ export class SyncClient {
   }
 
   /**
-   * Whether a value received in a sync was written by a process that is still alive. Gossip
+   * Whether a value received in a sync was written by an incarnation that is still alive. Gossip
    * delivers such a value to the other nodes anyway, so this node need not pass it on.
    */
   #isFromLiveAuthor(change: MergedChange): boolean {
@@ -390,7 +387,7 @@ export class SyncClient {
   }
 }
 
-/** Returns how many updates from the log (feed) of `peer` the sender of a sync response has. */
+/** Returns how many updates from the feed of `peer` the sender of a sync response has. */
 export const feedLengthIn = ({ feeds }: SyncResponse, peer: string): number =>
   feeds.find((feed) => feed.peer === peer)?.length ?? 0
 
@@ -400,8 +397,8 @@ export const hasCaughtUp = (header: SyncResponse, ownFeed: OwnFeed): boolean =>
 
 /**
  * Whether this node wants evidence that a member is alive, although it does not consider the member
- * dead. That is the case if the member is suspected of being down, has never been heard from, or
- * has no direct connection to this node and is late with its heartbeat.
+ * dead. That is the case if the member is suspect or unheard, or is not a neighbour and is late
+ * with its heartbeat.
  */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {
   if (status === 'alive') {

@@ -1,7 +1,7 @@
 /**
  * Lets a node that was restored from a snapshot recover when its peer runs release 0.2. The
- * restored node must continue from the last heartbeat number (message counter) that its peers have
- * seen, but the sync responses of that release do not report this number.
+ * restored node must continue from the last heartbeat number that its peers have seen, but the sync
+ * responses of that release do not report this number.
  */
 import type { SyncResponse } from '../../feed/messages.ts'
 

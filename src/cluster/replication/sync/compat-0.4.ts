@@ -1,7 +1,7 @@
 /**
- * Syncs lasting values (which outlive their author) with nodes of releases 0.3 and 0.4, which have
- * no Merkle tree. An old node compares one digest (hash) per state channel, such as `mwi`. If the
- * digests differ, the old node sends all values that no live node is publishing.
+ * Syncs lasting values with nodes of releases 0.3 and 0.4, which have no Merkle tree. An old node
+ * compares one _digest_ per channel, which is a hash of the channel's values. If the digests
+ * differ, the old node sends all values that no live node is publishing.
  *
  * This node computes the digest that an old node would have for the same values. The digests can
  * still differ permanently if the two nodes have discarded different tombstones. To prevent endless
@@ -27,18 +27,18 @@ type Digests = NonNullable<SyncRequest['lasting']>
 /** How long releases 0.3 and 0.4 keep a tombstone. */
 const tombstoneRetentionMs = 86_400_000
 
-/** What this node has exchanged with a peer of release 0.3 or 0.4, for one state channel. */
+/** What this node has exchanged with a peer of release 0.3 or 0.4, for one channel. */
 interface ExchangeRecord {
-  /** The hash of one state channel's values that the peer sent in its last sync request. */
+  /** The digest that the peer sent in its last sync request. */
   digest: number
   /**
-   * A fingerprint of both nodes' data when this node last requested all of the state channel's
-   * values from the peer. The values are not requested again until the fingerprint changes.
+   * A fingerprint of both nodes' data when this node last requested all of the channel's values
+   * from the peer. The values are not requested again until the fingerprint changes.
    */
   stateAtLastFetch?: string
   /**
-   * A fingerprint of both nodes' data when this node last sent all of the state channel's values to
-   * the peer. The values are not sent again until the fingerprint changes.
+   * A fingerprint of both nodes' data when this node last sent all of the channel's values to the
+   * peer. The values are not sent again until the fingerprint changes.
    */
   stateAtLastSend?: string
 }
@@ -62,10 +62,9 @@ export class DigestExchange {
   }
 
   /**
-   * Returns a digest (hash) of each state channel's values, for a sync request to a member that may
-   * run release 0.3 or 0.4. If neither node's data has changed since this node last fetched the
-   * values, it echoes the member's own digest instead. The member then sees no difference, and
-   * sends no values.
+   * Returns the digest of each channel, for a sync request to a member that may run release 0.3 or
+   * 0.4. If neither node's data has changed since this node last fetched the values, it echoes the
+   * member's own digest instead. The member then sees no difference, and sends no values.
    */
   digestsForRequest(member: Member): Digests {
     if (this.#merkleCapableMembers.has(member)) return []
@@ -127,8 +126,8 @@ export class DigestExchange {
   }
 
   /**
-   * Computes the digest (hash) of a state channel's values as releases 0.3 and 0.4 do. In those
-   * releases, a channel with too many tombstones leaves all tombstones out of its digest.
+   * Computes the digest of a channel as releases 0.3 and 0.4 do. In those releases, a channel with
+   * too many tombstones leaves all tombstones out of its digest.
    */
   #digestOf(channel: string, registers: Registers): number {
     const retentionCutoffMs = this.deps.clock.wallMs() - tombstoneRetentionMs
@@ -151,8 +150,8 @@ export class DigestExchange {
   }
 
   /**
-   * Picks one of several writes of a key that have the same timestamp, because releases 0.3 and 0.4
-   * store only one per key.
+   * Picks one of several versions that have the same timestamp, because releases 0.3 and 0.4 store
+   * only one per key.
    */
   #chooseVersion({ channel, key }: ChannelKey, versions: readonly Version[]): Version | undefined {
     if (versions.length <= 1) return versions[0]

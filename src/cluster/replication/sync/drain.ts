@@ -6,11 +6,11 @@
  *
  * How this node waits depends on the receiving member:
  *
- * - A far (WAN) neighbour fetches large batches itself. A sync shows whether it has them yet.
- * - A near (LAN) neighbour receives the batches through gossip. A ping queues behind the batch, so
- *   the reply shows that the batch has arrived. That is much cheaper than a sync.
- * - A far member with no direct connection cannot be asked, so this node waits as long as a slow
- *   link would need.
+ * - A far neighbour fetches large batches itself. A sync shows whether it has them yet.
+ * - A near neighbour receives the batches through gossip. A ping queues behind the batch, so the
+ *   reply shows that the batch has arrived. That is much cheaper than a sync.
+ * - A far member that is not a neighbour cannot be asked, so this node waits as long as a slow link
+ *   would need.
  */
 import { setMaxListeners } from 'node:events'
 import { sleep, allSettledOrAborted, type Clock } from '../../environment.ts'
@@ -29,19 +29,19 @@ import { feedLengthIn, type SyncClient } from './client.ts'
 const drainTimeoutMs = 3000
 const exemptionMs = 60_000
 
-/** The delay between two checks of whether a near (LAN) or far (WAN) neighbour has caught up. */
+/** The delay between two checks of whether a neighbour has caught up. */
 const pollIntervalMs = { near: 2, far: 40 }
 
 /**
  * A backlog of outgoing changes that is too small to cause a noticeable delay on a LAN. If no
- * member is across a WAN link, `wait` returns immediately when fewer than `changes` are pending and
- * fewer than `bytes` were gossiped since it last waited.
+ * member is far, `wait` returns immediately when fewer than `changes` are pending and fewer than
+ * `bytes` were gossiped since it last waited.
  */
 const negligibleBacklog = { changes: 100, bytes: 16 * 1024 }
 
 /**
- * The bandwidth assumed for a far (WAN) member that is reachable only through another node, and so
- * cannot be asked for its progress: three quarters of 512 kbit/s.
+ * The bandwidth assumed for a far member that is reachable only through a relay, and so cannot be
+ * asked for its progress: three quarters of 512 kbit/s.
  */
 const relayedBytesPerMs = 48
 
@@ -57,15 +57,15 @@ export interface DrainDependencies {
 export class Drain {
   readonly #exemptUntil = new WeakMap<Member, number>()
   /**
-   * For each near (LAN) neighbour, when this node sent the ping that checks whether the neighbour
-   * has caught up. The neighbour's reply removes the entry.
+   * For each near neighbour, when this node sent the ping that checks whether the neighbour has
+   * caught up. The neighbour's reply removes the entry.
    */
   readonly #pingedAt = new WeakMap<Member, number>()
   /** The abort controllers of the running `wait` calls, so that `stop` can end them. */
   readonly #activeWaits = new Set<AbortController>()
   /**
    * How many bytes gossip had sent at the last call of `wait`, and the estimated time by which they
-   * reach the members that have no direct connection to this node.
+   * reach the members that are not neighbours.
    */
   #relayProgress = { bytes: 0, until: Number.NEGATIVE_INFINITY }
 
@@ -77,7 +77,7 @@ export class Drain {
 
   /**
    * Waits until no link has a long queue of this node's changes, but at most `drainTimeoutMs`. A
-   * LAN neighbour may still be one batch behind. Neighbours that recently ran into the timeout are
+   * near neighbour may still be one batch behind. Neighbours that recently ran into the timeout are
    * not waited for.
    */
   async wait(): Promise<void> {
@@ -133,7 +133,7 @@ export class Drain {
   }
 
   /**
-   * Waits until a LAN neighbour has received the previous batch of writes, which its reply to the
+   * Waits until a near neighbour has received the previous batch of writes, which its reply to the
    * ping sent after that batch shows. Then sends a ping after the current batch. Staying one batch
    * ahead lets this node prepare the next batch while the neighbour applies the current one.
    */

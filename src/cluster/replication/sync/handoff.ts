@@ -1,9 +1,8 @@
 /**
- * Before this node stops, hands its lasting values (which must outlive their author) over to other
- * nodes. Broadcasting a value through gossip does not guarantee that another node has it: gossip
- * announces a large batch without sending the contents, and a receiver that has missed one update
- * skips the following updates. This node therefore keeps running, and syncing with its neighbours,
- * until they acknowledge the values or a timeout expires.
+ * Performs a stopping node's handoff. Gossiping a lasting value does not guarantee that another
+ * node has it: gossip announces a large batch without sending the contents, and a receiver that has
+ * missed one update skips the following updates. This node therefore keeps running, and syncing
+ * with its neighbours, until they acknowledge the values or a timeout expires.
  */
 import { setMaxListeners } from 'node:events'
 import {
@@ -25,8 +24,8 @@ import { feedLengthIn, type SyncClient } from './client.ts'
 import type { Acknowledgements } from './acknowledgements.ts'
 
 /**
- * The delay between two syncs with the same neighbour while this node hands over its values before
- * stopping. The delay gives the neighbour time to fetch the missing updates.
+ * The delay between two syncs with the same neighbour, which gives the neighbour time to fetch the
+ * missing updates.
  */
 const retryDelayMs = 50
 
@@ -48,10 +47,7 @@ export interface HandoffDependencies {
   readonly clock: Clock
 }
 
-/**
- * Passes a stopping node's values on to its neighbours. All steps together take at most
- * `timeoutMs`. Call `end` after the last one.
- */
+/** All steps of a handoff together take at most `timeoutMs`. Call `end` after the last one. */
 export class Handoff {
   readonly #abortController = new AbortController()
   readonly #cancelTimeout: Cancel
@@ -87,17 +83,17 @@ export class Handoff {
   }
 
   /**
-   * How many writes a stopping node should warn about, because they must outlive the node and no
-   * other node has acknowledged them. The count is normally 0 for the last node of a cluster, which
-   * has no peer to hand the writes to.
+   * How many lasting writes a stopping node should warn about, because no other node has
+   * acknowledged them. The count is normally 0 for the last node of a cluster, which has no peer to
+   * hand the writes to.
    */
   get strandedWriteCount(): number {
     const { memberlist, seeds, acks, readiness, settings } = this.deps
     const others = memberlist.others()
     if (others.some((member) => this.#hasAcknowledgedAll(member))) return 0
 
-    // A temporary node persists nothing, so its unacknowledged writes are lost when it stops. Warn
-    // even if all permanent servers have left, because they may return and would lack those writes.
+    // The unacknowledged writes of a temporary node are lost when it stops. Warn even if all
+    // permanent servers have left, because they may return and would lack those writes.
     const isTemporary = ({ description }: Member): boolean => description?.isTemporary !== false
     if (isTemporary(memberlist.self) && !others.every(isTemporary)) return acks.unacknowledgedCount
 
@@ -112,9 +108,9 @@ export class Handoff {
   }
 
   /**
-   * Resolves when every neighbour has all the lasting (last-writer-wins) values that this node has
-   * now, including those written by other nodes, or when the handoff times out. A neighbour that
-   * disconnects or stops being alive is not waited for.
+   * Resolves when every neighbour has all the lasting values that this node has now, including
+   * those written by other nodes, or when the handoff times out. A neighbour that disconnects or
+   * stops being alive is not waited for.
    */
   async handOffValues(): Promise<void> {
     const { memberlist, gossip, lasting, clock } = this.deps
@@ -131,8 +127,8 @@ export class Handoff {
   }
 
   /**
-   * Syncs with the neighbours until enough of them have acknowledged the writes that must outlive
-   * this node, or until the handoff times out.
+   * Syncs with the neighbours until enough of them have acknowledged this node's lasting writes, or
+   * until the handoff times out.
    */
   async handOffWrites(): Promise<void> {
     const { memberlist, clock } = this.deps
@@ -149,9 +145,8 @@ export class Handoff {
   }
 
   /**
-   * Tells each neighbour once more, in a sync, that this node is stopping. The first announcement
-   * (the goodbye) went through gossip and may have been lost, in which case the other nodes would
-   * report this node as dead.
+   * Repeats the goodbye to each neighbour in a sync. The first goodbye went through gossip and may
+   * have been lost, in which case the other nodes would report this node as dead.
    */
   async repeatGoodbye(): Promise<void> {
     const { memberlist, syncClient } = this.deps

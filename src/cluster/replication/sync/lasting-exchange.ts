@@ -1,8 +1,6 @@
 /**
- * Finds and transfers the lasting values (which outlive their author) that differ between two nodes
- * during a sync. The values of each state channel, such as `shared_db`, are hashed into a Merkle
- * tree with three levels: root, groups and buckets. Comparing two nodes' trees (a Merkle diff)
- * takes two requests:
+ * Runs the Merkle diff of a sync, and transfers the lasting values that differ. Each channel has a
+ * Merkle tree with three levels: root, groups and buckets. The diff takes two requests:
  *
  * 1. The requester sends its root checksum. If that differs, the responder returns its group
  *    checksums.
@@ -44,31 +42,27 @@ export type GroupChecksums = NonNullable<SyncResponse['groups']>
 type BucketChecksums = NonNullable<SyncRequest['buckets']>
 
 /**
- * The most keys in one part (chunk) of a sync response. If all values have the maximum size, a part
- * is 1.2 MB.
+ * The most keys in one part of a sync response. With values of the maximum size, that is 1.2 MB.
  */
 const keysPerPart = 100
 
 /**
- * The chunks (parts) of a sync response. The number of chunks is known in advance, but each chunk
- * is encoded only when it is sent.
+ * The parts of a sync response. The number of parts is known in advance, but each part is encoded
+ * only when it is sent.
  */
 export interface ResponseParts extends Iterable<Uint8Array> {
   readonly count: number
 }
 
-/**
- * The updates in a node's feed (update log) that the requester of a sync lacks: those from update
- * number `since` on.
- */
+/** The updates of a feed that the requester of a sync lacks: those from number `since` on. */
 export interface MissingUpdates {
   readonly feed: Feed
   readonly since: number
 }
 
 /**
- * The portion of a sync response that concerns lasting values (which outlive their author): the
- * result of the checksum comparison, and the values to send.
+ * The portion of a sync response that concerns lasting values: the result of the checksum
+ * comparison, and the values to send.
  */
 export interface LastingResponse {
   readonly differs: boolean
@@ -77,8 +71,8 @@ export interface LastingResponse {
 }
 
 /**
- * The JSON form of one write (version) of a key in a sync response. Releases up to 0.4 send and
- * read only the first three fields.
+ * The JSON form of a version in a sync response. Releases up to 0.4 send and read only the first
+ * three fields.
  */
 interface WireVersion {
   readonly entity: unknown
@@ -94,8 +88,7 @@ interface WireVersion {
 }
 
 /**
- * An item of a sync response that changed this node's data: either a write of a key (`version`), or
- * a `range` of writes that the responder knows to be obsolete.
+ * An item of a sync response that changed the registers: a version, or a range of superseded dots.
  */
 export type MergedChange =
   | { readonly kind: 'version'; readonly version: Version }
@@ -116,9 +109,8 @@ export class LastingExchange {
   }
 
   /**
-   * Compares the root checksums of a requester's Merkle trees with this node's. For each state
-   * channel whose root differs, returns the checksums of the next level (the groups). This is the
-   * responder's first step in comparing the trees.
+   * Compares a requester's root checksums with this node's. Returns the group checksums of each
+   * channel whose root differs. This is the responder's first step in a Merkle diff.
    */
   compareRootChecksums(remote: RootChecksums): GroupChecksums {
     for (const { channel } of remote) this.lasting.openChannel(channel)
@@ -132,9 +124,8 @@ export class LastingExchange {
   }
 
   /**
-   * Compares the group (subtree) checksums of a responder's Merkle trees with this node's. For each
-   * group that differs, returns the checksums of its leaves (the buckets), which this node sends in
-   * its second request.
+   * Compares a responder's group checksums with this node's. Returns the bucket checksums of each
+   * group that differs, which this node sends in its second request.
    */
   compareGroups(remote: GroupChecksums): BucketChecksums {
     return remote.flatMap(({ channel, mark, sums }) => {
@@ -153,9 +144,8 @@ export class LastingExchange {
   }
 
   /**
-   * Compares the leaf (bucket) checksums of a requester's Merkle trees with this node's. Returns
-   * the contents of the buckets that differ, as chunks of the sync response: their values and
-   * tombstones, and which writes are obsolete.
+   * Compares a requester's bucket checksums with this node's. Returns the response parts with the
+   * contents of the buckets that differ: their versions and their share of the causal context.
    */
   partsFor(remote: BucketChecksums): ResponseParts {
     const partLists = remote.flatMap(({ channel, mark, groups }) => {
@@ -175,15 +165,15 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the response parts with the newer writes that override entries in the feeds about to be
-   * sent. A node's feed (log of changes) keeps an entry even after another node has overwritten the
-   * key, so the newer write must arrive before the feed:
+   * Returns the response parts with the newer versions that override entries in the feeds about to
+   * be sent. A feed keeps an entry even after another node has overwritten the key, so the newer
+   * version must arrive before the feed:
    *
    * 1. Node A sets a key to `night`.
    * 2. Node B sets the key to `day`, and is removed from the cluster. The other nodes still store
    *    `day`, but no feed contains it.
    * 3. Node C joins and receives A's feed. Without these parts, C would show `night` until it has
-   *    compared its Merkle tree with a peer's.
+   *    run a Merkle diff.
    */
   supersedingPartsFor(missing: readonly MissingUpdates[], channel: string): ResponseParts {
     const sentKeys = new Set<string>()
@@ -200,9 +190,9 @@ export class LastingExchange {
   }
 
   /**
-   * Decodes one chunk of a sync response, and returns a task that merges the chunk's values into
-   * the local values. The task appends each item that changed something to `mergedChanges`. Throws
-   * if the chunk is malformed.
+   * Decodes one part of a sync response, and returns a job that merges the part's items into the
+   * registers. The job appends each item that changed something to `mergedChanges`. Throws if the
+   * part is malformed.
    */
   merge(part: Uint8Array, mergedChanges: MergedChange[]): Work {
     const items = LastingItems.decode(part).map((item) => ({
@@ -235,9 +225,9 @@ export class LastingExchange {
   }
 
   /**
-   * Returns the response items that may override a key's entry in `feed` (a node's update log):
-   * other writes with a newer or equal timestamp, and a notice if the entry was deleted. `sentKeys`
-   * lists the keys whose writes are already in the response.
+   * Returns the response items that may override a key's entry in `feed`: other versions with a
+   * newer or equal timestamp, and the entry's superseded dot if the entry was deleted. `sentKeys`
+   * lists the keys whose versions are already in the response.
    */
   #supersedingItemsFor(
     feed: Feed,
@@ -256,8 +246,8 @@ export class LastingExchange {
       hasNewerOrTiedWrite && !sentKeys.has(key) ? this.#itemsOf({ channel, key }, versions) : []
     if (hasNewerOrTiedWrite) sentKeys.add(key)
 
-    // If the entry has since been deleted, also tell the requester that the entry's write ID (dot)
-    // is obsolete. Sending the tombstone is not enough, because either node may discard the
+    // If the entry has since been deleted, also tell the requester that the entry's dot is
+    // superseded. Sending the tombstone is not enough, because either node may discard the
     // tombstone at any time.
     const { metadata } = entry
     const isDeleted =
@@ -301,10 +291,7 @@ export class LastingExchange {
     }
   }
 
-  /**
-   * Parses a write (version) of a key that another node has sent. Returns undefined if the data is
-   * malformed.
-   */
+  /** Parses a version that another node has sent. Returns undefined if the data is malformed. */
   #fromWireVersion(
     key: string,
     { entity, value, time, stamp, end }: Partial<WireVersion>,

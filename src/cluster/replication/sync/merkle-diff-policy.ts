@@ -1,15 +1,15 @@
 /**
- * Decides whether a sync runs a Merkle diff (a comparison of two nodes' Merkle trees that transfers
- * the differing values) when the nodes' checksums of a state channel, such as `shared_db`, differ.
+ * Decides whether a sync runs a Merkle diff when the two nodes' checksums of a channel differ. A
+ * _sample_ is one comparison of this node's group checksums with a neighbour's.
  *
  * Writes that are still in flight also make checksums differ. A diff would send those writes again,
- * in both directions and along with all other values in the same leaves, just when the link is
+ * in both directions and along with all other values in the same buckets, just when the link is
  * busiest. While the membership is stable, a routine sync (a periodic one, for example) therefore
- * runs a diff only if some differing group (subtree) meets one of these conditions:
+ * runs a diff only if some differing group meets one of these conditions:
  *
  * - The group has not changed on this node recently.
- * - The XOR of the two nodes' checksums of the group was the same in most samples (checksum
- *   comparisons), and at least twice.
+ * - The XOR of the two nodes' checksums of the group was the same in most samples, and at least
+ *   twice.
  * - The group has differed in `maxSamples` samples in a row. Heavy write traffic can hide a real
  *   difference from the first two tests.
  *
@@ -25,15 +25,15 @@ import type { LastingValues } from '../lasting/lasting-values.ts'
 import type { GroupChecksums } from './lasting-exchange.ts'
 
 /**
- * The minimum time between two samples (comparisons of this node's checksums with a neighbour's).
- * If samples were closer, the same writes in flight could make both of them differ.
+ * The minimum time between two samples. If samples were closer, the same writes in flight could
+ * make both of them differ.
  */
 const minSampleIntervalMs = 3000
 
 /**
- * If a checksum differs from a neighbour's in this many comparisons in a row, the difference is
- * treated as real, and no longer blamed on writes in flight. With one comparison per periodic sync,
- * that takes a minute at the default heartbeat interval.
+ * If a checksum differs in this many samples in a row, the difference is treated as real, and no
+ * longer blamed on writes in flight. With one sample per periodic sync, that takes a minute at the
+ * default heartbeat interval.
  */
 const maxSamples = 12
 
@@ -41,13 +41,13 @@ const routineTriggers = new Set<SyncTrigger>(['periodic', 'gap', 'late heartbeat
 
 /**
  * Whether a sync with this trigger is part of normal operation. No caller is waiting for the values
- * of such a sync, so it may postpone the expensive comparison of Merkle trees.
+ * of such a sync, so it may postpone the expensive Merkle diff.
  */
 export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(trigger)
 
 /**
- * A difference between this node's and one neighbour's checksums of one state channel. The Merkle
- * diff that would repair it has been postponed, because writes in flight may be the only cause.
+ * A difference between this node's and one neighbour's checksums of one channel. The Merkle diff
+ * that would repair it has been postponed, because writes in flight may be the only cause.
  */
 interface PostponedDifference {
   readonly groups: ChecksumDifferences
@@ -55,14 +55,11 @@ interface PostponedDifference {
   nextSampleAt: number
 }
 
-/** The change counter of each state channel's Merkle tree at one moment, by channel name. */
+/** The change counter of each Merkle tree at one moment, by channel name. */
 type ChangeNumbers = ReadonlyMap<string, number>
 
 export class MerkleDiffPolicy {
-  /**
-   * The checksum differences whose Merkle diff has been postponed, by neighbour and then by
-   * channel. The neighbour that has waited longest comes first.
-   */
+  /** By neighbour and then by channel. The neighbour that has waited longest comes first. */
   readonly #postponed = new Map<Member, ReadonlyMap<string, PostponedDifference>>()
   /**
    * For each neighbour, a hash of this node's set of live members, recorded at the end of the last
@@ -112,8 +109,8 @@ export class MerkleDiffPolicy {
   }
 
   /**
-   * Records a failed sync. Unless the failed sync was routine (see `isRoutine`), its Merkle diff is
-   * still needed, so the next sync with that peer must not postpone the diff.
+   * Records a failed sync. Unless the failed sync was routine, its Merkle diff is still needed, so
+   * the next sync with that peer must not postpone the diff.
    */
   onFailed(peer: string, trigger: SyncTrigger): void {
     const member = this.memberlist.find(peer)
@@ -121,8 +118,8 @@ export class MerkleDiffPolicy {
   }
 
   /**
-   * Given the state channels whose checksums differ in a sync response, returns those whose Merkle
-   * trees must be compared now rather than in a later sync.
+   * Given the channels whose checksums differ in a sync response, returns those whose Merkle diff
+   * must run now rather than in a later sync.
    */
   selectChannelsToDiff(
     member: Member,

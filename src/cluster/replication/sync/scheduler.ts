@@ -1,7 +1,6 @@
 /**
- * Schedules this node's background syncs: it decides when each one runs, and with which peer. In a
- * sync (anti-entropy), this node asks one peer for whatever the gossip broadcasts did not deliver.
- * Syncs are sufficient on their own to make a connected cluster converge.
+ * Schedules this node's background syncs: it decides when each one runs, and with which peer. Syncs
+ * are sufficient on their own to make a connected cluster converge.
  */
 import type { Cancel, Clock } from '../../environment.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
@@ -19,10 +18,7 @@ import { isRoutine, type MerkleDiffPolicy } from './merkle-diff-policy.ts'
  */
 const heartbeatsPerSync = 5
 
-/**
- * A sync with a near (LAN) neighbour is considered stalled when no response part has arrived for
- * this long.
- */
+/** A sync with a near neighbour has stalled when no response part has arrived for this long. */
 const nearStallTimeoutMs = limits.syncStallTimeoutMs(undefined)
 
 export interface SyncSchedulerDependencies {
@@ -46,9 +42,7 @@ export class SyncScheduler {
 
   constructor(private readonly deps: SyncSchedulerDependencies) {}
 
-  /**
-   * Whether the scheduler has a sync running or queued, so that missing updates may still arrive.
-   */
+  /** Whether a sync is running or queued, so that missing updates may still arrive. */
   get isSyncing(): boolean {
     return this.#pendingTriggers.size + this.#runningSince.size > 0
   }
@@ -145,7 +139,7 @@ export class SyncScheduler {
   }
 
   /**
-   * Starts the queued syncs that need not wait, LAN peers first. Syncs normally run one at a time,
+   * Starts the queued syncs that need not wait, near peers first. Syncs normally run one at a time,
    * so that a new node does not download the same data from several neighbours.
    */
   #startPendingSyncs(): void {
@@ -168,10 +162,10 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#runningSince.has(peer)) return true
 
-    // Before declaring an indirectly connected member dead, the failure detector waits for a sync
-    // with the neighbour that relays the member's messages. If that neighbour is far (WAN), its
-    // sync could queue behind another one on a saturated link, and the dead member's states would
-    // stay visible for many seconds. Let such a sync skip the queue.
+    // Before declaring a relayed member dead, the failure detector waits for a sync with the
+    // member's relay. If the relay is far, its sync could queue behind another one on a saturated
+    // link, and the dead member's states would stay visible for many seconds. Let such a sync skip
+    // the queue.
     const { memberlist, detector } = this.deps
     if (this.#isFar(peer) && detector.isRelaySyncAwaited(peer)) return false
 
@@ -180,14 +174,14 @@ export class SyncScheduler {
       const link = member?.health.link
       const progressAt = Math.max(startedAt, member?.sync.lastResponsePartAt ?? startedAt)
       // A queued sync waits until the running sync ends or has stalled, meaning that its response
-      // has stopped arriving. Unless both syncs are with far (WAN) peers, use the short LAN timeout
-      // to detect that. A sync with a LAN peer must not be held up for long by a WAN sync, which
-      // can take minutes.
+      // has stopped arriving. Unless both syncs are with far peers, use the short LAN timeout to
+      // detect that. A sync with a near peer must not be held up for long by a WAN sync, which can
+      // take minutes.
       if (link === undefined || link.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearStallTimeoutMs
       }
 
-      // On a slow link, one chunk of a response takes a long time, so any received bytes count as
+      // On a slow link, one part of a response takes a long time, so any received bytes count as
       // progress.
       const silentMs = Math.min(now - progressAt, detector.silenceMsOf(link))
       return silentMs < limits.syncStallTimeoutMs(link.roundTripMs)
@@ -212,9 +206,9 @@ export class SyncScheduler {
 
 /**
  * Combines two queued sync requests for the same peer, by choosing a trigger whose sync does the
- * work of both. Triggers differ in two ways: a routine (background) sync may skip the Merkle diff,
- * and a `return` sync does not ask the peer to sync in the opposite direction. All other triggers
- * skip neither step.
+ * work of both. Triggers differ in two ways: a routine sync may skip the Merkle diff, and a
+ * `return` sync does not ask the peer to sync in the opposite direction. All other triggers skip
+ * neither step.
  */
 function mergeTriggers(earlier: SyncTrigger, later: SyncTrigger): SyncTrigger {
   const fullTrigger = [earlier, later].find(

@@ -1,11 +1,9 @@
 /**
- * The responding side of a sync (anti-entropy), in which another node asks this node for the data
- * that it has missed. The response is streamed in three sections:
+ * The responding side of a sync. The response is streamed in three sections:
  *
  * 1. A header, which summarizes what this node has.
- * 2. The lasting values (which outlive their author) that the requester may lack.
- * 3. The updates that the requester lacks from the feeds (logs of changes) of this node and of
- *    other live nodes.
+ * 2. The lasting values that the requester may lack.
+ * 3. The updates that the requester lacks from the feeds of this node and of other live members.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
@@ -37,10 +35,7 @@ export interface SyncServerDependencies {
 interface IncomingSync {
   readonly requester: OtherMember
   readonly request: SyncRequest
-  /**
-   * The requester's version vector: for each peer, how many of that peer's updates the requester
-   * has.
-   */
+  /** The requester's version vector: the length of its copy of each feed, by peer ID. */
   readonly lengths: ReadonlyMap<string, number>
   /** The members whose updates this node can pass on to the requester. */
   readonly relayable: readonly OtherMember[]
@@ -88,7 +83,7 @@ export class SyncServer {
   /**
    * Compares the requester's Merkle tree checksums with this node's, and builds the portion of the
    * response that repairs the differences. The first request of a sync carries a root checksum per
-   * channel. The second request adds the leaf (bucket) checksums of the subtrees that differ.
+   * channel. The second request adds the bucket checksums of the groups that differ.
    */
   #compareLasting({ requester, request, lengths, relayable }: IncomingSync): LastingResponse {
     const { memberlist, lastingExchange, digestExchange, events } = this.deps
@@ -154,8 +149,8 @@ export class SyncServer {
     // so they get no extra messages for it.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedPeersIn(request)
 
-    // Always send at least one message from this node's own feed (update log), even without new
-    // updates, because the message serves as a heartbeat.
+    // Always send at least one message from this node's own feed, even without new updates, because
+    // the message serves as a heartbeat.
     const ownFeed = memberlist.self.feed
     for (const message of ownFeed.messagesSince(lengths.get(ownFeed.peer) ?? 0)) {
       yield { ...message, ageMs: undefined }
@@ -189,9 +184,6 @@ export class SyncServer {
 
 const canRelay = (member: OtherMember): boolean => isLive(member) && member.feed.canBeRelayed
 
-/**
- * Returns the peers that the sender of a sync request considers dead, or has not heard from in
- * time.
- */
+/** Returns the peers that the requester considers dead, or has not heard from in time. */
 const doubtedPeersIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>
   new Set([...missed, ...overdue])

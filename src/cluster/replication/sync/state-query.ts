@@ -1,7 +1,7 @@
 /**
- * Answers the query that a consistency check (`Node.check`) adds to a sync request, to find out
- * whether two nodes show the same value for every key. Keys are hashed into slots. The result has a
- * checksum for each slot, and the values in any slots that the query names.
+ * Answers the _state query_ that a consistency check (`Node.check`) adds to a sync request, to find
+ * out whether two nodes show the same value for every key. Keys are hashed into _slots_. The result
+ * has a checksum for each slot, and the values in any slots that the query names.
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { toComparableString, digestSlotOf } from '../../../model/state-digest.ts'
@@ -10,22 +10,16 @@ import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
 export type StateQuery = NonNullable<SyncRequest['inquiry']>
 export type StateQueryResult = NonNullable<SyncResponse['shown']>
 
-/**
- * The most slots (hash buckets of keys) per state channel whose values one query of a consistency
- * check can list.
- */
+/** The most slots per channel whose values one state query can list. */
 export const maxQuerySlots = 3
 
 /**
  * The maximum length of a value in the result of a state query. Longer values are truncated, so
- * that the result fits into one chunk of a sync response.
+ * that the result fits into one part of a sync response.
  */
 export const maxQueryValueLength = 200
 
-/**
- * Answers a consistency check's query. For each queried state channel that this node has, returns
- * the checksum of every slot (hash bucket of keys), and the values in the requested slots.
- */
+/** Answers a state query, skipping the channels that this node has not opened. */
 export function runStateQuery(
   states: ReadonlyMap<string, ClusterState>,
   query: StateQuery,
