@@ -1,5 +1,5 @@
 /**
- * Prevents two nodes in the same process from opening the same store (a node's LevelDB database).
+ * Prevents two nodes in the same process from opening the same store.
  *
  * LevelDB keeps other processes out with an fcntl lock, which a process loses as soon as it closes
  * any descriptor of the locked file. LevelDB does reject a second open in the same process, but
@@ -18,8 +18,8 @@ const descriptorDirectory = '/dev/fd'
 
 export class StoreClaim {
   /**
-   * Descriptor of the CLAIM file, which this node holds open to mark the store as in use. Undefined
-   * after `release`, or if the disk was too full to create the file.
+   * Descriptor of the CLAIM file. Undefined after `release`, or if the disk was too full to create
+   * the file.
    */
   #descriptor: number | undefined
 

@@ -1,7 +1,6 @@
 /**
- * Migrates the on-disk store of release 0.1, which used a different format. Copies the server's
- * entity ID, its incarnation number and its saved device states into a new store next to the old
- * one.
+ * Migrates the store of release 0.1, which used a different format. Copies the server's entity ID,
+ * its incarnation number and its saved device states into a new store next to the old one.
  */
 import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
@@ -26,7 +25,6 @@ const checksumBytes = 4
  */
 const counterTicksPerMs = 2048
 
-/** Returns whether the store in this directory was written by release 0.1. */
 export const isRelease01Store = (directory: string): boolean =>
   existsSync(join(directory, writeCounterFile))
 

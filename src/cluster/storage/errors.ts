@@ -1,6 +1,6 @@
 /**
- * Translates LevelDB and file system failures in a node's on-disk store into errors for the user,
- * with a remedy where one is known. Most causes can be recognised only by their message text.
+ * Translates LevelDB and file system failures in a node's store into errors for the user, with a
+ * remedy where one is known. Most causes can be recognised only by their message text.
  */
 import { types } from 'node:util'
 import { LampfieldError } from '../../model/error.ts'

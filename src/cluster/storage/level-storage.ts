@@ -1,7 +1,6 @@
 /**
- * The default on-disk store for the state that a node keeps across restarts. Implements the
- * `Storage` interface on LevelDB, with batched writes, detection of damaged records, and handling
- * of a full disk.
+ * The default store. Implements the `Storage` interface on LevelDB, with batched writes, detection
+ * of damaged records, and handling of a full disk.
  */
 import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -83,10 +82,7 @@ class LevelStorage implements Storage {
    * because LevelDB refuses further writes until it is reopened.
    */
   #level: Level | undefined
-  /**
-   * Whether the store's FORMAT file, which records the release that last wrote the store, already
-   * names this release.
-   */
+  /** Whether the FORMAT file already names this release. */
   #isFormatFileCurrent: boolean
   /** Values waiting to be written in the next batch. */
   #pendingValues = new Map<string, unknown>()
@@ -98,10 +94,7 @@ class LevelStorage implements Storage {
   #pendingRepair: Pick<StoreContent, 'total' | 'damaged'> | undefined
   /** The most recently scheduled batch, which settles after all earlier ones. */
   #lastBatch: Promise<void> = Promise.resolve()
-  /**
-   * The scheduled batch that will write `#pendingValues`. Reset to undefined when that batch
-   * starts.
-   */
+  /** The scheduled batch that will write `#pendingValues`. Undefined once that batch starts. */
   #nextBatch: Promise<void> | undefined
 
   constructor(

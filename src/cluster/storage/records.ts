@@ -43,10 +43,7 @@ function decodeRecord(name: string, text: string): DecodedRecord {
   return isValid ? { kind: 'sound', value, checksum } : { kind: 'damaged' }
 }
 
-/**
- * Extracts the checksum from the end of a record. Returns 0 if there is no record or it has no
- * checksum.
- */
+/** Extracts the checksum from the end of a record. Returns 0 if there is no record or checksum. */
 export function storedChecksumOf(text = ''): number {
   let checksum = 0
   for (let index = 0; index < checksumLength; index += 1) {
@@ -57,7 +54,6 @@ export function storedChecksumOf(text = ''): number {
   return checksum
 }
 
-/** The result of decoding and verifying all records of a store. */
 export interface StoreContent {
   readonly values: Map<string, unknown>
   /** The XOR of the checksums of all valid records. */

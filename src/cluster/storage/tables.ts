@@ -54,7 +54,7 @@ type ReadTestResult =
  */
 export async function checkTables(directory: string, log: Log): Promise<void> {
   const copyDirectory = `${directory}-trial`
-  // Remove any temporary copy of the store that an earlier check left behind when it crashed.
+  // Remove any copy of the store that an earlier check left behind when it crashed.
   await rm(copyDirectory, { recursive: true, force: true })
 
   const table = await findDamagedTable(directory)
