@@ -1,16 +1,15 @@
 /**
- * Converts replicated data to and from the compact JSON arrays that are sent to other nodes and
- * saved to disk. There are two kinds of data: entries (a key's value and timestamp), and ranges of
- * write IDs ("dots"), which record which writes have been overwritten or deleted.
+ * Converts entries and ranges of dots to and from the compact JSON arrays that are sent to other
+ * nodes and saved in the store.
  */
 import { tombstoneWriter } from '../../model/crdt/registers.ts'
 import type { DotRange } from '../../model/crdt/causal-context.ts'
 import { maxTtlMs, type WriteMetadata, type WrittenEntry } from '../../model/crdt/version.ts'
 
 /**
- * The trailing elements of an entry's JSON array, which hold its write ID and time to live. Only
- * lasting entries, which outlive the server that wrote them, have these. A `ttlMs` of 0 means no
- * expiry, and `isBound` is 0 or 1. Older releases ignore elements that they do not know.
+ * The trailing elements of a lasting entry's JSON array, which hold its dot and time to live. Other
+ * entries do not have these. A `ttlMs` of 0 means no expiry, and `isBound` is 0 or 1. Older
+ * releases ignore elements that they do not know.
  */
 export type WriteMetadataTuple = readonly [
   writer?: string,

@@ -1,8 +1,6 @@
 /**
- * This node's copy of another node's feed (the log of updates that the other node, its author,
- * publishes). Each message from the author has a signed summary, called a head, with the feed's
- * length, its hash and a message counter (the heartbeat number). Received updates are applied only
- * if they match that summary.
+ * This node's copy of another node's feed. Received updates are applied only if they match the
+ * length and hash in the author's head.
  *
  * A feed has a single writer, so its updates have a single order. The exception is a fork, caused
  * by restoring the author's machine from a snapshot. For example, with author A and a third node C:
@@ -20,13 +18,11 @@ import type { Head, Message, SignedHead } from './messages.ts'
 import { maxBacklog } from './outbox.ts'
 import { extendHashChain, emptyHash, channelKeyIdOf, Segment, type ChannelKey } from './segment.ts'
 
-/** Whether a message arrived through gossip or in a sync response. */
 export type DeliveryPath = 'gossip' | 'sync'
 
 /**
- * The outcome of applying a message with updates to this node's copy of another node's update log.
- * A message is `skipped` if it is outdated, if earlier updates are still missing, or if it came
- * through gossip and would replace the whole copy.
+ * The outcome of applying a message to a copy. A message is `skipped` if it is outdated, if earlier
+ * updates are still missing, or if it came through gossip and would replace the whole copy.
  */
 export type ApplyResult = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
 
@@ -36,35 +32,29 @@ export type ApplyResult = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
  */
 type Steps<Result> = Generator<readonly ChannelKey[] | void, Result>
 
-/**
- * What a node has most recently announced about its feed (update log): its message counter, and the
- * feed's length and hash. The local copy of that feed may still be behind.
- */
+/** What an author has most recently announced about its feed. The copy may still be behind. */
 type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
 
 type CopyState =
   | { readonly kind: 'sound' }
   /**
-   * A message is being applied to this copy of another node's update log, after which the copy will
-   * have `length` updates. Other messages must wait.
+   * A message is being applied, after which the copy will have `length` updates. Other messages
+   * must wait.
    */
   | { readonly kind: 'receiving'; readonly length: number }
   /**
-   * This copy of another node's update log must be fetched again, because it does not match the
-   * hash that its author signed, or has received a malformed update.
+   * The copy must be fetched again, because it does not match the hash that its author signed, or
+   * has received a malformed update.
    *
-   * The hashes can differ because the author's machine was restored from a snapshot, which forks
-   * the log. To keep out updates from the abandoned fork, messages numbered below `minHeartbeat`
-   * are rejected. That is the author's latest heartbeat number at the time the copy became corrupt.
+   * The hashes can differ because of a fork. To keep out updates from the abandoned fork, messages
+   * numbered below `minHeartbeat` are rejected. That is the author's latest heartbeat number at the
+   * time the copy became corrupt.
    */
   | { readonly kind: 'corrupt'; readonly minHeartbeat: number }
 
 const soundState: CopyState = { kind: 'sound' }
 
-/**
- * The segments (consecutive sections of an update log) that received updates build on. There is an
- * old segment only while the log's author is compacting it.
- */
+/** The segments that received updates build on. An old segment exists only during a compaction. */
 interface Segments {
   readonly oldSegment: Segment | undefined
   readonly currentSegment: Segment
@@ -76,8 +66,7 @@ export class FeedCopy extends Feed {
    * Whether this node discards the updates of this feed, because storing the author's entries would
    * exceed this node's entry limit.
    *
-   * Invariant: an ignored copy stores no updates and no signed `head`, and does not contribute to
-   * the cluster state.
+   * Invariant: an ignored copy stores no updates and no `head`, and is not active.
    */
   isIgnored = false
   /**
@@ -86,16 +75,16 @@ export class FeedCopy extends Feed {
    */
   announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
   /**
-   * The highest heartbeat number (the author's message counter) in any copy of this feed that a
-   * third node has relayed. Restoring the author's machine from a snapshot sets its counter back.
-   * The author is then sent this number, so that it can continue counting from there.
+   * The highest heartbeat number in any copy of this feed that a third node has relayed. Restoring
+   * the author's machine from a snapshot sets its heartbeat number back. The author is then sent
+   * this number, so that it can continue counting from there.
    */
   newestRelayedHeartbeat = 0
   /**
    * Whether the copy is intact (`sound`), is being extended, or is corrupt.
    *
-   * Invariant: a sound copy has exactly the updates that the author's signed summary (`head`)
-   * covers. Without a `head`, a sound copy is empty.
+   * Invariant: a sound copy has exactly the updates that `head` covers. Without a `head`, a sound
+   * copy is empty.
    *
    * Invariant: the state is `receiving` only during a call of `receive`.
    */
@@ -115,8 +104,8 @@ export class FeedCopy extends Feed {
     if (this.isReceiving || length < announced.length) return false
     if (head === undefined || head.heartbeat >= announced.heartbeat) return true
 
-    // Compare the hash as well as the length. If the feed's author was restored from a snapshot,
-    // its log can have the same length as this copy, but different updates.
+    // Compare the hash as well as the length. After a fork, the author's feed can have the same
+    // length as this copy, but different updates.
     return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
   }
 
@@ -126,8 +115,8 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Returns an empty placeholder that replaces this copy of another node's update log while that
-   * node exceeds this node's limit on entries.
+   * Returns an empty placeholder that replaces this copy while its author exceeds this node's entry
+   * limit.
    */
   createIgnoredCopy(): FeedCopy {
     const ignoredCopy = new FeedCopy(this.peer)
@@ -141,10 +130,10 @@ export class FeedCopy extends Feed {
   /**
    * Appends a message's updates to this copy, provided that they follow the stored updates without
    * a gap, and that the result matches the hash that the author signed. If the copy is corrupt or
-   * too far behind, a sync message with the author's whole log replaces it.
+   * too far behind, a sync message with the whole feed replaces it.
    *
-   * The generator works in short steps, because a whole log can be long. It yields the changed keys
-   * in the order of their updates.
+   * The generator works in short steps, because a whole feed can be long. It yields the changed
+   * keys in the order of their updates.
    */
   *receive({ first, updates, ...head }: Message, via: DeliveryPath): Steps<ApplyResult> {
     const state = this.#state
@@ -154,9 +143,9 @@ export class FeedCopy extends Feed {
     const isWholeFeed = first === head.oldStart
     const replacesCopy =
       isWholeFeed && (state.kind === 'corrupt' || this.currentSegment.length < first)
-    // Skip a gossip message that would replace this whole copy of the author's log. A whole log can
-    // contain old values that other nodes have long since overwritten, and those values would
-    // reappear. A sync is safe, because it delivers the newer values first.
+    // Skip a gossip message that would replace the whole copy. A whole feed can contain old values
+    // that other nodes have long since overwritten, and those values would reappear. A sync is
+    // safe, because it delivers the newer values first.
     if (replacesCopy && via === 'gossip') return 'skipped'
 
     const baseSegments: Segments = replacesCopy
@@ -205,11 +194,11 @@ export class FeedCopy extends Feed {
     newUpdates: readonly Uint8Array[],
     { isBacklog }: { readonly isBacklog: boolean },
   ): Steps<boolean> {
-    // Compaction makes the log's author discard its oldest updates. If it has discarded every
-    // update that this copy has, its signed hash says nothing about the entries stored here. Those
-    // entries may be stale: an author that was restored from a snapshot may not know them, and
-    // would never send updates that remove them. Remember their keys, in order to report the ones
-    // that vanish when this copy discards the old updates too.
+    // Compaction makes the author discard its oldest updates. If it has discarded every update that
+    // this copy has, its signed hash says nothing about the entries stored here. Those entries may
+    // be stale: an author that was restored from a snapshot may not know them, and would never send
+    // updates that remove them. Remember their keys, in order to report the ones that vanish when
+    // this copy discards the old updates too.
     const unverifiedKeys = head.oldStart >= this.currentSegment.length ? [...this.keys()] : []
 
     const deferredKeys = new Map<string, ChannelKey>()
@@ -230,10 +219,7 @@ export class FeedCopy extends Feed {
     return true
   }
 
-  /**
-   * Applies one Yjs update. Returns the keys that it changed, or undefined if the update is
-   * malformed.
-   */
+  /** Applies one update. Returns the keys that it changed, or undefined if it is malformed. */
   #applyUpdate(head: Head, update: Uint8Array): readonly ChannelKey[] | undefined {
     if (isSegmentBoundary(head, this.currentSegment)) {
       this.oldSegment = this.currentSegment
@@ -246,10 +232,9 @@ export class FeedCopy extends Feed {
       return applied?.keys
     }
 
-    // During a compaction, the author copies unchanged entries from the old segment of its log into
-    // the new segment. Do not report those keys as changed. A key that really changes back to its
-    // old value is still reported: that update overwrites a key in the new segment, so it takes the
-    // early return above.
+    // During a compaction, the author copies unchanged entries into the new segment. Do not report
+    // those keys as changed. A key that really changes back to its old value is still reported:
+    // that update overwrites a key in the new segment, so it takes the early return above.
     return applied.keys.filter(
       ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )
@@ -309,9 +294,8 @@ export class FeedCopy extends Feed {
 const isCompacting = (head: Head): boolean => head.start !== head.oldStart
 
 /**
- * Returns whether the given segment (a section of a node's update log) is finished, so that the
- * next update belongs to a new segment. `head` gives the update numbers at which the segments
- * start.
+ * Returns whether the given segment is finished, so that the next update belongs to a new segment.
+ * `head` gives the update numbers at which the segments start.
  */
 const isSegmentBoundary = (
   head: Head,
@@ -319,9 +303,8 @@ const isSegmentBoundary = (
 ): boolean => start < length && (length === head.start || length === head.oldStart)
 
 /**
- * Checks that appending the updates would produce the length and hash that their author signed
- * (`head`). This runs before the first update is applied, so that a forged update never takes
- * effect.
+ * Checks that appending the updates would produce the length and hash in `head`. This runs before
+ * the first update is applied, so that a forged update never takes effect.
  */
 function* matchesHash(
   head: Head,

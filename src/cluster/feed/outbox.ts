@@ -1,7 +1,4 @@
-/**
- * Queues the changes that this node makes to its keys, until the next commit appends a batch of
- * them to the node's feed (the update log that other nodes replicate).
- */
+/** Queues the changes that this node makes to its keys, until the next commit. */
 import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
 
 /**
@@ -12,10 +9,7 @@ import { withdrawnMarker, type KeyChange, type ChannelKey } from './segment.ts'
  */
 export const maxBacklog = 64
 
-/**
- * Tracks how many more changes and characters fit into one commit (one batch of changes appended to
- * this node's update log).
- */
+/** Tracks how many more changes and characters fit into one commit. */
 export class CommitBudget {
   #remainingChanges: number
   #remainingCharacters: number

@@ -1,8 +1,6 @@
 /**
- * This node's own feed: the log of updates that it writes and that other nodes replicate. `OwnFeed`
- * appends local changes to the log in batches (commits), and compacts the log by discarding
- * overwritten values. It also signs the log's length and hash, so that other nodes can verify their
- * copies.
+ * This node's own feed. `OwnFeed` commits the local changes in batches, and compacts the feed. It
+ * also signs the heads, so that other nodes can verify their copies.
  */
 import type { WrittenEntry } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
@@ -19,10 +17,7 @@ import {
   type ChannelKey,
 } from './segment.ts'
 
-/**
- * The fields of a node's signed heartbeat (`Head`) that concern failure detection and message
- * forwarding, rather than the node's data.
- */
+/** The fields of a head that concern failure detection and forwarding, rather than the data. */
 export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
 
 /**
@@ -33,16 +28,12 @@ export type LivenessFields = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 
 export const commitLimits = { changes: 2000, characters: 64 * 1024 }
 
 /**
- * How many entries each commit copies during a compaction, which gradually moves the live entries
- * to a new segment of the log. A commit with changes copies up to `busy` entries plus one per
- * change. A commit without changes copies up to `idle` entries.
+ * How many entries each commit copies during a compaction. A commit with changes copies up to
+ * `busy` entries plus one per change. A commit without changes copies up to `idle` entries.
  */
 const copiesPerCommit = { busy: 32, idle: 1000 }
 
-/**
- * Placeholder failure-detection fields for the commits that a node makes before it has started its
- * network.
- */
+/** Placeholders for the commits that a node makes before it has started its network. */
 const livenessBeforeStart: LivenessFields = {
   nextMs: 0,
   connections: 0,
@@ -54,23 +45,23 @@ export class OwnFeed extends Feed {
   readonly isComplete = true
   readonly isIgnored = false
   /**
-   * The number of keys that have a value in this feed (this node's update log). Other nodes check
-   * the number against their entry limit.
+   * The number of keys that have a value in this feed. Other nodes check the number against their
+   * entry limit.
    *
    * Invariant: `entryCount` is the sum of `#entryCounts`.
    */
   entryCount = 0
   /**
-   * The heartbeat number (message counter) to which this node skipped ahead after its machine was
-   * restored from a snapshot, or 0 if there was no restore. A restore sets the counter back, below
-   * the numbers that other nodes have already seen.
+   * The heartbeat number to which this node skipped ahead after its machine was restored from a
+   * snapshot, or 0 if there was no restore. A restore sets the heartbeat number back, below the
+   * numbers that other nodes have already seen.
    *
    * Invariant: `head.heartbeat` is at least this number, or other nodes would discard the next
    * message as outdated.
    */
   continuedAfterHeartbeat = 0
   /**
-   * The number of this node's entries in each state channel.
+   * The number of this node's entries in each channel.
    *
    * Invariant: each count is the number of keys that have a value, committed or not. Tombstones and
    * the node's description are excluded.
@@ -78,8 +69,7 @@ export class OwnFeed extends Feed {
   readonly #entryCounts = new Map<string, number>()
   readonly #outbox = new Outbox()
   /**
-   * Iterates over the keys that the running compaction has yet to copy from the old segment of the
-   * log.
+   * Iterates over the keys that the running compaction has yet to copy from the old segment.
    *
    * Invariant: the iterator exists if and only if `oldSegment` does. Without the iterator, a
    * compaction could not finish. A leftover iterator would keep the old segment in memory.
@@ -132,18 +122,17 @@ export class OwnFeed extends Feed {
       this.entryCount += countDelta
     }
 
-    // A starting node updates its own description (name, addresses and metadata) several times
-    // before its first commit. Publish only the last version. Other nodes announce a new member as
-    // soon as they read its description, so that first description must include everything that the
-    // application set before the start.
+    // A starting node updates its description several times before its first commit. Publish only
+    // the last one. Other nodes announce a new member as soon as they read its description, so that
+    // first description must include everything that the application set before the start.
     const isFirstDescription = channel === descriptionKey.channel && this.length === 0
     if (isFirstDescription) this.#outbox.replace(channel, key, json)
     else this.#outbox.add(channel, key, json)
   }
 
   /**
-   * Appends the pending changes to this node's update log, up to `commitLimits`, and advances a
-   * running compaction. Returns the message that publishes the new updates.
+   * Commits the pending changes, up to `commitLimits`, and advances a running compaction. Returns
+   * the message that publishes the new updates.
    */
   commit(liveness: LivenessFields = livenessBeforeStart): Message {
     const first = this.length
@@ -163,9 +152,8 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Signs the current length and hash of this node's update log, and returns them as a heartbeat
-   * message, which has no updates. Signing every message lets other nodes relay their copy of the
-   * log at any time.
+   * Signs a new head, and returns it as a message without updates. Signing every message lets other
+   * nodes relay their copy of the feed at any time.
    */
   signHead({ nextMs, connections, suspects, goodbye }: LivenessFields): Message {
     const { start, length } = this.currentSegment
@@ -190,11 +178,11 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Recovers after this machine was restored from a snapshot. The arguments are the message counter
-   * and log length that other nodes saw before the restore, and this node skips ahead to continue
-   * after them. If its own log is shorter than `length`, this node rewrites all entries into a new
-   * segment that starts beyond `length`. That makes the other nodes replace their copies of the
-   * log.
+   * Recovers after this machine was restored from a snapshot. The arguments are the heartbeat
+   * number and feed length that other nodes saw before the restore, and this node skips ahead to
+   * continue after them. If its own feed is shorter than `length`, this node rewrites all entries
+   * into a new segment that starts beyond `length`. That makes the other nodes replace their
+   * copies.
    */
   continueAfter(heartbeat: number, length: number): void {
     this.continuedAfterHeartbeat = heartbeat
@@ -265,9 +253,9 @@ export class OwnFeed extends Feed {
   }
 
   /**
-   * Performs one step of a compaction. Reads up to `count` more entries from the old segment of the
-   * log, and returns those that the current segment does not have yet. Drops the old segment once
-   * all its entries have been read.
+   * Performs one step of a compaction. Reads up to `count` more entries from the old segment, and
+   * returns those that the current segment does not have yet. Drops the old segment once all its
+   * entries have been read.
    */
   #takeEntriesToCopy(count: number): KeyChange[] {
     const { oldSegment } = this

@@ -1,8 +1,7 @@
 /**
- * A segment is one section of a feed (a node's log of updates). Feeds are split into segments so
- * that old updates can be discarded. A segment consists of a Yjs document with a map for each state
- * channel (such as `device_state`), and the updates that built that document. This is the only file
- * that uses Yjs.
+ * A segment consists of a Yjs document with a map for each channel, and the updates that built that
+ * document. Feeds are split into segments so that old updates can be discarded. This is the only
+ * file that uses Yjs.
  */
 import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
@@ -17,17 +16,15 @@ export interface ChannelKey {
 
 export const channelKeyIdOf = ({ channel, key }: ChannelKey): string => `${channel}\0${key}`
 
-/**
- * A write to one key. `json` is the new entry, or `withdrawnMarker` if the key is being removed.
- */
+/** A write to one key. `json` is the new entry, or `withdrawnMarker` if the key is removed. */
 export interface KeyChange extends ChannelKey {
   readonly json: string
 }
 
 /**
- * Stored in place of an entry's JSON when its author withdraws (removes) the key. Deleting the key
- * from the Yjs map would not be enough: during a compaction, lookups fall back to the previous
- * segment of the log, which may still have a value for the key.
+ * Stored in place of an entry's JSON when its author removes the key. Deleting the key from the Yjs
+ * map would not be enough: during a compaction, lookups fall back to the previous segment, which
+ * may still have a value for the key.
  */
 export const withdrawnMarker = ''
 
@@ -39,7 +36,6 @@ const minBlockBytes = 65_536
 
 export const emptyHash: Uint8Array = new Uint8Array(32)
 
-/** Extends a hash chain by one update. */
 export const extendHashChain = (hash: Uint8Array, update: Uint8Array): Uint8Array =>
   digest('sha256', Buffer.concat([hash, update]), 'buffer')
 
@@ -51,8 +47,8 @@ interface AppliedUpdate {
 }
 
 /**
- * Which keys of one state channel each update wrote, as parallel arrays: update number
- * `updateNumbers[i]` wrote `keys[i]`.
+ * Which keys of one channel each update wrote, as parallel arrays: update number `updateNumbers[i]`
+ * wrote `keys[i]`.
  */
 interface ChannelWrites {
   readonly keys: string[]
@@ -80,7 +76,7 @@ export class Segment {
   #liveCount = 0
   #writeCount = 0
 
-  /** `start` is the number of updates that precede this segment in the node's update log. */
+  /** `start` is the number of updates that precede this segment in the feed. */
   constructor(
     readonly start: number,
     private readonly withdrawals: Withdrawals = new Withdrawals(),
@@ -91,17 +87,16 @@ export class Segment {
   }
 
   /**
-   * Whether compacting this segment of the update log is worthwhile. Yjs keeps a record of every
-   * overwritten value and removed key, so compaction pays off once those records outnumber the live
-   * entries.
+   * Whether compacting this segment is worthwhile. Yjs keeps a record of every overwritten value
+   * and removed key, so compaction pays off once those records outnumber the live entries.
    */
   get needsCompaction(): boolean {
     return this.#writeCount > 2 * this.#liveCount + 64
   }
 
   /**
-   * Starts a compaction by creating the empty segment that follows this one in the update log. The
-   * caller then copies the live entries into the new segment.
+   * Starts a compaction by creating the empty segment that follows this one. The caller then copies
+   * the live entries into the new segment.
    */
   createNext(): Segment {
     return new Segment(this.length, new Withdrawals(this.withdrawals))
@@ -147,9 +142,7 @@ export class Segment {
     return update
   }
 
-  /**
-   * Applies a Yjs update received from another node. Returns undefined if the update is malformed.
-   */
+  /** Applies an update from another node. Returns undefined if the update is malformed. */
   apply(update: Uint8Array): AppliedUpdate | undefined {
     const keys: ChannelKey[] = []
     let areKeysNew = true
