@@ -1,7 +1,6 @@
 /**
- * A table of the built-in state channels (named sets of replicated keys): `device_state`, `mwi` and
- * `shared_db`. It serves code that knows a channel only by name, and must define the channel, parse
- * its keys or display its values.
+ * A table of the built-in channels: `device_state`, `mwi` and `shared_db`. It serves code that
+ * knows a channel only by name, and must define the channel, parse its keys or display its values.
  */
 import {
   databaseChannel,
@@ -15,14 +14,10 @@ import { parseMailbox } from './mailbox.ts'
 
 export type BuiltInChannelName = keyof BuiltInValues
 
-/**
- * Describes a built-in state channel, such as `device_state`: how to define it, parse its keys from
- * user input, and display its values.
- */
 interface BuiltInChannel<Value> {
   /**
-   * Returns the state channel's definition. Only the `device_state` channel uses `latestDevices`,
-   * the name patterns of the devices whose most recently written state wins.
+   * Returns the channel's definition. Only the `device_state` channel uses `latestDevices`, the
+   * name patterns of the devices whose most recently written state wins.
    */
   define(latestDevices: readonly string[]): Channel<Value>
   /**
@@ -33,8 +28,8 @@ interface BuiltInChannel<Value> {
   parseKey(input: string, isKnown?: (key: string) => boolean): string
   format(value: Value): string
   /**
-   * Whether the state channel corresponds to an Asterisk event type, and can therefore be named in
-   * the `publish_event` and `subscribe_event` settings.
+   * Whether the channel corresponds to an Asterisk event type, and can therefore be named in the
+   * `publish_event` and `subscribe_event` settings.
    */
   readonly isAsteriskEvent: boolean
 }
@@ -68,10 +63,7 @@ export const eventChannelNames: readonly BuiltInChannelName[] = builtInChannelNa
   (name) => builtInChannels[name].isAsteriskEvent,
 )
 
-/**
- * Looks up a built-in state channel, such as `mwi`, by name. Returns undefined for an
- * application-defined channel.
- */
+/** Looks up a built-in channel by name. Returns undefined for an application-defined channel. */
 export function findBuiltInChannel(name: string): BuiltInChannel<unknown> | undefined {
   return Object.hasOwn(builtInChannels, name)
     ? builtInChannels[name as BuiltInChannelName]

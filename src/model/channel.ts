@@ -1,7 +1,6 @@
 /**
- * Defines state channels, including the built-in `device_state`, `mwi` and `shared_db`. A channel
- * in this sense is unrelated to an Asterisk call channel. It is a named key-value space that nodes
- * replicate, with its own rules for validating, combining and storing values.
+ * Defines channels, including the built-in `device_state`, `mwi` and `shared_db`. A channel in this
+ * sense is unrelated to an Asterisk call channel.
  */
 import {
   aBoolean,
@@ -244,9 +243,8 @@ const formatPathSegment = (segment: PropertyKey | { readonly key: PropertyKey })
   String(typeof segment === 'object' ? segment.key : segment)
 
 /**
- * Creates the `device_state` channel. For a device that matches one of `latestPatterns`, the most
- * recently written state wins, and remains even if the server that wrote it goes down. The states
- * of all other devices are combined by Asterisk's aggregation rules.
+ * Creates the `device_state` channel. The state of a device that matches one of `latestPatterns` is
+ * a lasting value. The states of all other devices are combined by Asterisk's aggregation rules.
  */
 export function createDeviceStateChannel(
   latestPatterns: readonly string[] = [],
@@ -267,10 +265,9 @@ export function createDeviceStateChannel(
 }
 
 /**
- * The channel of message-waiting (MWI) counts, keyed by mailbox. The counts remain when the server
- * that reported them goes down, because the voicemail messages remain too. The counts are also
- * saved to disk, so that a restarted server that reports unchanged counts keeps their original
- * timestamp.
+ * The channel of MWI counts, keyed by mailbox. The counts are lasting, because the voicemail
+ * messages remain when the server that reported them goes down. The counts are also persistent, so
+ * that a restarted server that reports unchanged counts keeps their original timestamp.
  */
 export const mwiChannel: Channel<MailboxCounts> = {
   name: 'mwi',
@@ -282,10 +279,7 @@ export const mwiChannel: Channel<MailboxCounts> = {
   keyFault: mailboxErrorMessage,
 }
 
-/**
- * The channel of shared strings for the dialplan, keyed by `family/key` as in Asterisk's database.
- * The most recently written value wins, and remains even if the server that wrote it goes down.
- */
+/** The channel of shared values for the dialplan, keyed by `family/key`. */
 export const databaseChannel: Channel<string> = {
   name: 'shared_db',
   value: (value): value is string => databaseValueErrorMessage(value) === undefined,
@@ -296,7 +290,6 @@ export const databaseChannel: Channel<string> = {
   keyFault: databaseKeyErrorMessage,
 }
 
-/** Returns the reducer that a channel uses for a key. */
 export const reducerOf = <Value, Summary>(
   { reducer }: Channel<Value, Summary>,
   key: string,
@@ -324,15 +317,12 @@ export function requireReducer(channel: AnyChannel, key: string): Reducer<unknow
 }
 
 /**
- * Returns whether a node saves this key to disk: its own entry and, for a lasting
- * (last-writer-wins) key, the newest value from any node.
+ * Returns whether a node persists this key: its own entry and, for a lasting key, the newest
+ * version from any node.
  */
 export const isPersistent = ({ persistent }: AnyChannel, key: string): boolean =>
   optionAppliesTo(persistent, key)
 
-/**
- * Returns whether a key is lasting, meaning that its newest value outlives the node that set it.
- */
 export const isLasting = ({ lasting }: AnyChannel, key: string): boolean =>
   optionAppliesTo(lasting, key)
 
@@ -349,10 +339,7 @@ function optionAppliesTo(option: AnyChannel['lasting'], key: string): boolean {
 
 export interface KeyProblem {
   readonly reason: string
-  /**
-   * Whether the key is invalid because one of the application's channel callbacks threw an
-   * exception.
-   */
+  /** Whether the key is invalid because one of the application's channel callbacks threw. */
   readonly isFromException: boolean
 }
 
@@ -377,6 +364,5 @@ export function validateKey(channel: AnyChannel, key: string): KeyProblem | unde
   }
 }
 
-/** Returns an error message if a key is invalid in the channel, and undefined otherwise. */
 export const keyErrorMessage = (channel: AnyChannel, key: string): string | undefined =>
   validateKey(channel, key)?.reason

@@ -1,7 +1,7 @@
 /**
- * The catalogue of health conditions, such as a dead server or a full disk. A node's health is a
- * list of conditions, and the CLI, web UI, metrics, hooks and log all present that same list. Each
- * kind of condition is defined here, and detected by a rule elsewhere.
+ * The catalogue of conditions, such as a dead server or a full disk. A node's health is a list of
+ * conditions, and the CLI, web UI, metrics, hooks and log all present that same list. Each kind of
+ * condition is defined here, and detected by a rule elsewhere.
  */
 import type { EntityId } from './entity-id.ts'
 
@@ -49,8 +49,8 @@ const note = (meaning: string, remedy: string): ConditionDefinition => ({
 })
 
 /**
- * The kinds of health condition that applications also receive as `alarm` events. The names are
- * part of the public API (`Alarm.kind`), so applications rely on them.
+ * The kinds of condition that applications also receive as `alarm` events. The names are part of
+ * the public API (`Alarm.kind`), so applications rely on them.
  */
 const libraryConditionKinds = {
   alone: alarm(
@@ -189,9 +189,9 @@ export interface Condition {
 }
 
 /**
- * A health problem as reported by the rule that detects it: a `Condition` in which only `kind` and
- * `message` are required. The severity and remedy default to the definition in `conditionKinds`,
- * and the affected server defaults to this server.
+ * A condition as reported by the rule that detects it, with only `kind` and `message` required. The
+ * severity and remedy default to the definition in `conditionKinds`, and the affected server
+ * defaults to this server.
  */
 export type Symptom = Pick<Condition, 'kind' | 'message'> & Partial<Condition>
 
@@ -202,8 +202,8 @@ export const formatCondition = ({ kind, message, remedy }: Symptom): string =>
   `${message} ${remedy ?? conditionKinds[kind].remedy}`.trimEnd()
 
 /**
- * Formats health conditions as messages, without duplicates. Different conditions can produce the
- * same message, for example when two connections to one Asterisk fail for the same reason.
+ * Formats conditions as messages, without duplicates. Different conditions can produce the same
+ * message, for example when two connections to one Asterisk fail for the same reason.
  */
 export const formatConditions = (symptoms: readonly Symptom[]): string[] => [
   ...new Set(symptoms.map(formatCondition)),

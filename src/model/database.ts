@@ -1,13 +1,10 @@
-/**
- * Validates the keys and values of `shared_db`, the built-in state channel in which servers share
- * strings. The strings are stored by family and key, as in Asterisk's database (AstDB).
- */
+/** Validates the keys and values of the built-in channel `shared_db`. */
 import { nameErrorMessage } from './name.ts'
 
 /**
- * The maximum length of a shared string in `shared_db`. Control characters are not allowed, so JSON
- * escaping at most doubles the length, and the value stays within the general limit of 4,096
- * characters of JSON.
+ * The maximum length of a shared value. Control characters are not allowed, so JSON escaping at
+ * most doubles the length, and the value stays within the general limit of 4,096 characters of
+ * JSON.
  */
 export const maxDatabaseValueLength = 1000
 
@@ -20,10 +17,7 @@ export const databaseKeyErrorMessage = (key: string): string | undefined =>
     ? undefined
     : 'write a family and a key with a slash between, such as desk/100'
 
-/**
- * Returns an error message if a `shared_db` value is invalid, and undefined otherwise. The empty
- * string is valid.
- */
+/** Returns an error message if a shared value is invalid. The empty string is valid. */
 export function databaseValueErrorMessage(value: unknown): string | undefined {
   if (typeof value !== 'string') return 'a value must be a string'
   if (value.length > maxDatabaseValueLength) {

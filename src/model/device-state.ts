@@ -31,10 +31,7 @@ export const deviceStates = [
  */
 export type DeviceState = (typeof deviceStates)[number]
 
-/**
- * Device states from lowest to highest precedence, as in Asterisk's
- * `ast_devstate_aggregate_result`.
- */
+/** Device states in ascending precedence, as in Asterisk's `ast_devstate_aggregate_result`. */
 const statesByPrecedence: readonly DeviceState[] = [
   'INVALID',
   'UNKNOWN',

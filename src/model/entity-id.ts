@@ -1,7 +1,4 @@
-/**
- * Parses and derives entity IDs. As in Asterisk, an entity ID is the permanent ID of a server, and
- * is written like a MAC address.
- */
+/** Parses and derives entity IDs. As in Asterisk, an entity ID is written like a MAC address. */
 import { createHash } from 'node:crypto'
 import { invalidArgument } from './error.ts'
 
@@ -30,9 +27,9 @@ export function parseEntityId(text: string): EntityId {
 }
 
 /**
- * Derives a stable entity ID (server ID) from a string. The `02` prefix denotes a locally
- * administered MAC address, so the result cannot collide with an ID taken from a network
- * interface's factory-assigned address.
+ * Derives a stable entity ID from a string. The `02` prefix denotes a locally administered MAC
+ * address, so the result cannot collide with an ID taken from a network interface's
+ * factory-assigned address.
  */
 export function deriveEntityId(text: string): EntityId {
   const digits = createHash('sha256').update(text).digest('hex').slice(0, 10)

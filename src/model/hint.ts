@@ -1,10 +1,6 @@
-/**
- * Parses Asterisk dialplan hints, which list the devices of an extension, and derives the
- * extension's state from the states of those devices.
- */
+/** Parses hints, and derives an extension's state from the states of its devices. */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 
-/** A parsed dialplan hint: the devices whose combined state an extension shows. */
 export interface Hint {
   readonly devices: readonly string[]
   /**

@@ -1,16 +1,11 @@
-/**
- * Validation, glob matching and shell quoting for the names of devices, mailboxes and other keys.
- */
+/** Validation, glob matching and shell quoting for device names, mailboxes and other keys. */
 /**
  * The maximum length of a key, in bytes. Names that Asterisk generates have at most 79 bytes, but
  * names that arrive over SIP can be longer.
  */
 export const maxNameBytes = 512
 
-/**
- * Returns an error message if the name of a device, mailbox or other key is invalid, and undefined
- * otherwise.
- */
+/** Returns an error message if the name of a device, mailbox or other key is invalid. */
 export function nameErrorMessage(
   name: unknown,
   maxBytes: number = maxNameBytes,
@@ -38,7 +33,6 @@ export function createGlobMatcher(...patterns: readonly string[]): (name: string
   return (name) => splitPatterns.some((literals) => matchesGlob(name, literals))
 }
 
-/** Returns whether a name contains a wildcard. */
 export const isGlobPattern = (name: string): boolean => name.includes('*')
 
 /**

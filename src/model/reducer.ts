@@ -1,8 +1,4 @@
-/**
- * The `Reducer` interface and the built-in reducers. Several nodes can each publish a value (an
- * entry) for the same key. A reducer combines the entries of all live nodes into the single value
- * that applications read.
- */
+/** The `Reducer` interface and the built-in reducers. */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 import type { EntityId } from './entity-id.ts'
 import type { MailboxCounts } from './mailbox.ts'

@@ -1,8 +1,7 @@
 /**
- * Checks and combines the values that nodes publish in a state channel, such as `device_state`, and
- * records the values that are rejected. The channel's validator (which checks a value) and reducer
- * (which combines the values of a key) can be application code, and may throw on unexpected input.
- * In that case the offending values are left out, and replication continues.
+ * Runs a channel's validator and reducer on the values that nodes publish, and records the values
+ * that are rejected. The validator and the reducer can be application code, and may throw on
+ * unexpected input. In that case the offending values are left out, and replication continues.
  */
 import { reducerOf, type AnyChannel, type KeyProblem } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
@@ -17,15 +16,11 @@ export interface RejectedValue {
   readonly reason: string
 }
 
-/**
- * Calls one state channel's validator and reducer, catches their exceptions, and lists the values
- * that are currently rejected.
- */
 export class RejectedValues {
   readonly #rejectedByValidator = new Map<string, RejectedValue>()
   /**
-   * The rejections of lasting (last-writer-wins) keys, by key. A key is listed if this node ignores
-   * the key's newest value because one of the application's channel callbacks throws for the key.
+   * The rejections of lasting keys. A key is listed if this node ignores the key's newest value
+   * because one of the application's channel callbacks throws for the key.
    */
   readonly #rejectedWinners = new Map<string, RejectedValue>()
   readonly #rejectedByReducer = new Map<string, readonly RejectedValue[]>()
@@ -59,9 +54,9 @@ export class RejectedValues {
   }
 
   /**
-   * Records that the newest value (`winner`) of a last-writer-wins key is ignored because the key
-   * is invalid. The rejection is only recorded if the cause is an exception from one of the
-   * application's channel callbacks. An undefined `winner` clears the record.
+   * Records that the newest value of a lasting key is ignored because the key is invalid. The
+   * rejection is only recorded if the cause is an exception from one of the application's channel
+   * callbacks. An undefined `winner` clears the record.
    */
   rejectWinner(
     key: string,

@@ -1,7 +1,6 @@
 /**
- * Checksums of the values that a node shows for all keys of one state channel, such as
- * `device_state`. A consistency check compares the checksums of two nodes, to verify that both have
- * computed the same values.
+ * Checksums of the cluster state of one channel. A consistency check compares the checksums of two
+ * nodes, to verify that both have computed the same values.
  */
 import { checksumOf } from './checksum.ts'
 import { canonicalJson } from './value.ts'

@@ -1,29 +1,29 @@
 /**
  * The per-user FreePBX features, such as do-not-disturb, that servers share if Lampfield's `follow`
- * setting lists them. FreePBX stores each feature's status in a key in Asterisk's database (AstDB),
- * routes calls according to that key, and shows the status on the phones' busy lamps (BLF). To
- * support another feature, add it to `userFeatures`.
+ * setting lists them. FreePBX stores each feature's status in an AstDB key, routes calls according
+ * to that key, and shows the status on the phones' lamps. To support another feature, add it to
+ * `userFeatures`.
  */
 import type { DeviceState } from './device-state.ts'
 
 export interface UserFeature<Name extends string = UserFeatureName> {
   /**
-   * The feature's name in the `follow` setting, which lists the features to share between servers.
-   * Lampfield's Asterisk dialplan has an extension of the same name, which applies the feature.
+   * The feature's name in the `follow` setting. Lampfield's Asterisk dialplan has an extension of
+   * the same name, which applies the feature.
    */
   readonly name: Name
   /**
-   * The feature's key prefix (family) in Asterisk's database. For example, with `DND`, the key
-   * `DND/104` exists while user 104 has the feature on. The prefix also names the BLF lamps:
-   * `Custom:DND104` for that user, and `Custom:DEVDND5104` for the user's phone 5104.
+   * The feature's family in AstDB. For example, with `DND`, the key `DND/104` exists while user 104
+   * has the feature on. The family also names the lamps: `Custom:DND104` for that user, and
+   * `Custom:DEVDND5104` for the user's phone 5104.
    */
   readonly family: string
   readonly lampStates: { readonly on: DeviceState; readonly off: DeviceState }
   /**
-   * Whether the feature's value in Asterisk's database is a phone number that calls are forwarded
-   * to. Forwarded calls can cost money, so such a feature requires a cluster key and a SIP
-   * password, and cannot be set over HTTP. The number has to be polled, because it can change while
-   * the feature's BLF lamp stays on.
+   * Whether the feature's value in AstDB is a phone number that calls are forwarded to. Forwarded
+   * calls can cost money, so such a feature requires a cluster key and a SIP password, and cannot
+   * be set over HTTP. The number has to be polled, because it can change while the feature's lamp
+   * stays on.
    */
   readonly hasCallTarget: boolean
 }

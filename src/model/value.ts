@@ -71,10 +71,7 @@ export function deepCopy<Value>(value: Value): Value {
     : value
 }
 
-/**
- * Serializes a value as JSON with sorted object keys, so that equal data always produces the same
- * string.
- */
+/** Serializes a value as JSON with sorted object keys, so that equal data gives equal strings. */
 export function canonicalJson(value: unknown): string {
   if (typeof value !== 'object') return JSON.stringify(value)
   return JSON.stringify(value, (_, field: unknown) => {

@@ -1,40 +1,27 @@
 /**
- * The causal context of the last-writer-wins registers in registers.ts: a grow-only set of the dots
- * (write IDs) of writes that have been superseded, meaning overwritten or deleted. It stops an old
- * write from taking effect again. The set is stored as ranges, so a million consecutive dots take a
- * single record.
+ * The causal context of the registers in registers.ts. It only ever grows, and stops an old write
+ * from taking effect again. It is stored as ranges, so a million consecutive dots take a single
+ * record.
  */
 
-/**
- * A range of dots (write IDs): the writes of one writer with serial numbers from `first` to `last`
- * inclusive.
- */
+/** The dots of one writer with serial numbers from `first` to `last` inclusive. */
 export interface DotRange {
   readonly writer: string
   readonly first: number
   readonly last: number
 }
 
-/**
- * The result of adding a range of write IDs to a `CausalContext`. The added range is merged with
- * every existing range that overlaps or adjoins it.
- */
+/** The result of adding a range to a `CausalContext`. */
 export interface RangeMerge {
-  /**
-   * The range of write IDs that resulted from the merge. It covers the added range and all ranges
-   * in `absorbed`.
-   */
+  /** The resulting range, which covers the added range and all ranges in `absorbed`. */
   readonly merged: DotRange
-  /**
-   * The existing ranges that overlapped or adjoined the added range, and that `merged` replaces.
-   */
+  /** The existing ranges that overlapped or adjoined the added range. `merged` replaces them. */
   readonly absorbed: readonly DotRange[]
 }
 
 export class CausalContext {
   /**
-   * The serial numbers of the writes that have been overwritten or deleted, as ranges for each
-   * writer.
+   * The ranges of superseded dots, by writer.
    *
    * Invariant: a writer's ranges are non-empty, sorted, and neither overlap nor adjoin. Every set
    * therefore has exactly one representation, so equal sets have equal checksums.
@@ -52,8 +39,8 @@ export class CausalContext {
   }
 
   /**
-   * Adds a range of write IDs to the set, and merges it with overlapping or adjoining ranges.
-   * Returns the merge, or undefined if the set already contained the whole range.
+   * Adds a range of dots, and merges it with overlapping or adjoining ranges. Returns the merge, or
+   * undefined if the causal context already contained the whole range.
    */
   add({ writer, first, last }: DotRange): RangeMerge | undefined {
     const ranges = this.#ranges.get(writer) ?? []
@@ -82,10 +69,7 @@ export class CausalContext {
     return [...this.#ranges.values()].flat()
   }
 
-  /**
-   * Checks that each writer's ranges are non-empty, sorted and separated by a gap, and yields a
-   * message for each violation. Only tests call this.
-   */
+  /** Describes each violated invariant. Only tests call this. */
   *invariantViolations(): Generator<string> {
     for (const [writer, ranges] of this.#ranges) {
       let previousLast = Number.NEGATIVE_INFINITY
@@ -99,8 +83,8 @@ export class CausalContext {
 }
 
 /**
- * Yields the write IDs that a merge newly added to the set, as ranges. For example, if 1-9 absorbed
- * the existing range 4-6, yields 1-3 and 7-9. Some of the yielded ranges may be empty.
+ * Yields the dots that a merge newly added, as ranges. For example, if 1-9 absorbed the existing
+ * range 4-6, yields 1-3 and 7-9. Some of the yielded ranges may be empty.
  */
 export function* newlyCoveredRanges({ merged, absorbed }: RangeMerge): Generator<DotRange> {
   const { writer } = merged

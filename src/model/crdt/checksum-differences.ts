@@ -7,17 +7,15 @@
 
 export class ChecksumDifferences {
   /**
-   * Tracks the checksums that have differed between the two nodes in every comparison so far. Maps
-   * each checksum's index to the XOR of the local and remote checksum in each comparison. A write
-   * that reaches both nodes leaves the XOR unchanged, so a repeated XOR points to real divergence.
-   * Undefined before the first comparison.
+   * For the index of each checksum that has differed in every sample so far, the XOR of the local
+   * and remote checksum in each sample. A write that reaches both nodes leaves the XOR unchanged,
+   * so a repeated XOR points to real divergence. Undefined before the first sample.
    */
   #differencesByIndex: Map<number, readonly number[]> | undefined
 
   /**
-   * The indexes of the checksums that have differed between the two nodes in every comparison so
-   * far. The checksums that most often differed in exactly the same way come first, because they
-   * most likely show real divergence.
+   * The indexes of the checksums that have differed in every sample so far. The checksums whose XOR
+   * was repeated most often come first, because they most likely show real divergence.
    */
   get differingIndexes(): number[] {
     return [...(this.#differencesByIndex?.keys() ?? [])].sort(
@@ -26,9 +24,8 @@ export class ChecksumDifferences {
   }
 
   /**
-   * Returns whether the local and remote checksums at an index differed in exactly the same way in
-   * most comparisons so far, and at least twice. Such a steady difference suggests real divergence
-   * rather than writes in flight.
+   * Returns whether the checksums at an index had the same XOR in most samples so far, and at least
+   * twice. Such a steady difference suggests real divergence rather than writes in flight.
    */
   isSteady(index: number): boolean {
     return (
@@ -50,10 +47,7 @@ export class ChecksumDifferences {
     this.#differencesByIndex = stillDiffering
   }
 
-  /**
-   * Returns the largest number of comparisons in which the local and remote checksums at an index
-   * differed in exactly the same way (had the same XOR).
-   */
+  /** Returns the largest number of samples in which the checksums at an index had the same XOR. */
   #maxRepeatCount(index: number): number {
     const differences = this.#differencesByIndex?.get(index) ?? []
     return Math.max(

@@ -1,7 +1,6 @@
 /**
- * A three-level Merkle tree that stores the last-writer-wins data of one state channel, such as
- * `shared_db`. That data has two parts: the newest writes (versions) of each key, and the IDs of
- * overwritten writes, stored as ranges. Both parts are hashed into 64 groups of 64 buckets. The
+ * A three-level Merkle tree that stores the lasting state of one channel: the newest versions of
+ * each key, and the ranges of the causal context. Both are hashed into 64 groups of 64 buckets. The
  * root, each group and each bucket have a checksum, so two nodes can locate their differences by
  * comparing from the root down.
  */
@@ -14,10 +13,8 @@ export const fanOut = 64
 export type KeyVersions = readonly [key: string, versions: readonly Version[]]
 
 /**
- * The contents of some Merkle tree buckets, to be sent to another node. `versions` holds the newest
- * writes of each key, and `ranges` holds the IDs of overwritten writes. The receiver must merge
- * `versions` first. Merging `ranges` first would remove a key's old value before its new value is
- * there.
+ * The contents of some buckets, to be sent to another node. The receiver must merge `versions`
+ * first. Merging `ranges` first would remove a key's old value before its new value is there.
  */
 export interface Delta {
   readonly versions: readonly KeyVersions[]
@@ -40,7 +37,7 @@ export class MerkleTree {
   readonly groupChecksums: Uint32Array = new Uint32Array(fanOut)
   /** A counter that is incremented on every change to the tree. */
   lastChangeNumber = 0
-  /** For each group of buckets, the value of `lastChangeNumber` when that group last changed. */
+  /** For each group, the value of `lastChangeNumber` when that group last changed. */
   readonly groupChangeNumbers: Float64Array = new Float64Array(fanOut)
   /** The number of keys that have a value or a tombstone. */
   keyCount = 0
@@ -71,7 +68,7 @@ export class MerkleTree {
    *
    * - From those groups, the buckets whose checksums differ.
    * - From all other groups, the buckets that have changed since the comparison. Otherwise the peer
-   *   could learn that a value was overwritten without receiving the new value.
+   *   could learn that a value was superseded without receiving the new value.
    */
   delta(
     remoteChecksumsByGroup: ReadonlyMap<number, readonly number[]>,

@@ -1,16 +1,13 @@
 /**
- * Stores the lasting keys (whose values outlive the server that wrote them) of one state channel,
- * such as `shared_db`, as a CRDT map of last-writer-wins registers. Each write is a version, with a
- * unique ID called a dot. A version that loses to another is superseded, and can never take effect
- * again. The state consists of the newest versions of each key and the causal context, the
- * grow-only set of superseded dots.
+ * Stores the lasting keys of one channel as a CRDT map of last-writer-wins registers. The state
+ * consists of the newest versions of each key and the causal context.
  *
  * A missing version does not mean that the key was deleted. Any part of one node's state can
  * therefore be merged into another node's state, and a node with an empty disk deletes nothing.
  *
- * A deletion (tombstone) is a version too, so it also beats older writes that the deleting node
- * never saw. A tombstone can eventually be discarded, because the writes that lost to it remain
- * superseded. For example, with nodes A, B and C:
+ * A tombstone is a version too, so it also beats older writes that the deleting node never saw. A
+ * tombstone can eventually be discarded, because the writes that lost to it remain superseded. For
+ * example, with nodes A, B and C:
  *
  * 1. A writes the key `night` with the dot A:1. C stores the value, and is switched off.
  * 2. B deletes the key. The tombstone wins, and A:1 is superseded.
@@ -33,38 +30,32 @@ import {
 import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
 /**
- * A reserved writer ID for recording that old tombstones (deletion records) have been discarded.
- * Nodes record obsolete writes per writer, as ranges of serial numbers. Under this reserved ID the
- * numbers are timestamps instead, so a single range covers all tombstones up to a given time.
+ * A reserved writer ID under which the causal context records the horizon. The numbers in its
+ * ranges are timestamps instead of serial numbers, so a single range covers all tombstones up to a
+ * given time.
  */
 export const tombstoneWriter = '-'
 
-/**
- * The last-writer-wins registers of one state channel's lasting keys, whose values outlive the
- * server that wrote them.
- */
 export class Registers {
   /**
-   * Stores the newest versions (writes) of each key, with checksums for comparing state with other
-   * nodes. Callers must not modify the tree.
+   * Stores the newest versions of each key, with checksums for the Merkle diff. Callers must not
+   * modify the tree.
    *
    * Invariant: a key has several versions only if they are different values with the same
    * timestamp.
    *
-   * Invariant: the tree contains no version that is known to have been overwritten or deleted,
-   * except while the `supersedeRange` generator is paused.
+   * Invariant: the tree contains no superseded version, except while the `supersedeRange` generator
+   * is paused.
    */
   readonly merkleTree: MerkleTree = new MerkleTree()
   /**
-   * The dots (write IDs) of all writes that have been superseded, meaning overwritten or deleted.
-   *
    * Invariant: `merkleTree` contains exactly the same ranges of dots, so that a sync can find and
    * send them.
    */
   readonly #causalContext = new CausalContext()
   /**
-   * An index from a stored value's write ID (writer, then serial number) to the value's key. It is
-   * needed because other nodes report overwritten values only by their write IDs.
+   * An index from a stored value's dot, by writer and then by serial number, to the value's key. It
+   * is needed because other nodes report superseded values only by their dots.
    *
    * Invariant: the index lists exactly the values in `merkleTree`, and has no writer without
    * values. A value missing from the index would never be removed, and a stale item would leak
@@ -80,9 +71,8 @@ export class Registers {
   #unsavedRangeMerges: RangeMerge[] = []
 
   /**
-   * The timestamp up to which this node has discarded old tombstones (deletion records). A new
-   * write must have a later timestamp. Otherwise the write could lose to one of those tombstones on
-   * a node that still has it.
+   * A new write must have a later timestamp than the horizon. Otherwise the write could lose to a
+   * discarded tombstone on a node that still has it.
    */
   get tombstoneHorizon(): number {
     return this.#causalContext.lastSerialOf(tombstoneWriter) ?? Number.NEGATIVE_INFINITY
@@ -109,9 +99,9 @@ export class Registers {
   }
 
   /**
-   * Selects the oldest tombstones (deletion records) if there are more than `maxTombstones`, and
-   * returns the range of their timestamps. Pass that range to `supersedeRange` to discard those
-   * tombstones. Returns undefined if there is no excess.
+   * Selects the oldest tombstones if there are more than `maxTombstones`, and returns the range of
+   * their timestamps. Pass that range to `supersedeRange` to discard those tombstones. Returns
+   * undefined if there is no excess.
    *
    * Tombstones dated after `now` are not selected, because that would move the horizon into the
    * future. They are not counted either, or they would displace all recent tombstones.
@@ -130,10 +120,7 @@ export class Registers {
     }
   }
 
-  /**
-   * Merges one write (`version`) into a key's last-writer-wins register. Returns whether the key's
-   * stored versions changed.
-   */
+  /** Merges a version into a key's register. Returns whether the key's stored versions changed. */
   add(key: string, version: Version): boolean {
     const currentVersions = this.get(key)
     const winner = currentVersions.find((existing) =>
@@ -148,9 +135,9 @@ export class Registers {
     const losers = currentVersions.filter((existing) => !tied.includes(existing))
     for (const loser of losers) this.#supersedeLoser(loser, version)
 
-    // This node may already know that the incoming write was overwritten. In that case, do not
-    // store the write, but still remove the stored writes that lost to it: whatever overwrote the
-    // incoming write is newer than those too.
+    // The incoming version may already be superseded. In that case, do not store it, but still
+    // remove the stored versions that lost to it: whatever superseded the incoming version is newer
+    // than those too.
     const isSuperseded = this.#isSuperseded(version)
     if (isSuperseded && losers.length === 0) return false
 
@@ -161,8 +148,8 @@ export class Registers {
   }
 
   /**
-   * Records that the writes in a range of write IDs have been overwritten or deleted, and removes
-   * those writes if they are still stored. Yields each key from which a write was removed.
+   * Adds a range of dots to the causal context, and removes the stored versions with those dots.
+   * Yields each key from which a version was removed.
    */
   *supersedeRange(range: DotRange): Generator<string> {
     const merge = this.#addToCausalContext(range)
@@ -179,8 +166,8 @@ export class Registers {
   }
 
   /**
-   * Returns the changes to the set of overwritten write IDs since the last call, and clears the
-   * list. The caller saves the changes to disk.
+   * Returns the changes to the causal context since the last call, and clears the list. The caller
+   * persists the changes.
    */
   drainRangeMerges(): RangeMerge[] {
     const merges = this.#unsavedRangeMerges
@@ -188,10 +175,7 @@ export class Registers {
     return merges
   }
 
-  /**
-   * Checks the invariants documented on this class's fields, and yields a message for each
-   * violation. Only tests call this.
-   */
+  /** Describes each violated invariant. Only tests call this. */
   *invariantViolations(): Generator<string> {
     yield* this.#causalContext.invariantViolations()
 
@@ -226,10 +210,9 @@ export class Registers {
 
   #supersedeLoser(loser: Version, winner: Version): void {
     if (loser.kind === 'deletion' || isSameWrite(loser, winner)) return
-    // A write that loses to a newer one is normally recorded as overwritten, by its write ID. Skip
-    // that if neither write has an ID, as with writes from releases up to 0.4, which are identified
-    // by a hash instead. The IDs are stored as ranges and hashes are not consecutive, so an old
-    // node that keeps writing would add ranges without bound.
+    // Do not supersede the loser if neither version has a dot, as with writes from releases up to
+    // 0.4, which are identified by a hash instead. The causal context is stored as ranges and
+    // hashes are not consecutive, so an old node that keeps writing would add ranges without bound.
     if (loser.writer === unknownWriter && winner.writer === unknownWriter) return
 
     this.#addToCausalContext({ writer: loser.writer, first: loser.serial, last: loser.serial })
@@ -252,8 +235,8 @@ export class Registers {
   }
 
   /**
-   * Yields every key that may store a write whose ID was just marked as overwritten by `merge`. The
-   * caller must check each key, because some may be unaffected.
+   * Yields every key that may store a version that `merge` has just superseded. The caller must
+   * check each key, because some may be unaffected.
    */
   *#keysAffectedBy(merge: RangeMerge): Generator<string> {
     const { writer } = merge.merged
@@ -269,8 +252,8 @@ export class Registers {
 
     const keys = this.#keysByDot.get(writer) ?? new Map<number, string>()
     for (const { first, last } of newlyCoveredRanges(merge)) {
-      // Find the stored writes whose serial numbers are in the range. Iterate over the range or
-      // over the writer's stored writes, whichever is smaller, because either can be far larger
+      // Find the stored versions whose serial numbers are in the range. Iterate over the range or
+      // over the writer's stored versions, whichever is smaller, because either can be far larger
       // than the other.
       const serials = last - first < keys.size ? serialsBetween(first, last) : [...keys.keys()]
       for (const serial of serials) {
@@ -312,7 +295,7 @@ export class Registers {
 /**
  * Returns whether two versions are copies of the same write that arrived by different routes.
  * Copies can differ in their entity ID and in how precisely their expiry is known. A copy that was
- * relayed by a node on an old release can also lack the write ID.
+ * relayed by a node on an old release can also lack the dot.
  */
 function isSameWrite(loser: Version, winner: Version): boolean {
   if (loser.writer === unknownWriter) return loser.hash === winner.hash

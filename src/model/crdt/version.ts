@@ -1,33 +1,23 @@
 /**
- * Versions of lasting keys (whose values outlive the server that wrote them), and their
- * last-writer-wins ordering. A version is a single write: either a value or a tombstone.
+ * The versions of lasting keys, which are values or tombstones, and their last-writer-wins order.
  */
 import { hash } from 'node:crypto'
 import type { EntityId } from '../entity-id.ts'
 
-/**
- * The longest allowed time to live. It is 24 days because a Node.js timer overflows just before 25
- * days.
- */
+/** The longest allowed time to live. A Node.js timer overflows just before 25 days. */
 export const maxTtlMs: number = 24 * 86_400_000
 
 /**
- * The ID of one write: who wrote it, and that writer's serial number for it. The ID of a value is
- * unique within its channel. Deletions need no unique ID, and share the serial number 0.
+ * The dot of a value is unique within its channel. Tombstones need no unique dot, and share the
+ * serial number 0.
  */
 export interface Dot {
-  /**
-   * Identifies the node that made the write, and changes with every restart. Starts with the
-   * hexadecimal digits of the node's entity ID.
-   */
+  /** Identifies the incarnation. Starts with the hexadecimal digits of its entity ID. */
   readonly writer: string
   readonly serial: number
 }
 
-/**
- * A value's time to live. The writing node sets the time to live, and other nodes pass it on
- * unchanged.
- */
+/** A value's time to live. The writing node sets it, and other nodes pass it on unchanged. */
 export interface Ttl {
   readonly ms: number
   /**
@@ -37,37 +27,25 @@ export interface Ttl {
   readonly expiresAt: number | undefined
 }
 
-/**
- * The write ID and lifetime that an entry carries in addition to its value and timestamp. Only
- * lasting keys, whose values outlive the server that wrote them, have this metadata.
- */
+/** The dot and lifetime that a lasting entry carries in addition to its value and timestamp. */
 export interface WriteMetadata extends Dot {
   readonly ttl: Ttl | undefined
-  /**
-   * Whether the value must be deleted once the writing process has ended. True for values that were
-   * set with the `signal` option of `Node.set`.
-   */
+  /** Whether this is a bound value, which must be deleted once its incarnation has ended. */
   readonly isBound: boolean
 }
 
 /**
- * A key's value and timestamp, exactly as the writing node published them. For a lasting
- * (last-writer-wins) key, the value `null` marks a deletion.
+ * A key's value and timestamp, exactly as the writing node published them. For a lasting key, the
+ * value `null` marks a deletion.
  */
 export interface WrittenEntry {
   readonly value: unknown
   readonly time: number
-  /**
-   * The write's ID and time to live. Only lasting (last-writer-wins) keys have this metadata, and
-   * releases up to 0.4 never write it.
-   */
+  /** Only lasting keys have this metadata, and releases up to 0.4 never write it. */
   readonly metadata: WriteMetadata | undefined
 }
 
-/**
- * This node's knowledge of when a value expires. Only values with a time to live have this
- * information.
- */
+/** This node's knowledge of when a value with a time to live expires. */
 export interface Expiry {
   readonly ttlMs: number
   /**
@@ -102,7 +80,6 @@ export interface ValueVersion extends VersionBase {
   readonly expiry: Expiry | undefined
 }
 
-/** A version that records the deletion of a key. */
 export interface Tombstone extends VersionBase {
   readonly kind: 'deletion'
 }
@@ -115,10 +92,7 @@ export type Version = ValueVersion | Tombstone
  */
 export const unknownWriter = ''
 
-/**
- * Converts a published entry to the `Version` (value or tombstone) that a last-writer-wins register
- * stores. `expiryOf` is only called if the value has a time to live.
- */
+/** Converts an entry to a version. `expiryOf` is only called if the value has a time to live. */
 export function createVersion(
   key: string,
   entity: EntityId,
@@ -166,9 +140,7 @@ export function toWrittenEntry(version: Version): WrittenEntry {
   return { value, time, metadata: { writer, serial, ttl, isBound } }
 }
 
-/**
- * Returns whether a stored version and an entry that a node has published represent the same write.
- */
+/** Returns whether a version and an entry represent the same write. */
 export function matchesEntry(version: Version, entry: WrittenEntry | undefined): boolean {
   if (entry?.time !== version.time) return false
 
@@ -185,9 +157,7 @@ export function matchesEntry(version: Version, entry: WrittenEntry | undefined):
  */
 export type VersionComparison = 'wins' | 'loses' | 'same' | 'tie'
 
-/**
- * Compares two versions of the same key by last-writer-wins order, and returns the outcome for `a`.
- */
+/** Compares two versions of a key by last-writer-wins order, and returns the outcome for `a`. */
 export function compareVersions(a: Version, b: Version): VersionComparison {
   if (a.time !== b.time) return a.time > b.time ? 'wins' : 'loses'
   if (a.kind !== b.kind) return a.kind === 'value' ? 'wins' : 'loses'
