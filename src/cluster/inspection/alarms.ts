@@ -105,7 +105,7 @@ function* publicAddressWithoutKey({
 
 function* storageProblems({ memberlist: { self }, store }: InspectedNode): Generator<AlarmSymptom> {
   const { entity } = self.feed
-  const messagesBySubject = { refusal: store.writeErrorMessage, loss: store.loss }
+  const messagesBySubject = { refusal: store.writeErrorMessage, loss: store.lossMessage }
   for (const [subject, message] of Object.entries(messagesBySubject)) {
     if (message !== undefined) yield { kind: 'not-kept', subject, entity, message, remedy: '' }
   }

@@ -29,7 +29,7 @@ export interface InspectedNode {
   readonly localWriter: Pick<LocalWriter, 'expiresAt'>
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
-  readonly store: Pick<NodeStore, 'writeErrorMessage' | 'loss'>
+  readonly store: Pick<NodeStore, 'writeErrorMessage' | 'lossMessage'>
   /** Consistency checks and latency measurements use syncs to query other nodes. */
   readonly syncClient: Pick<SyncClient, 'sync'>
   readonly syncServer: Pick<SyncServer, 'claimedLengthOf'>

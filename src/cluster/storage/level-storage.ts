@@ -74,9 +74,9 @@ interface LevelStorageOptions {
 }
 
 class LevelStorage implements Storage {
-  loss: string | undefined
   readonly #claim: StoreClaim
   readonly #log: Log
+  #lossMessage: string | undefined
   /**
    * The open database. Undefined while a full disk prevents opening it, and after a failed write,
    * because LevelDB refuses further writes until it is reopened.
@@ -106,6 +106,10 @@ class LevelStorage implements Storage {
     this.#isFormatFileCurrent = isFormatFileCurrent
   }
 
+  get loss(): string | undefined {
+    return this.#lossMessage
+  }
+
   /**
    * Opens the database. A full disk is not an error here, because each write retries the open and
    * reports the failure.
@@ -127,12 +131,14 @@ class LevelStorage implements Storage {
       throw unusableStoreError(directory, error)
     })
     if (content === undefined) {
-      this.loss ??= `${directory} could not be read, because the disk was full: free some disk space, and restart the node`
+      this.#lossMessage ??= `${directory} could not be read, because the disk was full: free some disk space, and restart the node`
       return new Map()
     }
 
     const { values, total, unchecked, damaged, isIncomplete } = content
-    if (damaged.length > 0 || isIncomplete) this.loss ??= formatDamageMessage(directory, damaged)
+    if (damaged.length > 0 || isIncomplete) {
+      this.#lossMessage ??= formatDamageMessage(directory, damaged)
+    }
     this.#pendingRepair = { total, damaged }
     for (const name of unchecked) this.#pendingValues.set(name, values.get(name))
     return values
@@ -206,7 +212,7 @@ class LevelStorage implements Storage {
 
     const skippedBytes = await countSkippedLogBytes(directory)
     if (skippedBytes > 0) {
-      this.loss =
+      this.#lossMessage =
         `the store in ${directory} was damaged, and ${skippedBytes} bytes of its latest changes are ` +
         'lost: check the disk, and republish the states that programs had set on this server. ' +
         'Restart the node to clear this alarm'

@@ -50,7 +50,7 @@ export const isRoutine = (trigger: SyncTrigger): boolean => routineTriggers.has(
  * that would repair it has been postponed, because writes in flight may be the only cause.
  */
 interface PostponedDifference {
-  readonly groups: ChecksumDifferences
+  readonly differences: ChecksumDifferences
   sampleCount: number
   nextSampleAt: number
 }
@@ -139,14 +139,14 @@ export class MerkleDiffPolicy {
     const selected: GroupChecksums[number][] = []
     const postponed = new Map<string, PostponedDifference>()
     for (const remote of differing) {
-      const difference = this.#postponed.get(member)?.get(remote.channel) ?? {
-        groups: new ChecksumDifferences(),
+      const postponedDiff = this.#postponed.get(member)?.get(remote.channel) ?? {
+        differences: new ChecksumDifferences(),
         sampleCount: 0,
         nextSampleAt: this.clock.now(),
       }
-      if (this.#sampleDifference(difference, remote) === 'real') selected.push(remote)
-      else if (difference.groups.differingIndexes.length > 0) {
-        postponed.set(remote.channel, difference)
+      if (this.#sampleDifference(postponedDiff, remote) === 'real') selected.push(remote)
+      else if (postponedDiff.differences.differingIndexes.length > 0) {
+        postponed.set(remote.channel, postponedDiff)
       }
     }
 
@@ -156,7 +156,7 @@ export class MerkleDiffPolicy {
   }
 
   #sampleDifference(
-    difference: PostponedDifference,
+    postponedDiff: PostponedDifference,
     { channel, sums }: GroupChecksums[number],
   ): 'real' | 'in-flight' {
     const merkleTree = this.lasting.registers.get(channel)?.merkleTree
@@ -170,15 +170,15 @@ export class MerkleDiffPolicy {
     if (differsWithoutRecentChange) return 'real'
 
     const now = this.clock.now()
-    if (now < difference.nextSampleAt) return 'in-flight'
+    if (now < postponedDiff.nextSampleAt) return 'in-flight'
 
-    const { groups } = difference
-    groups.addSample(merkleTree.groupChecksums, sums)
-    difference.sampleCount += 1
-    difference.nextSampleAt = now + minSampleIntervalMs
+    const { differences } = postponedDiff
+    differences.addSample(merkleTree.groupChecksums, sums)
+    postponedDiff.sampleCount += 1
+    postponedDiff.nextSampleAt = now + minSampleIntervalMs
 
-    const isOverdue = difference.sampleCount >= maxSamples
-    return groups.differingIndexes.some((group) => isOverdue || groups.isSteady(group))
+    const isOverdue = postponedDiff.sampleCount >= maxSamples
+    return differences.differingIndexes.some((group) => isOverdue || differences.isSteady(group))
       ? 'real'
       : 'in-flight'
   }
