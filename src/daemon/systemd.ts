@@ -78,7 +78,7 @@ export function systemdLosesNotifications(): boolean {
 
 /**
  * Returns the paths of Node.js and of the script that run this CLI. The script's real path is used,
- * because npx starts the script through a symlink in the npx cache.
+ * because the script may have been started through a symlink that does not last.
  */
 function programPaths(): [node: string, script: string] {
   return [process.execPath, realpathSync(process.argv[1] ?? '')]

@@ -12,18 +12,18 @@ import { read, root } from '../../support/manual-pages.ts'
 const directory = makeTempDirectory()
 chmodSync(directory, 0o755)
 
-describe('an old Node.js', () => {
+describe('the launcher', () => {
   const { bin, scripts } = JSON.parse(read('package.json'))
   const launcherFiles = [bin.lampfield, 'src/cli/check-node.cjs']
 
   /** Runs a command in a checkout whose Node.js claims to have the given version. */
-  function runWithNode(version: string, command: string) {
+  function runWithNode(version: string, command: string, bundle = 'console.log(process.argv[2])') {
     const checkout = mkdtempSync(join(directory, 'checkout-'))
     for (const path of ['package.json', ...launcherFiles]) {
       cpSync(join(root, path), join(checkout, path))
     }
     mkdirSync(join(checkout, 'dist/cli'), { recursive: true })
-    writeFileSync(join(checkout, 'dist/cli/main.js'), 'console.log(await process.argv[2])')
+    writeFileSync(join(checkout, 'dist/cli/main.js'), bundle)
     writeFileSync(
       join(checkout, 'version.cjs'),
       `Object.defineProperty(process.versions, 'node', { value: '${version}' })`,
@@ -42,7 +42,7 @@ describe('an old Node.js', () => {
     ['20.9.0', `${bin.lampfield} status`],
     ['20.18.3', scripts.start],
     ['18.20.4', scripts.build],
-  ])('%s is refused in one sentence by %s', ([version, command]) => {
+  ])('refuses Node.js %s in one sentence, in %s', ([version, command]) => {
     expect(runWithNode(version, command)).toEqual({
       status: 2,
       stdout: '',
@@ -52,7 +52,7 @@ describe('an old Node.js', () => {
     })
   })
 
-  test.for(['20.19.0', '22.0.0', '100.0.0'])('is not assumed for %s', (version) => {
+  test.for(['20.19.0', '22.0.0', '100.0.0'])('accepts Node.js %s', (version) => {
     expect(runWithNode(version, `${bin.lampfield} status`)).toEqual({
       status: 0,
       stdout: 'status\n',
@@ -60,7 +60,16 @@ describe('an old Node.js', () => {
     })
   })
 
-  test.for(launcherFiles)('can parse %s', (path) => {
+  test('behaves as if dist/cli/main.js had been run', () => {
+    const bundle = 'console.log(process.argv[1]); await new Promise(() => {})'
+
+    expect(runWithNode('22.0.0', bin.lampfield, bundle)).toMatchObject({
+      status: 13,
+      stdout: expect.stringMatching(/\/dist\/cli\/main\.js\n$/),
+    })
+  })
+
+  test.for(launcherFiles)('has only ES5 syntax in %s', (path) => {
     const compileFor = (target: string): string => transformSync(read(path), { target }).code
     expect(compileFor('es5')).toBe(compileFor('esnext'))
   })
