@@ -48,16 +48,16 @@ export interface ClusterCheckResult {
 
 export async function checkCluster(
   node: InspectedNode,
-  leaving: AbortSignal,
+  signal: AbortSignal,
 ): Promise<ClusterCheckResult> {
   const { memberlist, knownServers } = node
-  const hasJoined = await waitForJoin(node, leaving)
+  const hasJoined = await waitForJoin(node, signal)
 
   const others = memberlist
     .servers()
     .filter((member) => member !== memberlist.self && member.status !== 'left')
   const comparisonResults = await Promise.all(
-    others.map((member) => checkMember(node, member, leaving)),
+    others.map((member) => checkMember(node, member, signal)),
   )
 
   const alarms = alarmSymptomsOf(node)
@@ -90,7 +90,7 @@ export async function checkCluster(
     alarms: formatConditions([...alarms, ...joiningSymptoms]),
   }
   const isReplicated = comparisonResults.every((result, index) =>
-    isReplicationFinished(node, others[index]!, result, leaving),
+    isReplicationFinished(node, others[index]!, result, signal),
   )
   return { report, isReplicated }
 }
@@ -100,7 +100,7 @@ function isReplicationFinished(
   node: InspectedNode,
   member: Member,
   { verdict, findings }: CheckOutcome,
-  leaving: AbortSignal,
+  signal: AbortSignal,
 ): boolean {
   switch (verdict) {
     case 'agrees':
@@ -109,9 +109,10 @@ function isReplicationFinished(
       return isPermanentDifference(node, findings)
     case 'unreachable': {
       // A failure that may lie with this node says nothing about the member: every member looks
-      // unreachable to a stopping node, and a sync can fail although the connection works.
+      // unreachable to a stopping node, which aborts `signal`, and a sync can fail although the
+      // connection works.
       const hasSyncFailed = findings.some(({ kind }) => kind === 'no-answer')
-      return !leaving.aborted && !(hasSyncFailed && member.isConnected)
+      return !signal.aborted && !(hasSyncFailed && member.isConnected)
     }
   }
 }
@@ -137,11 +138,11 @@ function isPermanentDifference(
 
 async function waitForJoin(
   { readiness, settings: { clock } }: InspectedNode,
-  leaving: AbortSignal,
+  signal: AbortSignal,
 ): Promise<boolean> {
   const deadline = clock.now() + limits.discoveryTimeoutMs + sampling.intervalMs
-  while (!readiness.hasJoined && clock.now() < deadline && !leaving.aborted) {
-    await sleep(clock, joinPollIntervalMs, leaving)
+  while (!readiness.hasJoined && clock.now() < deadline && !signal.aborted) {
+    await sleep(clock, joinPollIntervalMs, signal)
   }
   return readiness.hasJoined
 }
@@ -149,13 +150,13 @@ async function waitForJoin(
 async function checkMember(
   node: InspectedNode,
   member: DescribedMember,
-  leaving: AbortSignal,
+  signal: AbortSignal,
 ): Promise<MemberCheckResult> {
   const { entity, name } = member.description
   const abortController = new AbortController()
   const stateComparison = new StateComparison(node.replica.states, abortController.signal)
   try {
-    return { entity, name, ...(await compareUntilDecided(node, member, stateComparison, leaving)) }
+    return { entity, name, ...(await compareUntilDecided(node, member, stateComparison, signal)) }
   } finally {
     abortController.abort()
   }
@@ -169,7 +170,7 @@ async function compareUntilDecided(
   node: InspectedNode,
   member: Member,
   stateComparison: StateComparison,
-  leaving: AbortSignal,
+  signal: AbortSignal,
 ): Promise<CheckOutcome> {
   const { clock } = node.settings
   const replicaComparison = new ReplicaComparison(node)
@@ -210,7 +211,7 @@ async function compareUntilDecided(
         replicaFindings.length > 0 &&
         replicaFindings.every(({ kind }) => kind !== 'unknown-servers')
       const shouldAwaitLateUpdates =
-        mayBeLateUpdates && clock.now() < lateUpdateDeadline && !leaving.aborted
+        mayBeLateUpdates && clock.now() < lateUpdateDeadline && !signal.aborted
       const needsConfirmation =
         findings.length === 0 &&
         stateComparison.hasKeyDifferences &&
@@ -224,7 +225,7 @@ async function compareUntilDecided(
     // because the member may be shutting down. If its goodbye arrives during the pause, the check
     // reports the shutdown instead of the sync error.
     const isFailureFinal = member.isConnected || hasEnoughSamples
-    await sleep(clock, sampling.intervalMs, leaving)
+    await sleep(clock, sampling.intervalMs, signal)
     if (result.kind === 'failed' && isFailureFinal) {
       return unreachableOutcome(
         findUnreachableReason(member) ?? { kind: 'no-answer', error: result.reason },

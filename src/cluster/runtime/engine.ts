@@ -55,7 +55,7 @@ export class Engine {
   readonly #selfDescription: SelfDescription
   readonly #reporter: Reporter
   readonly #leavingController = new AbortController()
-  readonly #sharedCheck = new SharedTask(() => this.#runCheck())
+  readonly #sharedCheck = new SharedTask(() => this.check(undefined))
   #identity: IncarnationIdentity
   /** The configured seeds. They come from the `peers` option, until `usePeers` replaces them. */
   #peers: readonly string[]
@@ -246,16 +246,23 @@ export class Engine {
     return this.#runAndFlush(() => this.components.drain.wait())
   }
 
-  /** A check syncs with every member, so concurrent calls share one. */
   async check(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {
-    throwIfAborted(signal)
-    return runUnlessAborted([signal], () => this.#sharedCheck.run())
-  }
-
-  async #runCheck(): Promise<ClusterCheckResult> {
     // Commit pending changes first, so that the consistency check covers all earlier writes.
     this.#runAndFlush(() => this.components.gossip.commitAll())
-    return checkCluster(this.components, this.leaving)
+    const comparison = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
+      checkCluster(this.components, combinedSignal),
+    )
+    throwIfAborted(signal)
+    return comparison
+  }
+
+  /**
+   * Like `check`, but concurrent calls share the next check. This is for `Node.settled`, which an
+   * application may call in every request.
+   */
+  async joinNextCheck(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {
+    throwIfAborted(signal)
+    return runUnlessAborted([signal], () => this.#sharedCheck.run())
   }
 
   /** Measures replication latency by toggling a temporary device, which is removed afterwards. */

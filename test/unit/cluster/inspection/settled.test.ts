@@ -46,7 +46,8 @@ describe('settled', () => {
 
   test('covers a write that was made while an earlier check was running', async () => {
     const { cluster, writer, reader } = await startJoinedServers()
-    const earlierCheck = writer.node.check()
+    const earlierCheck = writer.node.settled()
+    await cluster.pass(0)
 
     const valueWhenSettled = writer.node
       .set('shared_db', 'desk/1', 'Ann')
