@@ -41,8 +41,7 @@ export function findDuplicatePhonesWarning(
   entries: Iterable<EntryView>,
   members: readonly Server[] = [],
 ): string | undefined {
-  // Exclude SIP trunks between the servers. A trunk is named after its destination server, so
-  // `PJSIP/pbx1` exists on all other servers and would look like a duplicate phone.
+  // Exclude the trunks: `PJSIP/pbx1` exists on all other servers, and would look like a duplicate.
   const trunks = new Set(members.map(({ name }) => trunkEndpointOf(name)))
   const serversByPhone = new Map<string, string[]>()
   for (const entry of entries) {
@@ -51,8 +50,7 @@ export function findDuplicatePhonesWarning(
       serversByPhone.set(key, [...(serversByPhone.get(key) ?? []), name])
     }
   }
-  // Don't warn about a phone if all of its servers have the `follow` setting. That setting syncs
-  // user features such as do-not-disturb, so those servers have the same users on purpose.
+  // Servers that all have the `follow` setting have the same users on purpose, so do not warn.
   const serversWithFollow = new Set(
     members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name),
   )

@@ -2,8 +2,7 @@
  * This node's copy of another node's feed. Received updates are applied only if they match the
  * length and hash in the author's head.
  *
- * A feed has a single writer, so its updates have a single order. The exception is a fork, caused
- * by restoring the author's machine from a snapshot. For example, with author A and a third node C:
+ * This is how a copy recovers from a fork, with author A and a third node C:
  *
  * 1. A's machine is snapshotted, including its memory, when its feed has 10 updates.
  * 2. A publishes updates 11 and 12, and both C and this node apply them.
@@ -63,9 +62,6 @@ interface Segments {
 export class FeedCopy extends Feed {
   entryCount = 0
   /**
-   * Whether this node discards the updates of this feed, because storing the author's entries would
-   * exceed this node's entry limit.
-   *
    * Invariant: an ignored copy stores no updates and no `head`, and is not active.
    */
   isIgnored = false
@@ -114,10 +110,7 @@ export class FeedCopy extends Feed {
     this.entryCount = entries
   }
 
-  /**
-   * Returns an empty placeholder that replaces this copy while its author exceeds this node's entry
-   * limit.
-   */
+  /** Returns an empty placeholder that replaces this copy while the feed is ignored. */
   createIgnoredCopy(): FeedCopy {
     const ignoredCopy = new FeedCopy(this.peer)
     ignoredCopy.isIgnored = true
@@ -184,8 +177,9 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Appends verified updates to the copy, and yields the keys that they change. For a long backlog,
-   * each key is yielded only once, at the end, so that readers skip the intermediate values.
+   * Appends verified updates to the copy, and yields the keys that they change. If a sync brings more
+   * than `maxBacklog` updates, each key is yielded only once, at the end, so that readers skip the
+   * intermediate values.
    *
    * Returns false if an update is malformed, which means that a faulty author has signed it.
    */
@@ -232,9 +226,9 @@ export class FeedCopy extends Feed {
       return applied?.keys
     }
 
-    // During a compaction, the author copies unchanged entries into the new segment. Do not report
-    // those keys as changed. A key that really changes back to its old value is still reported:
-    // that update overwrites a key in the new segment, so it takes the early return above.
+    // Do not report the keys that a compaction merely copied. A key that really changes back to its
+    // old value is still reported: that update overwrites a key in the new segment, so it takes the
+    // early return above.
     return applied.keys.filter(
       ({ channel, key }) => oldSegment.jsonOf(channel, key) !== currentSegment.jsonOf(channel, key),
     )

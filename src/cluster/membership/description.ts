@@ -24,7 +24,6 @@ export interface Description {
    * crash, and admits those hosts under `admit = known`.
    */
   readonly observedAddresses?: readonly string[]
-  /** True for a temporary node: one that has neither a store nor a configured entity ID. */
   readonly isTemporary?: boolean
   readonly isStandby?: boolean
   readonly partner?: Partner

@@ -17,8 +17,8 @@ export interface Invitation {
 
 const keyBytes = 32
 /**
- * Matches an invitation: the format version, the content and a checksum. Content and checksum are
- * hexadecimal, so that no program mistakes part of them for markup or a command-line flag.
+ * Matches the output of `encodeInvitation`. An invitation is hexadecimal, so that no program
+ * mistakes part of it for markup or a command-line flag.
  */
 const invitationPattern = /lampfield\.(\d+)\.([0-9a-f]+)\.([0-9a-f]{8})/
 const checksumOf = (content: string): string => hash('sha256', content).slice(0, 8)

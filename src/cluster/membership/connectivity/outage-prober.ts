@@ -2,9 +2,9 @@
  * Finds out when an outage has ended, by probing the ports of the servers that this node has lost.
  *
  * A port probe is a bare TCP connection attempt. It costs far less than a dial, it can overlap with
- * other attempts, and it does not depend on the peer ID, which changes if the server restarts. All
- * targets share one budget of probes, so the cost of an outage does not depend on its size, and the
- * time to notice its end does not depend on its length.
+ * other attempts, and it does not depend on the peer ID, which changes if the server restarts. The
+ * addresses being probed are the targets. They share one budget, so the cost of an outage does not
+ * depend on its size, and the time to notice its end does not depend on its length.
  */
 import { DeadlineTimer, type Clock } from '../../environment.ts'
 import { limits } from '../../network/limits.ts'
@@ -18,8 +18,7 @@ import {
   type PendingDials,
 } from './pending-dials.ts'
 
-/** The budget: a node starts at most one probe in this interval, whatever it has lost. */
-export const probeIntervalMs: number = 1000 / 3
+const probeIntervalMs = 1000 / 3
 
 /** One address gets at most half of the budget. */
 const minAddressIntervalMs = 2 * probeIntervalMs
@@ -37,10 +36,12 @@ const sameOutageMs = 20_000
 export const maxReplacementRoundTripMs = 150
 
 /**
- * The order in which the probes go to the groups of targets. A group without a due target is
- * skipped. One answer is enough to heal a partition, because the first sync shows who else is
- * alive. The targets that are most likely to answer must therefore not wait behind old or
- * unreachable ones.
+ * The order in which the targets take turns, by group. `latest` has the neighbours lost in the most
+ * recent outage, `earlier` those lost before, and the other targets are grouped by their `kind`. A
+ * group without a due target is skipped.
+ *
+ * One answer is enough to heal a partition, so the targets that are most likely to answer must not
+ * wait behind old or unreachable ones.
  */
 const groupRotation = ['latest', 'configured', 'latest', 'earlier', 'latest', 'other'] as const
 type Group = (typeof groupRotation)[number]

@@ -72,9 +72,8 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
 }
 
 /**
- * Returns whether a member can be assumed to have crashed. The member's port must refuse
- * connections, but a firewall or a planned restart can cause that too. So a second node must also
- * suspect the member, unless this node has no neighbour that could confirm the crash.
+ * Applies rule 2. A refused connection alone proves no crash, because a firewall or a planned
+ * restart can cause one too.
  */
 function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): boolean {
   if (probe?.isRefused !== true || isConnected) return false
