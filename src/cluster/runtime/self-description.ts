@@ -19,10 +19,10 @@ import type { Gossip } from '../replication/gossip.ts'
 import type { Replica } from '../replication/replica.ts'
 
 /**
- * The largest metadata, as JSON. A description travels in one part of a sync response, so it must
- * stay well below `maxPartBytes`, or no other node could fetch this node's feed.
+ * The largest metadata, as JSON. A description travels in one part of a sync response, together
+ * with up to 350 kB of other updates. Above `maxPartBytes`, no other node could fetch the feed.
  */
-const maxMetadataBytes = 1_000_000
+const maxMetadataBytes = 3_800_000
 
 /**
  * How long this node must have had few neighbours before it publishes them. Until then, it may

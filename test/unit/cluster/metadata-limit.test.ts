@@ -4,7 +4,7 @@ import { silentLog } from '../../../src/cluster/environment.ts'
 import { startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 describe('the metadata of a node', () => {
-  test('stays as it was, with one warning, while the callback returns more than 1 MB', async () => {
+  test('stays as it was, with one warning, while the callback returns too much', async () => {
     const warn = vi.fn()
     const [cluster, author, reader] = await startVirtualCluster(2, { log: { ...silentLog, warn } })
     let text = ''
@@ -16,15 +16,15 @@ describe('the metadata of a node', () => {
     }
 
     expect(await lengthAfterReturning('short')).toBe(5)
-    expect(await lengthAfterReturning('ü'.repeat(500_000))).toBe(5)
+    expect(await lengthAfterReturning('ü'.repeat(1_900_000))).toBe(5)
     expect(await lengthAfterReturning('shorter')).toBe(7)
     expect(warn).toHaveBeenCalledExactlyOnceWith(
-      expect.stringContaining('returned 1000011 bytes of JSON, and the limit is 1000000'),
+      expect.stringContaining('returned 3800011 bytes of JSON, and the limit is 3800000'),
     )
   })
 
   test('reaches a new node over a real connection if it is exactly at the limit', async () => {
-    const facts = { text: 'x'.repeat(1_000_000 - '{"text":""}'.length) }
+    const facts = { text: 'x'.repeat(3_800_000 - '{"text":""}'.length) }
     const options = { mdns: false, listen: ['127.0.0.1:0'] }
     await using author = createNode(options)
     author.introduce(() => facts)
