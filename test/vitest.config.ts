@@ -14,14 +14,18 @@ const e2e = ['test/e2e/**/*.test.ts']
 const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
 
 /** The files that only the full level runs. See `support/level.ts`. */
-const fullLevelOnly = isFullLevel ? [] : ['test/**/large-clusters.long.test.ts']
+const fullLevelOnly = isFullLevel
+  ? []
+  : ['test/**/large-clusters.long.test.ts', 'test/e2e/packages/build.test.ts']
 
 /** Parts of the paths of the files that take longest, in descending order within each tier. */
 const longestFiles = [
   'large-clusters.long',
   'engine.long',
-  'packages/',
+  'packages/build',
   'asterisk/setup',
+  'asterisk/freepbx.',
+  'packages/',
   'wan-links',
   'rolling-upgrade',
 ]
@@ -102,6 +106,7 @@ const config: ViteUserConfig = defineConfig({
         test: {
           name: 'asterisk',
           include: debian,
+          exclude: fullLevelOnly,
           sequence: { groupOrder: 2 },
           hookTimeout: 1_200_000,
         },

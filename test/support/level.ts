@@ -16,3 +16,7 @@ export const atFullLevel = <const Case>(...cases: Case[]): Case[] => (isFullLeve
  */
 export const releasesAtLevel = <Item>(releases: readonly Item[]): Item[] =>
   releases.filter((_, index) => isFullLevel || index === 0 || index === releases.length - 1)
+
+/** Returns how often to repeat a fault with random timing. The gate runs a fifth of the rounds. */
+export const roundsAtLevel = (rounds: number): number =>
+  isFullLevel ? rounds : Math.ceil(rounds / 5)

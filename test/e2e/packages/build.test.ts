@@ -1,4 +1,7 @@
-/** Builds the packages in fresh clones, as an administrator and as a maintainer would. */
+/**
+ * Builds the packages in fresh clones, as an administrator and as a maintainer would. Only the full
+ * level runs this file.
+ */
 import { execFile } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,7 +9,6 @@ import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
 import { Lan } from '../../support/lan.ts'
-import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { DebianSystem, debianRoot } from '../../support/pbx/debian.ts'
@@ -28,7 +30,7 @@ async function commitCopy(checkout: string): Promise<void> {
   await shell(script, root, checkout)
 }
 
-describe.runIf(isFullLevel && hasPrerequisites('root', 'ip', 'mmdebstrap'))('npm run deb', () => {
+describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('npm run deb', () => {
   test("builds a working package with Debian 12's own Node.js and npm", { timeout }, async (t) => {
     const debian = join(directory, 'debian')
     const freshRoot = await debianRoot('bookworm', ['git', 'nodejs', 'npm'])
@@ -54,7 +56,7 @@ describe.runIf(isFullLevel && hasPrerequisites('root', 'ip', 'mmdebstrap'))('npm
   })
 })
 
-describe.runIf(isFullLevel && hasPrerequisites('dpkg-deb'))('npm run release', () => {
+describe.runIf(hasPrerequisites('dpkg-deb'))('npm run release', () => {
   test('gives identical files for two builds of one commit', { timeout }, async () => {
     const first = join(directory, 'first')
     const second = join(directory, 'second')

@@ -1,9 +1,10 @@
 import { describe, expect, test } from 'vitest'
 import { createContainer, Lan } from '../../support/lan.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 import { plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
-import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+import { startPbxServers } from '../../support/pbx/server.ts'
 
 const dockerEntity = '02:42:ac:11:00:02'
 
@@ -13,10 +14,7 @@ describe('two containers whose Asterisks have one entity ID', () => {
     ['the first node has this ID too', `entity_id = ${dockerEntity}`],
   ])('share their states: %s', { timeout: 1_200_000 }, async ([, setting], t) => {
     const containers = new Lan(t, 2).hosts.map((host) => createContainer(t, host))
-    const [a, b] = (await startPbxServers(t, [plainAsterisk, plainAsterisk], containers)) as [
-      PbxServer,
-      PbxServer,
-    ]
+    const [a, b] = toTuple(2, await startPbxServers(t, [plainAsterisk, plainAsterisk], containers))
     const untilBothShow = (device: string, state: string): Promise<void> =>
       until(async () => (await a.device(device)) === state && (await b.device(device)) === state)
     await a.write('/etc/lampfield/lampfield.conf', `[general]\n${setting}\n`)

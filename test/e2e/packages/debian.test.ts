@@ -9,6 +9,7 @@ import { describe, expect, test as anyTest } from 'vitest'
 import { buildDebianPackage } from '../../support/bundle.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
+import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
 import { Lan, connectByRouter } from '../../support/lan.ts'
 import { DebianSystem, debianWithAsterisk, debianRoot } from '../../support/pbx/debian.ts'
@@ -234,12 +235,7 @@ describe('the Debian package', () => {
         return system
       }
       const systems = await Promise.all(lans.flatMap(({ hosts }) => hosts).map(startServer))
-      const [first, second, far, outsider] = systems as [
-        DebianSystem,
-        DebianSystem,
-        DebianSystem,
-        DebianSystem,
-      ]
+      const [first, second, far, outsider] = toTuple(4, systems)
       await outsider.run(
         "sed -i 's/^admit = known/peer = 203.0.113.1/' /etc/lampfield/lampfield.conf && systemctl restart lampfield",
       )

@@ -13,18 +13,16 @@ import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../../support/pbx/debian.ts'
-import { revisions, type Release } from '../../support/releases.ts'
+import { releasesSince, revisions, type Release } from '../../support/releases.ts'
 import { sleep } from '../../support/wait.ts'
 
-const allReleases = Object.keys(revisions) as Release[]
+const allReleases = releasesSince('0.6')
 const latestRelease = allReleases.at(-1)!
 /**
  * The release that each server starts with. Every release has to be built first, so only the full
  * level goes further back than the latest.
  */
-const releases: readonly Release[] = isFullLevel
-  ? allReleases.slice(allReleases.indexOf('0.6'))
-  : [latestRelease, latestRelease]
+const releases: readonly Release[] = isFullLevel ? allReleases : [latestRelease, latestRelease]
 const lampCount = 100 * releases.length
 
 const directory = makeTempDirectory()

@@ -5,7 +5,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { atFullLevel } from '../../../support/level.ts'
+import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { type Tuple } from '../../../support/tuple.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -203,7 +203,7 @@ describe('the states of an unreachable branch (invariant 5)', () => {
   test('are dropped after 15 s beyond a relay', async () => {
     const { cluster, servers, wanLink } = await startBranchWithRelay(100)
     const [, otherBranch, , relayed] = servers
-    for (let round = 0; round < 10; round += 1) {
+    for (let round = 0; round < roundsAtLevel(10); round += 1) {
       wanLink.isOut = true
       await cluster.pass(15_500)
       expect([seesDeviceOf(otherBranch, relayed), seesDeviceOf(relayed, otherBranch)]).toEqual([
@@ -373,7 +373,7 @@ describe('a WAN link', () => {
     async ([outageMs, delayMs, roundTripMs]) => {
       const { cluster, wanLink } = await startBranches(2, 2, roundTripMs)
       const lostStates = recordLostStates(cluster.servers)
-      for (let round = 0; round < 8; round += 1) {
+      for (let round = 0; round < roundsAtLevel(8); round += 1) {
         wanLink.isOut = true
         await cluster.pass(outageMs)
         ;[wanLink.isOut, wanLink.delayMs] = [false, delayMs]
@@ -395,7 +395,7 @@ describe('a WAN link', () => {
       const lostStates = recordLostStates(cluster.servers)
       // Repeat with random offsets. A timeout can expire before the reconnection only if the outage
       // begins at certain moments between two heartbeats.
-      for (let round = 0; round < 30; round += 1) {
+      for (let round = 0; round < roundsAtLevel(30); round += 1) {
         wanLink.isOut = true
         await cluster.pass(10_000)
         wanLink.isOut = false

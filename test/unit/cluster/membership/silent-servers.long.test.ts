@@ -1,6 +1,6 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { atFullLevel } from '../../../support/level.ts'
+import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
@@ -35,7 +35,7 @@ describe('failure detection on a LAN', () => {
             void (detail.to === 'dead' && events.push([cluster.clock.now(), name, detail])),
         )
       }
-      for (let round = 0; round < 300; round += 1) {
+      for (let round = 0; round < roundsAtLevel(300); round += 1) {
         const { name } = servers[Math.floor(cluster.random() * servers.length)]!
         cluster.hub.pause(name)
         await cluster.pass(2000 * cluster.random() ** 0.2)
