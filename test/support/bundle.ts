@@ -2,8 +2,7 @@
  * Builds and caches the bundles and packages that tests run, from the current or an earlier
  * revision.
  */
-import { execFile, execFileSync, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFile, execFileSync } from 'node:child_process'
 import {
   existsSync,
   mkdirSync,
@@ -112,19 +111,6 @@ export function bundleVariant(source: string, name: string, plugins: Plugin[]): 
  * Builds the Debian package unless it is up to date. Returns its file name in the repository root.
  */
 export async function buildDebianPackage(): Promise<string> {
-  // Parallel test files would overwrite each other's package. The shell holds the lock until its
-  // input is closed, which also happens if this process is killed.
-  const script = 'exec 9<src/packaging; flock 9; echo locked; cat'
-  const lock = spawn('sh', ['-c', script], { cwd: root })
-  await once(lock.stdout, 'data')
-  try {
-    return await buildOutdatedDebianPackage()
-  } finally {
-    lock.stdin.end()
-  }
-}
-
-async function buildOutdatedDebianPackage(): Promise<string> {
   const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
   const name = `lampfield_${version.replace('-', '~')}_${architecture}.deb`
 
