@@ -38,11 +38,14 @@ Server.prototype.listen = function (this: Server) {
   return this
 }
 
-const runnerHandlers = process.listeners('SIGTERM')
+const stopSignals = ['SIGINT', 'SIGTERM'] as const
+const runnerHandlers = stopSignals.flatMap((signal) => process.listeners(signal))
 
 afterEach(async () => {
-  for (const handler of process.listeners('SIGTERM')) {
-    if (!runnerHandlers.includes(handler)) process.off('SIGTERM', handler)
+  for (const signal of stopSignals) {
+    for (const handler of process.listeners(signal)) {
+      if (!runnerHandlers.includes(handler)) process.off(signal, handler)
+    }
   }
   for (const server of servers.splice(0)) server.close().closeAllConnections()
   await Promise.all(nodes.splice(0).map((node) => node.stop()))

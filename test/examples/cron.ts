@@ -14,9 +14,10 @@ const runs = defineChannel({ name: 'runs', value: isFiniteNumber, lasting: true 
 const node = createNode({ cluster: 'reports', channels: [runs] })
 await node.start()
 
-// On SIGTERM, finish the job in progress before stopping the node.
+// On a signal, finish the job in progress before stopping the node.
 const stopping = new AbortController()
-process.once('SIGTERM', () => stopping.abort())
+const stop = (): void => stopping.abort()
+process.once('SIGINT', stop).once('SIGTERM', stop)
 
 while (!stopping.signal.aborted) {
   await setTimeout(100)

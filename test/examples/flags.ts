@@ -30,4 +30,5 @@ const server = createServer((request, response) => {
 }).listen(8080)
 
 // Close the HTTP server first, because requests in progress still need the node.
-process.once('SIGTERM', () => server.close(() => void node.stop()))
+const stop = (): void => void server.close(() => void node.stop())
+process.once('SIGINT', stop).once('SIGTERM', stop)

@@ -39,8 +39,9 @@ function broadcast(): void {
   for (const socket of server.clients) socket.send(users)
 }
 
-process.once('SIGTERM', () => {
+function stop(): void {
   server.close()
   for (const socket of server.clients) socket.terminate()
   void node.stop()
-})
+}
+process.once('SIGINT', stop).once('SIGTERM', stop)

@@ -177,13 +177,13 @@ lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield
     )
   })
 
-  test('run the shortest example of the library', () => {
+  test.for(['INT', 'TERM'])('run the shortest example of the library until SIG%s', (signal) => {
     writeFileSync(join(scratchDirectory, 'count.mjs'), example('README.md', 'createNode'))
     const output = runIsolated(`node .artifacts/readme/count.mjs >/mnt/log &
 until grep -qx 1 /mnt/log; do sleep 0.2; done
 node .artifacts/readme/count.mjs >/mnt/second &
 until grep -qx 2 /mnt/log && grep -qx 2 /mnt/second; do sleep 0.2; done
-kill $!
+kill -${signal} $!
 wait $! || exit
 until tail -1 /mnt/log | grep -qx 1; do sleep 0.2; done
 cat /mnt/log`)

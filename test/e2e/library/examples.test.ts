@@ -1,6 +1,6 @@
 /**
  * Runs each application in test/examples on three servers that discover each other. Each test kills
- * one server, and finally checks that a server stops cleanly on SIGTERM.
+ * one server, and finally checks that two servers stop cleanly, on SIGINT and on SIGTERM.
  */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
@@ -42,10 +42,10 @@ class ExampleProcess {
     this.#process.kill('SIGKILL')
   }
 
-  async expectCleanStop(): Promise<void> {
-    this.#process.kill('SIGTERM')
+  async expectCleanStop(signal: NodeJS.Signals): Promise<void> {
+    this.#process.kill(signal)
     await expect.poll(() => this.#process.exitCode ?? this.#process.signalCode).not.toBeNull()
-    expect(this.#process.exitCode, 'the exit code after SIGTERM').toBe(0)
+    expect(this.#process.exitCode, `the exit code after ${signal}`).toBe(0)
   }
 
   /**
@@ -118,7 +118,8 @@ describe('the examples on three servers', () => {
     await expect.poll(ann.shown).toBe('ann,bob,joe')
     second.close()
     await expect.poll(ann.shown).toBe('ann,joe')
-    await a.expectCleanStop()
+    await a.expectCleanStop('SIGINT')
+    await b.expectCleanStop('SIGTERM')
   })
 
   test('flags outlive their server, and reach one that was down', async (context) => {
@@ -137,7 +138,8 @@ describe('the examples on three servers', () => {
     await expect.poll(() => a.request('checkout')).toBeDefined()
     expect(a.request('checkout')).toBe('false')
     expect(a.request('%0A'.repeat(600), 'PUT')).toContain('at most 512 bytes')
-    await a.expectCleanStop()
+    await a.expectCleanStop('SIGINT')
+    await b.expectCleanStop('SIGTERM')
   })
 
   test('cron runs its job on one server, with failover', async (context) => {
@@ -158,7 +160,9 @@ describe('the examples on three servers', () => {
     // was rejoining.
     const times = servers.flatMap(reportTimesOf).sort((a, b) => a - b)
     expect(times.filter((time, index) => index > 0 && time < times[index - 1]! + 1000)).toEqual([])
-    await second!.expectCleanStop()
+    await second!.expectCleanStop('SIGINT')
+    const third = servers.find((server) => server !== first && server !== second)
+    await third!.expectCleanStop('SIGTERM')
   })
 
   test('slots adds up the live servers', async (context) => {
@@ -171,6 +175,7 @@ describe('the examples on three servers', () => {
     for (let slot = 0; slot < 6; slot += 1) b.request('', 'POST')
     expect(b.request('', 'POST')).toBe('no place is free here')
     await expect.poll(() => a.request('')).toBe('10')
-    await a.expectCleanStop()
+    await a.expectCleanStop('SIGINT')
+    await b.expectCleanStop('SIGTERM')
   })
 })
