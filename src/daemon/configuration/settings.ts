@@ -101,7 +101,7 @@ export const settingDefinitions = {
       'FILE',
       'none',
       undefinedIf('none', (text, directory) => readClusterKeys(resolvePath(text, directory))),
-      'The file with the cluster key, which "lampfield invite" and "lampfield join" write. Without a key, every host that the admit setting allows can join and write. To replace a key without downtime, write the old and the new one into the file, and restart the nodes one by one. Next, swap the two keys and restart the nodes again. Finally, remove the old key.',
+      'The file with the cluster key, which "lampfield invite" and "lampfield join" write. Without a key, every host that the admit setting allows can join and write. To rotate the key, see security.md in the manual.',
     ),
     admit: singleSetting(
       'everyone|known',

@@ -177,6 +177,27 @@ lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield
     )
   })
 
+  test('report to Nagios, also without root', () => {
+    const probe = example('monitoring.md', 'exit 2').trim()
+    const remoteProbe = probe.replace(
+      '2>&1',
+      '--node http://127.0.0.1:8090 --token-file /tmp/token $&',
+    )
+    const output = runIsolated(`useradd --system lampfield && mkdir -p /etc/lampfield
+${example('monitoring.md', 'urandom')}
+${example('monitoring.md', 'urandom').replace('lampfield/token', 'lampfield/read-token')}
+echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
+echo '${example('monitoring.md', 'http_read_token_file')}' >>/etc/lampfield/lampfield.conf
+install -o nobody -m 600 /etc/lampfield/read-token /tmp/token
+(${probe}) || echo "exit code $?"
+lampfield start >/dev/null &
+lampfield start --data-dir /tmp/lyon --http none >/dev/null &
+until (${probe}) >/dev/null; do sleep 0.2; done
+setpriv --reuid nobody --regid nogroup --clear-groups sh -c '${remoteProbe}'`)
+
+    expect(output).toMatch(/no node runs.*\nexit code 2\n[^]*all agree\n$/)
+  })
+
   test.for(['INT', 'TERM'])('run the shortest example of the library until SIG%s', (signal) => {
     writeFileSync(join(scratchDirectory, 'count.mjs'), example('README.md', 'createNode'))
     const output = runIsolated(`node .artifacts/readme/count.mjs >/mnt/log &
