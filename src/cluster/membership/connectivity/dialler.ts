@@ -53,6 +53,12 @@ const discoveryExpiryMs = 25_000
  */
 const unreachableAfterMs = 3000
 
+/**
+ * How long a new configured seed is dialled, and not only probed. Servers often start together, and
+ * with a long list of them, each would get a probe only every few seconds.
+ */
+const jointStartMs = 10_000
+
 const maxAddressesPerMember = 8
 
 /**
@@ -354,10 +360,8 @@ export class Dialler {
       return
     }
 
-    // A new seed is dialled until one attempt has allowed for the slowest supported link, because
-    // startup and the diagnosis wait for that result.
-    const hasBeenTried = belongsToMember || seed.failures >= longTimeoutEveryNthAttempt.unknown
-    if (this.#prober.isSupported && hasBeenTried && !hasLiveMember) {
+    const isLost = !hasLiveMember && (belongsToMember || hasBeenTried(seed, now))
+    if (this.#prober.isSupported && isLost) {
       seed.nextAt = now + retryDelayMs.max
       return
     }
@@ -408,9 +412,14 @@ export class Dialler {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'outage' })
     }
 
-    // Both sides can notice the end of an outage at the same moment.
+    // Both sides can notice the end of an outage at the same moment, and only one should dial.
     const dialsSecond = member !== undefined && this.memberlist.self.peer > member.peer
     await sleep(this.clock, dialsSecond ? dialDelayMs : 0, signal)
+    const giveUpAt = this.clock.now() + 2 * retryDelayMs.min
+    while (this.network.isArriving?.(address) === true) {
+      if (signal.aborted || this.clock.now() >= giveUpAt) return
+      await sleep(this.clock, secondDiallerDelayMs, signal)
+    }
 
     // Accept any peer where possible, because the server may have restarted during the outage.
     const seed = this.#findSeed(address)
@@ -424,7 +433,7 @@ export class Dialler {
     await this.#pendingDials.abortUnanswered(dial, probedAt)
 
     const isRedundant = this.#pendingDials.isInProgress(dial) || member?.isConnected === true
-    if (signal.aborted || isRedundant || this.#pendingDials.hasInboundDial(dial)) return
+    if (signal.aborted || isRedundant) return
 
     if (isVacant) await this.#runSeedDial(seed, dial, this.clock.now())
     else if (member !== undefined) await this.#runMemberDial(member, dial, this.clock.now())
@@ -443,6 +452,15 @@ export class Dialler {
       (Math.imul(this.memberlist.self.peerHash | 1, peerHash | 1) >>> 0) / 2 ** 32
     return pairFraction < meshLimits.partialMeshConnections / count
   }
+}
+
+/**
+ * Returns whether a seed has had its initial dials. One of them must allow for the slowest
+ * supported link, because startup and the diagnosis wait for that result.
+ */
+function hasBeenTried({ kind, failures, addedAt }: Seed, now: number): boolean {
+  const mayBeStarting = kind === 'configured' && now < addedAt + jointStartMs
+  return failures >= longTimeoutEveryNthAttempt.unknown && !mayBeStarting
 }
 
 const dialKindOf = ({ contact }: Member): Dial['kind'] =>

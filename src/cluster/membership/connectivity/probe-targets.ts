@@ -5,7 +5,7 @@
  */
 import type { FailureDetector } from '../liveness/failure-detector.ts'
 import { isLive } from '../liveness/health.ts'
-import type { Member } from '../member.ts'
+import { isSynced, type Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
 import { dialAddressesOf, lastAddressOf } from './addresses.ts'
 import { maxReplacementRoundTripMs, type ProbeTarget } from './outage-prober.ts'
@@ -48,12 +48,8 @@ function seedTargetsOf(seed: Seed, memberlist: Memberlist): ProbeTarget[] {
 }
 
 function memberTargetsOf(member: Member, detector: SilenceDetector, now: number): ProbeTarget[] {
-  const { health, contact } = member
   if (member.isConnected) {
-    const { link } = health
-    const isReplaceable =
-      link !== undefined && link.roundTripMs < maxReplacementRoundTripMs && detector.isSilent(link)
-    const address = isReplaceable ? lastAddressOf(member) : undefined
+    const address = isWorthReplacing(member, detector) ? lastAddressOf(member) : undefined
     return address === undefined ? [] : [{ address, kind: 'neighbour', lostAt: now, member }]
   }
   if (!isLost(member)) return []
@@ -62,9 +58,19 @@ function memberTargetsOf(member: Member, detector: SilenceDetector, now: number)
   return dialAddressesOf(member).map((address) => ({
     address,
     kind: address === lastAddress ? 'neighbour' : 'other',
-    lostAt: contact.backoffStartedAt,
+    lostAt: member.contact.backoffStartedAt,
     member,
   }))
+}
+
+/**
+ * A connection is kept until its first sync has completed. Otherwise a flapping link would close
+ * one after the other, which the diagnosis takes for a link that drops large packets.
+ */
+function isWorthReplacing(member: Member, detector: SilenceDetector): boolean {
+  const { link } = member.health
+  if (link === undefined || !isSynced(member)) return false
+  return link.roundTripMs < maxReplacementRoundTripMs && detector.isSilent(link)
 }
 
 function isLost({ status, health, contact: { attempts } }: Member): boolean {

@@ -139,6 +139,17 @@ describe('the cost of missing servers', () => {
     expect(fifty).toBeLessThan(two + 0.05)
   })
 
+  test('does not delay a server that starts a few seconds later, among twenty', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.hasMulticast = false
+    await cluster.add(1, { peers: Array.from({ length: 20 }, (_, index) => `server${index + 2}`) })
+    for (let latecomer = 0; latecomer < 3; latecomer += 1) {
+      await cluster.pass(1500)
+      await cluster.add(1)
+      await waitUntilAllAlive(cluster, 2500)
+    }
+  })
+
   test('stays low for a server that answers but never connects, as with a wrong key', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.hasMulticast = false
@@ -166,6 +177,24 @@ describe('the cost of missing servers', () => {
 })
 
 describe('a silent WAN connection', () => {
+  test.each([3, 4, 5])('raises no MTU alarm on a flapping link (seed %i)', async (seed) => {
+    const cluster = new VirtualCluster({ seed })
+    const line = cluster.hub.line(['server2'], { roundTripMs: 100, nat: true })
+    const alarmKinds: string[] = []
+    for (const { node } of await cluster.add(2, { peers: ['server1'] })) {
+      node.addEventListener('alarm', ({ detail }) => void alarmKinds.push(detail.kind))
+    }
+    await cluster.pass(15_000)
+
+    for (let cycle = 0; cycle < 100; cycle += 1) {
+      line.isOut = true
+      await cluster.pass(2500 + 2000 * cluster.random())
+      line.isOut = false
+      await cluster.pass(700 + 1500 * cluster.random())
+    }
+    expect(alarmKinds).not.toContain('stalled')
+  })
+
   test('is kept while the process at its other end is frozen', async () => {
     const { cluster, right } = await TwoSides.start('a WAN link')
     const dials = (): number => right[0]!.node.stats()['dials_connected']!
