@@ -40,6 +40,9 @@ const worstAcceptable: Record<Measure, (theirs: number) => number> = {
   bytes: (bytes) => 1.3 * bytes,
 }
 
+/** The numbers of seeds after which a case is judged. It passes as soon as it is not worse. */
+const sampleSizes = [1, 4, 16]
+
 const keysOf = <Key extends string>(table: Record<Key, unknown>) => Object.keys(table) as Key[]
 const measures = keysOf(worstAcceptable)
 
@@ -77,18 +80,17 @@ export async function compareReleases(
   release: typeof createNode,
   otherRelease: typeof createNode,
 ): Promise<Comparison> {
-  const ours = [await runCase(testCase, release)]
-  const theirs = [await runCase(testCase, otherRelease)]
-  const firstComparison = judgeMeasurements(testCase, meanOf(ours), meanOf(theirs))
-  if (firstComparison.worse.length === 0 || firstComparison.worse.includes('lost')) {
-    return firstComparison
-  }
-
-  for (const seed of [2, 3, 4]) {
+  const ours: Measurements[] = []
+  const theirs: Measurements[] = []
+  for (let seed = 1; ; seed += 1) {
     ours.push(await runCase(testCase, release, seed))
     theirs.push(await runCase(testCase, otherRelease, seed))
+    if (!sampleSizes.includes(seed)) continue
+
+    const comparison = judgeMeasurements(testCase, meanOf(ours), meanOf(theirs))
+    const isFinal = comparison.worse.includes('lost') || seed === sampleSizes.at(-1)
+    if (comparison.worse.length === 0 || isFinal) return comparison
   }
-  return judgeMeasurements(testCase, meanOf(ours), meanOf(theirs))
 }
 
 function judgeMeasurements(
