@@ -14,9 +14,11 @@ const page = 'src/PROTOCOL.md'
 /** A wire type: the name of a primitive or message, a list of one item type, or a structure. */
 type Type = string | [Type] | { [field: string]: Type }
 
+const isBefore = (a: string, b: string): boolean => a.localeCompare(b, 'en', { numeric: true }) < 0
+
 /** Returns the documented fields of a message, without those that were added after `release`. */
 function typeOf(message: string, release = '9'): Record<string, Type> {
-  const rows = readTable(page, message).filter(([, , since]) => since! <= release)
+  const rows = readTable(page, message).filter(([, , since]) => !isBefore(release, since!))
   return Object.fromEntries(
     rows.flatMap(([field, type]) =>
       field === '...'
@@ -82,7 +84,7 @@ describe('the wire protocol document', () => {
   test.for(Object.entries(revisions))(
     'says which fields release %s knows',
     async ([release, revision]) => {
-      const source = release < '0.4' ? 'cluster/messages' : 'cluster/feed/messages'
+      const source = isBefore(release, '0.4') ? 'cluster/messages' : 'cluster/feed/messages'
       const earlier = await import(await bundleRevision(revision, source))
       const codecs = {
         GossipMessage: earlier.GossipMessage ?? earlier.Gossip ?? earlier.Message,
