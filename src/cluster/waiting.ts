@@ -122,27 +122,31 @@ export async function runUnlessAborted<Result>(
 }
 
 /**
- * A task that runs once at a time. All callers that arrive during a run share the next run, so each
- * caller gets the result of a run that started after its call.
+ * A task with a limited number of concurrent runs. All callers that arrive at the limit share the
+ * next run, so each caller gets the result of a run that started after its call.
  */
 export class SharedTask<Result> {
-  #currentRun: Promise<Result> | undefined
+  readonly #runs = new Set<Promise<Result>>()
   #nextRun: Promise<Result> | undefined
 
-  constructor(private readonly work: () => Promise<Result>) {}
+  constructor(
+    private readonly maxRuns: number,
+    private readonly work: () => Promise<Result>,
+  ) {}
 
   run(): Promise<Result> {
     if (this.#nextRun !== undefined) return this.#nextRun
-    if (this.#currentRun === undefined) return this.#startRun()
+    if (this.#runs.size < this.maxRuns) return this.#startRun()
 
     const startRun = (): Promise<Result> => this.#startRun()
-    this.#nextRun = this.#currentRun.then(startRun, startRun)
+    this.#nextRun = Promise.race(this.#runs).then(startRun, startRun)
     return this.#nextRun
   }
 
   #startRun(): Promise<Result> {
     this.#nextRun = undefined
-    this.#currentRun = this.work().finally(() => (this.#currentRun = undefined))
-    return this.#currentRun
+    const run = this.work().finally(() => this.#runs.delete(run))
+    this.#runs.add(run)
+    return run
   }
 }

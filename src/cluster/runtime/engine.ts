@@ -47,6 +47,12 @@ export interface LeaveOptions {
 /** The default is well below the 10 seconds after which Docker kills a stopping container. */
 const defaultHandoffTimeoutMs = 5000
 
+/**
+ * How many checks run at once for `Node.settled`. A check that sees a write in flight pauses, so
+ * with only one, every caller in a busy cluster would wait for the pauses of earlier callers.
+ */
+const maxSettlingChecks = 16
+
 export class Engine {
   /** Exposed for reading. All changes must go through the engine's methods. */
   readonly components: Components
@@ -55,7 +61,7 @@ export class Engine {
   readonly #selfDescription: SelfDescription
   readonly #reporter: Reporter
   readonly #leavingController = new AbortController()
-  readonly #sharedCheck = new SharedTask(() => this.check(undefined))
+  readonly #sharedCheck = new SharedTask(maxSettlingChecks, () => this.check(undefined))
   #identity: IncarnationIdentity
   /** The configured seeds. They come from the `peers` option, until `usePeers` replaces them. */
   #peers: readonly string[]
@@ -257,7 +263,7 @@ export class Engine {
   }
 
   /**
-   * Like `check`, but concurrent calls share the next check. This is for `Node.settled`, which an
+   * Like `check`, but a burst of calls shares its checks. This is for `Node.settled`, which an
    * application may call in every request.
    */
   async joinNextCheck(signal: AbortSignal | undefined): Promise<ClusterCheckResult> {

@@ -35,13 +35,26 @@ describe('settled', () => {
     )
   })
 
-  test('shares the next check between the calls that arrive during a check', async () => {
+  test('shares one check between all calls beyond the first sixteen', async () => {
     const { cluster, writer } = await startJoinedServers()
     const request = vi.spyOn(writer.network, 'request')
 
     await cluster.letRun(Promise.all(Array.from({ length: 50 }, () => writer.node.settled())))
 
+    expect(request).toHaveBeenCalledTimes(17)
+  })
+
+  test('does not make a call wait for an earlier check that is stuck', async () => {
+    const { cluster, writer, reader } = await startJoinedServers()
+    const request = vi.spyOn(writer.network, 'request')
+    cluster.hub.pause(reader.name)
+
+    const calls = [writer.node.settled(), writer.node.settled()]
+    await cluster.pass(10)
+
     expect(request).toHaveBeenCalledTimes(2)
+    cluster.hub.resume(reader.name)
+    await cluster.letRun(Promise.all(calls))
   })
 
   test('covers a write that was made while an earlier check was running', async () => {
