@@ -104,20 +104,18 @@ export class Registers {
    * undefined if there is no excess.
    *
    * Tombstones dated after `now` are not selected, because that would move the horizon into the
-   * future. They are not counted either, or they would displace all recent tombstones.
+   * future. They are not counted either, or they would displace all recent tombstones. But memory
+   * must stay bounded while a clock is wrong, so `now` is ignored above ten times the limit.
    */
   excessTombstoneRange(maxTombstones: number, now: number): DotRange | undefined {
     if (this.#tombstoneTimes.size <= maxTombstones) return undefined
 
-    const pastTimes = [...this.#tombstoneTimes.values()].filter((time) => time <= now)
-    if (pastTimes.length <= maxTombstones) return undefined
+    const times = Float64Array.from(this.#tombstoneTimes.values())
+    const pastCount = times.filter((time) => time <= now).length
+    const excess = Math.max(pastCount - maxTombstones, times.length - 10 * maxTombstones)
+    if (excess <= 0) return undefined
 
-    const times = Float64Array.from(pastTimes).sort()
-    return {
-      writer: tombstoneWriter,
-      first: -Number.MAX_VALUE,
-      last: times.at(-maxTombstones - 1)!,
-    }
+    return { writer: tombstoneWriter, first: -Number.MAX_VALUE, last: times.sort()[excess - 1]! }
   }
 
   /** Merges a version into a key's register. Returns whether the key's stored versions changed. */

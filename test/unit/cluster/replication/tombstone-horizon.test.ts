@@ -71,6 +71,21 @@ describe('after deletions by a server whose clock is a year ahead', () => {
   })
 })
 
+describe('while the clock of one server is a year behind', () => {
+  test('the number of tombstones stays bounded', async () => {
+    const [cluster, wrong, right] = await startVirtualCluster(2, options)
+    wrong.clockOffsetMs = -yearMs
+    await cluster.pass(15_000)
+
+    for (let round = 0; round < 20; round += 1) {
+      await deleteKeys(right, `round${round}`, deletionsMax)
+      await cluster.pass(1000)
+    }
+
+    expect(cluster.servers.map(tombstoneCountOf)).toEqual([10 * deletionsMax, 10 * deletionsMax])
+  })
+})
+
 describe('a horizon in the future', () => {
   test('raises an alarm on all servers, until their clocks reach it', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
