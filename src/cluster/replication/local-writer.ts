@@ -277,7 +277,8 @@ export class LocalWriter {
   #restoreUnpublished(channel: AnyChannel, { key, entry, expiry }: PersistedEntry): void {
     // An entry of release 0.4 does not carry its lifetime, so it would never expire once merged.
     const wouldLoseExpiry = expiry !== undefined && entry.metadata === undefined
-    if (!isLasting(channel, key) || wouldLoseExpiry) return
+    const hasEnded = expiry?.kind === 'with-run'
+    if (!isLasting(channel, key) || wouldLoseExpiry || hasEnded) return
 
     this.deps.lasting.mergeUnpublishedEntry(
       { channel: channel.name, key },

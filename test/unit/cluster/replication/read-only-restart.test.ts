@@ -23,7 +23,17 @@ describe('a node that restarts with publish: false', () => {
     expect(server.node.get('device_state', 'Custom:door')).toBeUndefined()
   })
 
-  test('expires such a value on time', async () => {
+  test('does not read a value that was bound to the crashed incarnation', async () => {
+    const [, server] = await startVirtualCluster(1, options)
+    await server.node.set('shared_db', 'lock/1', 'Ann', { signal: new AbortController().signal })
+    server.kill()
+
+    await restart(server, { publish: false })
+
+    expect(server.node.get('shared_db', 'lock/1')).toBeUndefined()
+  })
+
+  test('expires its own value on time', async () => {
     const [cluster, server] = await startVirtualCluster(1, options)
     await server.node.set('shared_db', 'visitor/1', 'lobby', { ttlMs: 10_000 })
     await cluster.pass(5000)
