@@ -19,7 +19,7 @@ describe('the launcher', () => {
   /** Runs a command in a checkout whose Node.js claims to have the given version. */
   function runWithNode(version: string, command: string, bundle = 'console.log(process.argv[2])') {
     const checkout = mkdtempSync(join(directory, 'checkout-'))
-    for (const path of ['package.json', ...launcherFiles]) {
+    for (const path of ['package.json', ...launcherFiles, 'src/cli/run-bundle.cjs']) {
       cpSync(join(root, path), join(checkout, path))
     }
     mkdirSync(join(checkout, 'dist/cli'), { recursive: true })
