@@ -277,6 +277,17 @@ const triggers: Partial<Record<ConditionKind, ConditionTrigger>> = {
     return () => node.start()
   },
 
+  async 'sole-relay'(daemon) {
+    const lan = new Lan(daemon.t, 3)
+    const [office, ...branches] = lan.hosts
+    lan.isolateFromEachOther(branches)
+    const flags = ['--listen', '0.0.0.0:4001']
+    await daemon.start('', flags, office)
+    await new Daemon(daemon.t, 'pbx2').start('peer = 10.77.0.1', flags, branches[0])
+    const last = await new Daemon(daemon.t, 'pbx3').start('peer = 10.77.0.1', flags, branches[1])
+    return () => last.node.stop()
+  },
+
   async 'deletions-ahead'(daemon) {
     await daemon.start()
     let aheadMs = 10 * 86_400_000
