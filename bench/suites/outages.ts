@@ -18,9 +18,15 @@ const lengthsSeconds = [5, 60, 300]
 
 /**
  * A partition lasts up to this much longer than planned, so that its end is not in step with a
- * backoff, and the pairs do not all reconnect at once.
+ * backoff.
  */
 const jitterMs = (seconds: number): number => Math.max(timerCycleMs, 100 * seconds)
+
+/**
+ * The head start of each pair over the next. Otherwise all pairs would end their first partition
+ * within seconds, and their handshakes would wait for this machine's cores.
+ */
+const staggerMs = 1500
 
 const measureOf = (seconds: number): string => `after ${seconds} s (ms)`
 
@@ -69,7 +75,7 @@ export const outages: Suite = {
         measurements.push(() => row.attempt(() => measurePair(row, cluster, pair)))
       }
     }
-    await Promise.all(measurements.map((measure) => measure()))
+    await Promise.all(measurements.map((measure, index) => sleep(index * staggerMs).then(measure)))
   },
 }
 
