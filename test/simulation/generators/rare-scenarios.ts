@@ -86,7 +86,8 @@ async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
 async function repeatedOutages(cluster: VirtualCluster): Promise<void> {
   await publishLamps(cluster.add(1))
   const wanLink = cluster.hub.line(['server2', 'server3'], {
-    roundTripMs: 100,
+    // On the slower link, a silent connection is left to TCP, and recovers only just in time.
+    roundTripMs: cluster.random() < 0.5 ? 100 : 150,
     kbitPerSecond: 1000,
     nat: true,
   })

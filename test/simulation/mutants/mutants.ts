@@ -414,12 +414,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: 'health.heartbeat > suspicion.heartbeat',
     },
     {
-      name: 'a response from a relay drops the states of servers behind a WAN outage',
-      invariant: 10,
-      find: 'outageGraceMs: heartbeatMs + 1000',
-      replace: 'outageGraceMs: 0',
-    },
-    {
       name: 'the slow link of a replaced incarnation lengthens the timeouts',
       invariant: 5,
       find: "feed.isActive || status === 'alive'",
@@ -433,6 +427,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     },
   ],
   tests: [
+    {
+      name: 'a response from a relay drops the states of servers behind a WAN outage',
+      invariant: 10,
+      find: 'outageGraceMs: heartbeatMs + 1000',
+      replace: 'outageGraceMs: 0',
+      test: { file: 'verdict', title: 'row 7' },
+    },
     {
       name: 'a losing local value from release 0.4 is not marked as superseded',
       invariant: 12,
