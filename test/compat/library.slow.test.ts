@@ -551,7 +551,7 @@ describe('the library interface of 0.2', () => {
     const root = join(import.meta.dirname, '../..')
     execFileSync(
       process.execPath,
-      [join(root, 'node_modules/typescript/bin/tsc'), '-p', import.meta.dirname],
+      [join(root, 'node_modules/@typescript/native/bin/tsc'), '-p', import.meta.dirname],
       { stdio: 'pipe' },
     )
   })

@@ -70,7 +70,8 @@ describe('the npm package', () => {
     writeFileSync(join(directory, 'app/tsconfig.json'), JSON.stringify({ compilerOptions }))
     writeFileSync(join(directory, 'app/main.ts'), application)
 
-    expect(shell('node_modules/.bin/tsc -p app; node app/main.js')).toBe('idle INUSE\n')
+    // Compile with TypeScript 6, the last version that has `node10` resolution.
+    expect(shell('node_modules/typescript/bin/tsc -p app; node app/main.js')).toBe('idle INUSE\n')
   })
 
   test('installs only gossipsub under an alias', () => {
