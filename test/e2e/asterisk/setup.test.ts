@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { statSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
+import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
@@ -20,6 +21,7 @@ const transport = (name: string, bind: string, protocol = 'udp'): string =>
   `[${name}]\ntype=transport\nprotocol=${protocol}\nbind=${bind}\n`
 const udp = transport('udp', '0.0.0.0')
 const phones = '[phone](!)\ntype=endpoint\n[100](phone)\n[101](phone)\n'
+const trunk = '[trunk]\ntype=identify\nendpoint=100\nmatch=192.0.2.1\n'
 const modules = (...lines: string[]): string => `[modules]\n${lines.join('\n')}\n`
 
 /** A realtime database backend for res_config_curl, which contains only the endpoint 100. */
@@ -37,6 +39,15 @@ const realtimeFiles = (more = ''): Files => ({
   // database.
   'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
 })
+
+/**
+ * Wraps Asterisk's console, and logs each command. The first output of `$COMMAND` lacks the lines
+ * that match `$LOST`, as if Asterisk had given up on a console that was slow to read.
+ */
+const lossyConsoleScript = `#!/bin/sh
+echo "$2" >>/var/tmp/commands
+[ "$2" = "$COMMAND" ] && [ "$(grep -cx "$2" /var/tmp/commands)" = 1 ] || exec /usr/sbin/asterisk "$@"
+/usr/sbin/asterisk "$@" | grep -v "$LOST"`
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', () => {
   const lifetime = fileLifetime()
@@ -136,31 +147,15 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
 
   test.each<[string, Files]>([
     [
-      'a wildcard that includes its file',
-      { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones },
-    ],
-    [
       'Asterisk on the port of the node',
       { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones },
     ],
-    ['endpoints in a database', realtimeFiles()],
     [
       'a database, and a password',
       {
         ...realtimeFiles(),
         '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
       },
-    ],
-    [
-      'access lists, and a trunk for all addresses',
-      {
-        'pjsip.conf': `${udp}${phones}[acl]\ntype=acl\nacl=office\ndeny=0.0.0.0/0.0.0.0\npermit=10.0.0.0/8,127.0.0.1\n[+49]\ntype=identify\nendpoint=100\nmatch=0.0.0.0/0`,
-        'acl.conf': '; B\u00fcro\r\n[office]\r\ndeny=0.0.0.0/0\r\npermit=10.77.0.0/24\r\n',
-      },
-    ],
-    [
-      'two transports on different addresses',
-      { 'pjsip.conf': transport('udp', '10.77.0.1') + transport('provider', '127.0.0.5') + phones },
     ],
     [
       'TCP only, and modules that are switched off',
@@ -173,13 +168,33 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
         ),
       },
     ],
+    ...atFullLevel<[string, Files]>(
+      [
+        'a wildcard that includes its file',
+        { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones },
+      ],
+      ['endpoints in a database', realtimeFiles()],
+      [
+        'access lists, and a trunk for all addresses',
+        {
+          'pjsip.conf': `${udp}${phones}[acl]\ntype=acl\nacl=office\ndeny=0.0.0.0/0.0.0.0\npermit=10.0.0.0/8,127.0.0.1\n[+49]\ntype=identify\nendpoint=100\nmatch=0.0.0.0/0`,
+          'acl.conf': '; B\u00fcro\r\n[office]\r\ndeny=0.0.0.0/0\r\npermit=10.77.0.0/24\r\n',
+        },
+      ],
+      [
+        'two transports on different addresses',
+        {
+          'pjsip.conf': transport('udp', '10.77.0.1') + transport('provider', '127.0.0.5') + phones,
+        },
+      ],
+    ),
   ])('works with %s', async (_, files) => {
     await resetServer(files)
     await expectSetupWorks()
   })
 
   test.for<[string, Files]>([
-    ['no pjsip.conf', { 'pjsip.conf': undefined }],
+    ...atFullLevel<[string, Files]>(['no pjsip.conf', { 'pjsip.conf': undefined }]),
     [
       'no module of pjsip',
       {
@@ -368,6 +383,28 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(/note: .*flickers.*set pollmailboxes to no/.test(realRun)).toBe(!isBefore17)
     expect(dryRun.match(/^note: .*/gm)).toEqual(realRun.match(/^note: .*/gm))
     expect(await server.run('lampfield asterisk setup --dry-run')).toBe('No file needs a change.')
+  })
+
+  test('repeats only a listing from which a busy Asterisk has dropped a line', async (t) => {
+    await resetServer({ 'pjsip.conf': udp + phones + trunk })
+    await server.run('lampfield asterisk setup --yes')
+    await server.write('/usr/local/bin/asterisk', lossyConsoleScript)
+    await server.run('chmod +x /usr/local/bin/asterisk')
+    t.onTestFinished(async () => void (await server.run('rm /usr/local/bin/asterisk')))
+    const repeatedCommands = async (command: string, lostLine: string): Promise<string> => {
+      const dryRun = `: >/var/tmp/commands; COMMAND='${command}' LOST='${lostLine}' lampfield asterisk setup --dry-run`
+      expect(await runWithExitCode(dryRun)).toBe('No file needs a change.\nexit 0')
+      return server.run('sort /var/tmp/commands | uniq --repeated')
+    }
+
+    expect(await repeatedCommands('none', 'none')).toBe('')
+    for (const [command, lostLine] of [
+      ['module show', 'res_pjsip_publish_asterisk'],
+      ['pjsip list endpoints', 'lampfield\\|Objects found'],
+      ['dialplan show', 'Hangup'],
+    ] as const) {
+      expect(await repeatedCommands(command, lostLine)).toBe(command)
+    }
   })
 
   test('is requested by asterisk status after an ACL was added', async () => {

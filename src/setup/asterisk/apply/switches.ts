@@ -12,6 +12,7 @@ import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
 import { undefinedIfUnavailable } from '../inspect/running-node.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
+import { databaseFormat, readListing } from '../inspect/listing.ts'
 
 /**
  * Matches the `Custom:` devices that FreePBX uses for its lamps, such as `Custom:DND101`. Such a
@@ -60,7 +61,7 @@ export async function storeSwitchesInAsterisk(
  */
 async function readNightSwitches(): Promise<DeviceState[]> {
   const { keyPrefix, lampPrefix, modes } = dayNightSwitchFormat
-  const listing = await runAsteriskCommand('database show DAYNIGHT')
+  const listing = await readListing('database show DAYNIGHT', databaseFormat)
 
   return [...modes].flatMap(([state, mode]) => {
     const rows = listing.matchAll(new RegExp(`^/${keyPrefix}(\\d+) *: ${mode} *$`, 'gm'))

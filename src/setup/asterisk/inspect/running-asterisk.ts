@@ -2,9 +2,19 @@
 import { lstatSync, statSync } from 'node:fs'
 import type { Address } from '../../../asterisk/settings.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
+import { readListing, type ListingFormat } from './listing.ts'
 
 /** Asterisk's console truncates endpoint names to this length in its listings. */
 const truncatedEndpointNameLength = 51
+
+const moduleFormat: ListingFormat = {
+  row: / \d+ +(?:Not )?Running\b/g,
+  total: /^(\d+) modules loaded/m,
+}
+const pjsipFormat: ListingFormat = {
+  row: /^ ?(?:Endpoint|Transport|Identify): +[^< ]/gm,
+  total: /^Objects found: (\d+)/m,
+}
 
 export interface Transport extends Address {
   readonly name: string
@@ -63,7 +73,7 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
   // Wait for Asterisk to finish booting, because until then only some of its modules are loaded.
   await runAsteriskCommand('core waitfullybooted')
   const [modules, transports, endpoints, identifySections, identifiers] = await Promise.all([
-    readTable('module show', /^(\S+\.so) .* \d+ +Running\b/gm),
+    readTable('module show', /^(\S+\.so) .* \d+ +Running\b/gm, moduleFormat),
     readTransports(),
     readTable('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,50})/gm),
     readIdentifySections(),
@@ -113,8 +123,12 @@ function parseMajorVersion(version: string): number | undefined {
   return major === undefined ? undefined : Number(major)
 }
 
-async function readTable(command: string, rowPattern: RegExp): Promise<string[][]> {
-  const output = await runAsteriskCommand(command)
+async function readTable(
+  command: string,
+  rowPattern: RegExp,
+  format: ListingFormat = pjsipFormat,
+): Promise<string[][]> {
+  const output = await readListing(command, format)
   return Array.from(output.matchAll(rowPattern), ([, ...cells]) => cells)
 }
 
