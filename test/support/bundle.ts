@@ -3,17 +3,21 @@
  * revision.
  */
 import { execFile, execFileSync } from 'node:child_process'
+import { hash } from 'node:crypto'
 import {
+  copyFileSync,
   existsSync,
   mkdirSync,
   readdirSync,
+  readFileSync,
   renameSync,
   rmSync,
   statSync,
+  symlinkSync,
   utimesSync,
   writeFileSync,
 } from 'node:fs'
-import { join, parse } from 'node:path'
+import { join, parse, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { build, type Plugin } from 'esbuild'
 import { version } from '../../src/cluster/version.ts'
@@ -107,21 +111,31 @@ export function bundleVariant(source: string, name: string, plugins: Plugin[]): 
   return buildForNode(join(root, source), outfile, plugins)
 }
 
-/**
- * Builds the Debian package unless it is up to date. Returns its file name in the repository root.
- */
-export async function buildDebianPackage(): Promise<string> {
-  const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
-  const name = `lampfield_${version.replace('-', '~')}_${architecture}.deb`
+/** The paths of the Debian package, relative to the repository root. */
+interface DebianPackage {
+  /** The file that `npm run deb` builds. */
+  readonly original: string
+  /** The same package without compression, which takes several seconds less to install. */
+  readonly uncompressed: string
+}
 
-  // Test files that run in parallel take turns, so that only the first one builds. The package gets
-  // the time at which its build began, so that a change during the build makes it out of date.
-  const script = `[ -n "$(find "$1" -newermt "@$2" 2>/dev/null)" ] && exit
-    began=$(date +%s.%N); npm run deb; touch --date="@$began" "$1"`
+/** Builds the Debian package unless it is up to date. */
+export async function buildDebianPackage(): Promise<DebianPackage> {
+  const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
+  const original = `lampfield_${version.replace('-', '~')}_${architecture}.deb`
+  const uncompressed = relative(root, join(cacheDirectory, original))
+
+  // Test files that run in parallel take turns, so that only the first one builds. The copy gets
+  // the time at which the build began, so that a change during the build makes it out of date.
+  const script = `[ -e "$1" ] && [ -n "$(find "$2" -newermt "@$3" 2>/dev/null)" ] && exit
+    began=$(date +%s.%N); npm run deb
+    rm -rf "$2.files"; mkdir -p "$2.files"; dpkg-deb --raw-extract "$1" "$2.files"
+    dpkg-deb --root-owner-group -Znone --build "$2.files" "$2"; rm -r "$2.files"
+    touch --date="@$began" "$2"`
   const changedAt = (lastChangeMs('src') / 1000).toFixed(3)
-  const args = ['src/packaging', 'sh', '-ec', script, 'sh', name, changedAt]
+  const args = ['src/packaging', 'sh', '-ec', script, 'sh', original, uncompressed, changedAt]
   await promisify(execFile)('flock', args, { cwd: root })
-  return name
+  return { original, uncompressed }
 }
 
 /**
@@ -137,15 +151,10 @@ export async function bundleRevision(revision: string, source = 'cli/main'): Pro
 }
 
 function unpackRevision(revision: string, directory: string): void {
-  const temporaryDirectory = `${directory}.${process.pid}`
-  mkdirSync(temporaryDirectory, { recursive: true })
-  const run = (command: string): void =>
-    void execFileSync('sh', ['-c', command, 'sh', revision, temporaryDirectory], {
-      cwd: root,
-      stdio: 'pipe',
-    })
+  const run = (command: string, ...args: string[]): void =>
+    void execFileSync('sh', ['-c', command, 'sh', ...args], { cwd: root, stdio: 'pipe' })
   try {
-    run('git cat-file -e "$1^{commit}"')
+    run('git cat-file -e "$1^{commit}"', revision)
   } catch (cause) {
     const remedy =
       'fetch the whole history with "git fetch --unshallow", or clone the repository again without --depth'
@@ -154,9 +163,45 @@ function unpackRevision(revision: string, directory: string): void {
       { cause },
     )
   }
-  run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"')
-  run('cd "$2" && npm ci --omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund')
-  // A parallel test suite may have unpacked the same revision in the meantime.
+
+  createOnce(directory, (target) => {
+    run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"', revision, target)
+    // Use a relative link, because the test servers mount the repository at another path.
+    symlinkSync(relative(target, installLibraries(target)), join(target, 'node_modules'))
+  })
+}
+
+/**
+ * Installs the runtime dependencies of an unpacked revision, and returns their `node_modules`.
+ * Revisions that lock the same versions share one installation.
+ */
+function installLibraries(source: string): string {
+  const { packages } = JSON.parse(readFileSync(join(source, 'package-lock.json'), 'utf8')) as {
+    packages: Record<string, { version: string; dev?: boolean }>
+  }
+  const versions = Object.entries(packages)
+    .filter(([path, { dev }]) => path !== '' && dev !== true)
+    .map(([path, locked]) => `${path}@${locked.version}`)
+  const directory = join(cacheDirectory, `lampfield-libraries-${hash('sha1', versions.join())}`)
+
+  createOnce(directory, (target) => {
+    for (const file of ['package.json', 'package-lock.json']) {
+      copyFileSync(join(source, file), join(target, file))
+    }
+    const flags = '--omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund'
+    execFileSync('npm', ['ci', ...flags.split(' ')], { cwd: target, stdio: 'pipe' })
+  })
+  return join(directory, 'node_modules')
+}
+
+/** Creates a directory unless it exists. Parallel test suites never see it half filled. */
+function createOnce(directory: string, fill: (target: string) => void): void {
+  if (existsSync(directory)) return
+  const temporaryDirectory = `${directory}.${process.pid}`
+  mkdirSync(temporaryDirectory, { recursive: true })
+  fill(temporaryDirectory)
+
+  // A parallel test suite may have created the same directory in the meantime.
   if (existsSync(directory)) rmSync(temporaryDirectory, { recursive: true })
   else renameSync(temporaryDirectory, directory)
 }

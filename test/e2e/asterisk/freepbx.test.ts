@@ -86,7 +86,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
 
     beforeAll(async () => {
       ;[a, b] = await startPbxServers(lifetime, [freepbx(berlin), freepbx(paris)])
-      packageFile = await buildDebianPackage()
+      packageFile = (await buildDebianPackage()).uncompressed
       for (const server of [a!, b!]) await installPackage(server, packageFile)
       await a!.run(
         "printf 'username = node\\npassword = secret\\n' >>/etc/lampfield/lampfield.conf",

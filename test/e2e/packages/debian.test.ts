@@ -17,8 +17,6 @@ import { DebianSystem, debianWithAsterisk, debianRoot } from '../../support/pbx/
 const test = anyTest.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))
 const execFileAsync = promisify(execFile)
 
-const debianPackage = async (): Promise<string> => join(root, await buildDebianPackage())
-
 /**
  * Builds three packages: `first.deb` from the current source, `next.deb` with a higher version and
  * a different sample configuration, and `earlier.deb` with the maintainer scripts and configuration
@@ -26,12 +24,13 @@ const debianPackage = async (): Promise<string> => join(root, await buildDebianP
  */
 async function buildPackages(directory: string): Promise<void> {
   expect(example('install.md', 'npm run deb')).toBe('npm run deb\n')
-  const file = await debianPackage()
+  const { original, uncompressed } = await buildDebianPackage()
+  const file = join(root, original)
   expect((await stat(file)).size).toBeLessThan(45_000_000)
   await copyFile(file, join(directory, 'first.deb'))
   const script = `set -e
 cd "$1"
-dpkg-deb --raw-extract first.deb next
+dpkg-deb --raw-extract "$2/$3" next
 sed -i 's/^Version: .*/Version: 99/' next/DEBIAN/control
 echo '; Another comment.' >>next/usr/share/lampfield/lampfield.conf
 dpkg-deb -Znone --build next next.deb
@@ -41,7 +40,7 @@ mkdir -p next/etc/lampfield
 git -C "$2" show 0348c29:src/packaging/lampfield.conf >next/etc/lampfield/lampfield.conf
 echo /etc/lampfield/lampfield.conf >next/DEBIAN/conffiles
 dpkg-deb -Znone --build next earlier.deb`
-  await execFileAsync('sh', ['-c', script, 'sh', directory, root])
+  await execFileAsync('sh', ['-c', script, 'sh', directory, root, uncompressed])
 }
 
 describe('the Debian package', () => {
@@ -202,10 +201,12 @@ describe('the Debian package', () => {
       connectByRouter(t, lans)
       const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
       t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
-      const file = await debianPackage()
-      const [install, invite, joinCommand, setupCommand] = example('README.md', 'apt install')
-        .split('\n')
-        .map((line) => line.replace(/ *#.*/, '')) as [string, string, string, string]
+      const file = join(root, (await buildDebianPackage()).uncompressed)
+      const lines = example('README.md', 'apt install').trim().split('\n')
+      const [install, invite, joinCommand, setupCommand] = toTuple(
+        4,
+        lines.map((line) => line.replace(/ *#.*/, '')),
+      )
       expect(
         example('security.md', 'lampfield invite') + example('security.md', 'lampfield join'),
       ).toBe(`${invite}\n${joinCommand}\n`)

@@ -42,7 +42,8 @@ interface Installation {
 async function installPackage(workDirectory: string): Promise<string> {
   const system = join(workDirectory, 'root')
   const script = 'cp --archive "$1" "$2"; cp "$3" "$2/l.deb"; chroot "$2" dpkg --install /l.deb'
-  await shell(script, await debianRoot('bookworm'), system, join(root, await buildDebianPackage()))
+  const { uncompressed } = await buildDebianPackage()
+  await shell(script, await debianRoot('bookworm'), system, join(root, uncompressed))
   return system
 }
 

@@ -56,7 +56,8 @@ async function buildPackages(): Promise<void> {
       cwd: directory,
     })
   }
-  await copyFile(join(root, await buildDebianPackage()), join(directory, 'today.deb'))
+  const { uncompressed } = await buildDebianPackage()
+  await copyFile(join(root, uncompressed), join(directory, 'today.deb'))
 }
 
 async function startEarlierServer(
