@@ -434,7 +434,7 @@ class BridgeHistory extends RandomHistory {
    * Lists every state in which an Asterisk differs from the cluster, or from a phone's real state.
    */
   #findDifferences(): string[] {
-    const [{ node: first }] = this.#sites as [VirtualSite]
+    const first = this.#sites[0]!.node
     const phones = this.#sites.flatMap(({ asterisk }) =>
       [...asterisk.ownStates].filter(([device]) => device.startsWith('PJSIP/')),
     )

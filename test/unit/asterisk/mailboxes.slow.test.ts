@@ -10,7 +10,7 @@ const testMailbox = '100@default'
  */
 async function startWithWaitingMessage(test: TestContext, count: number): Promise<BridgedServer[]> {
   const servers = await startServers(test, count)
-  const [first, ...others] = servers as [BridgedServer, ...BridgedServer[]]
+  const [first = expect.unreachable(), ...others] = servers
   for (const { asterisk } of others) {
     for (const mailbox of [testMailbox, '101@default']) asterisk.setMailbox(mailbox, 0)
   }

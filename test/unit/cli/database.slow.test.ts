@@ -12,6 +12,7 @@ import { sharedKey, sharedValue } from '../../support/shared-values.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
+import { toTuple } from '../../support/tuple.ts'
 
 const file = join(makeTempDirectory(), 'values')
 let served: NodeWithApi
@@ -366,10 +367,10 @@ describe('db deltree', () => {
 
 describe('the console', () => {
   test('answers the database commands as Asterisk does', async () => {
-    const [put, show] = example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g) as [
-      string,
-      string,
-    ]
+    const [put, show] = toTuple(
+      2,
+      example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g)!,
+    )
     const listing =
       '/cidname/5551234                                  : Jo Smith                 \n1 results found.'
     const dialogue = [

@@ -4,6 +4,7 @@ import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { isFullLevel } from '../../../support/level.ts'
 import { networks, TwoSides, type NetworkName } from '../../../support/outages.ts'
+import { toTuple } from '../../../support/tuple.ts'
 import { waitUntil, waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 const networkNames = Object.keys(networks) as NetworkName[]
@@ -133,7 +134,7 @@ describe('the cost of missing servers', () => {
       expectTargetsMet('a LAN without multicast', await sides.measure([5000, 20_000, minuteMs]))
     }
 
-    const [one, two, fifty] = rates as [number, number, number]
+    const [one, two, fifty] = toTuple(3, rates)
     expect(one).toBeGreaterThan(1)
     expect(Math.max(one, two)).toBeLessThan(3.05)
     expect(fifty).toBeLessThan(two + 0.05)

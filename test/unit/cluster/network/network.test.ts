@@ -384,7 +384,7 @@ describe('the libp2p network', () => {
       await testPeer.start()
       onTestFinished(() => testPeer.network.stop())
     }
-    const [address] = a.network.addresses() as [string]
+    const address = a.network.addresses()[0]!
     const isArriving = (host = '127.0.0.1'): boolean =>
       a.network.isArriving!(`/ip4/${host}/tcp/4001`)
     const silent = connectToAddress(address)
