@@ -1,6 +1,6 @@
 /**
  * Whether the tests run at the full level, as `.ci/run full` does. That level adds tests which only
- * repeat another test with more seeds, more servers or other releases.
+ * repeat another test with more seeds, more servers, other releases or another configuration.
  */
 export const isFullLevel: boolean = process.env['TEST_LEVEL'] === 'full'
 
@@ -20,3 +20,7 @@ export const releasesAtLevel = <Item>(releases: readonly Item[]): Item[] =>
 /** Returns how often to repeat a fault with random timing. The gate runs a fifth of the rounds. */
 export const roundsAtLevel = (rounds: number): number =>
   isFullLevel ? rounds : Math.ceil(rounds / 5)
+
+/** Returns the size of a test, such as its number of keys, at the current level. */
+export const sizeAtLevel = (sizes: { gate: number; full: number }): number =>
+  isFullLevel ? sizes.full : sizes.gate

@@ -3,12 +3,13 @@ import { expect, test } from 'vitest'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { cli, startNode } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
+import { sizeAtLevel } from '../../support/level.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { addRouter, WanLink } from '../../support/wan-link.ts'
 
 const directory = makeTempDirectory()
-const checkCount = Number(process.env['CHECKS'] ?? 21)
+const checkCount = Number(process.env['CHECKS'] ?? sizeAtLevel({ gate: 6, full: 21 }))
 
 test('check passes on three daemons, one 40 ms away, that each make 30 changes a second', async (t) => {
   const { hosts } = new Lan(t, 3)

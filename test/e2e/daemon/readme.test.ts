@@ -129,7 +129,7 @@ until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
       `until ${get} | grep -x ${state}; do sleep 0.2; done`
     const output = runIsolated(`${alpha} >/dev/null 2>&1 &
 ${beta} >/dev/null 2>&1 &
-until npx lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
+until lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
 ${set}
 ${untilShown('INUSE')}
 curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'

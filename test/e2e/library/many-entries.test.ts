@@ -1,8 +1,9 @@
 import { describe, expect, test } from 'vitest'
+import { sizeAtLevel } from '../../support/level.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { NodeProcess, startCluster } from '../../support/servers.ts'
 
-const count = 100_000
+const count = sizeAtLevel({ gate: 25_000, full: 100_000 })
 
 /**
  * Sets `count` devices to a state, yielding to the event loop every 50 writes like a busy server.
@@ -18,7 +19,7 @@ const hasAll = ({ node }: ProcessContext, count: number, state: string): boolean
   node.channels()[0]!.keys === count &&
   node.get('device_state', `PJSIP/phone-${count - 1}`) === state
 
-describe('a cluster with 100,000 entries', () => {
+describe(`a cluster with ${count} entries`, () => {
   test('never blocks the event loop for long', async (t) => {
     const servers = await startCluster(t, [{}, {}])
     const [author, copy] = servers
@@ -30,9 +31,9 @@ describe('a cluster with 100,000 entries', () => {
         `${phase}: the longest turns did ${work.map(({ longest, total }) => `${longest} of ${total}`).join(', ')}\n`,
       )
       expect(work.at(-1)!.total).toBeGreaterThan(count)
-      // An entry costs at least 19 map operations, so this limit allows about a tenth of all
-      // entries in one turn of the event loop.
-      for (const { longest } of work) expect(longest).toBeLessThan(2 * count)
+      // An entry costs at least 19 map operations, so this limit allows about 10,000 entries
+      // in one turn of the event loop.
+      for (const { longest } of work) expect(longest).toBeLessThan(200_000)
     }
     for (const server of servers) await server.run((context) => context.countWork())
     await author.run(setAll, count, 'INUSE')

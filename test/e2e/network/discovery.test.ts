@@ -15,6 +15,7 @@ import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
 import { ip, Lan, connectByRouter } from '../../support/lan.ts'
 import { releasesAtLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
+import { releasesSince, revisions, type Release } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { NodeProcess } from '../../support/servers.ts'
@@ -29,18 +30,16 @@ const withoutSupplement: Plugin = {
   },
 }
 
-const programs = {
-  '@libp2p/mdns alone': await bundleVariant('src/cli/main.ts', 'mdns-alone', [withoutSupplement]),
-  'release 0.2': await bundleRevision('0348c29'),
-  'release 0.3': await bundleRevision('c085828'),
-  'release 0.4': await bundleRevision('a9c76c5'),
-  'release 0.5': await bundleRevision('999e915'),
-  'release 0.6': await bundleRevision('aa0db69'),
-  'release 0.7': await bundleRevision('c6ca89a'),
-  'release 0.8': await bundleRevision('05ed2a6'),
-  'release 0.9': await bundleRevision('438307e'),
+const libp2pMdnsOnly = '@libp2p/mdns alone'
+type Program = typeof libp2pMdnsOnly | `release ${Release}`
+
+const programs = new Map<Program, string>([
+  [libp2pMdnsOnly, await bundleVariant('src/cli/main.ts', 'mdns-alone', [withoutSupplement])],
+])
+for (const release of releasesAtLevel(releasesSince('0.2'))) {
+  programs.set(`release ${release}`, await bundleRevision(revisions[release]))
 }
-type Program = keyof typeof programs
+const releases = [...programs.keys()].filter((program) => program !== libp2pMdnsOnly)
 
 const serviceTagOf = (cluster: string): string =>
   `_lampfield-${hash('sha1', cluster).slice(0, 8)}._udp.local`
@@ -56,7 +55,7 @@ function spawnOnHost(t: TestContext, host: string, ...args: readonly string[]): 
 async function startDaemon(t: TestContext, host: string, program: Program): Promise<ApiClient> {
   const client = new ApiClient(join(directory, host))
   const flags = ['--data-dir', client.dataDirectory, '--log-level', 'error']
-  spawnOnHost(t, host, programs[program], 'start', ...flags)
+  spawnOnHost(t, host, programs.get(program)!, 'start', ...flags)
   await until(() => client.node().then(Boolean, () => false))
   return client
 }
@@ -67,11 +66,6 @@ function createTwoHosts(t: TestContext): [string, string] {
   for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
   return toTuple(2, hosts)
 }
-
-const libp2pMdnsOnly = '@libp2p/mdns alone'
-const releases = releasesAtLevel(
-  (Object.keys(programs) as Program[]).filter((program) => program !== libp2pMdnsOnly),
-)
 
 /**
  * Returns the number of UDP packets (IPv4 and IPv6) sent from the network namespace of a process.

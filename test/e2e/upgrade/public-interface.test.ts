@@ -7,19 +7,15 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
+import { releasesAtLevel } from '../../support/level.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
+import { releasesSince, revisions } from '../../support/releases.ts'
 import { until } from '../../support/wait.ts'
 
 const directory = makeTempDirectory()
-const releases = [
-  await bundleRevision('c085828'),
-  await bundleRevision('a9c76c5'),
-  await bundleRevision('999e915'),
-  await bundleRevision('aa0db69'),
-  await bundleRevision('c6ca89a'),
-  await bundleRevision('05ed2a6'),
-  await bundleRevision('438307e'),
-]
+const releases = await Promise.all(
+  releasesAtLevel(releasesSince('0.3')).map((release) => bundleRevision(revisions[release])),
+)
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 
 const runProgram = async (program: string, ...args: readonly string[]): Promise<string> =>

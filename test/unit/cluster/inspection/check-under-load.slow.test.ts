@@ -2,6 +2,7 @@
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { roundsAtLevel } from '../../../support/level.ts'
 import { keepOnlyHeaders } from '../../../support/sync-faults.ts'
 import { toTuple } from '../../../support/tuple.ts'
 
@@ -48,15 +49,17 @@ async function runChecks({ cluster, node }: VirtualServer, count: number): Promi
 }
 
 describe('invariant 20: a healthy cluster', () => {
+  const checkCount = roundsAtLevel(100)
+
   test.for([
     [5, 10_000],
     [30, 200],
     [30, 2],
   ] as const)(
-    'passes 100 checks with %i writes a second to %i keys on each server',
+    `passes ${checkCount} checks with %i writes a second to %i keys on each server`,
     async (load) => {
       const [, branch] = await startSites(load[0], load[1])
-      expect(await runChecks(branch, 100)).toEqual([])
+      expect(await runChecks(branch, checkCount)).toEqual([])
     },
   )
 

@@ -8,6 +8,7 @@ import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
@@ -30,7 +31,9 @@ async function writeValues(
 }
 
 describe('the sync of lasting values', () => {
-  test('transfers one bucket of a few kB for one changed value among 100,000', async () => {
+  const valueCount = sizeAtLevel({ gate: 20_000, full: 100_000 })
+
+  test(`transfers one bucket of a few kB for one changed value among ${valueCount}`, async () => {
     let validations = 0
     const notes = defineChannel({
       name: 'notes',
@@ -39,7 +42,7 @@ describe('the sync of lasting values', () => {
     })
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await addServers(cluster, 3, { channels: [notes] })
-    await writeValues(cluster, c, 'notes', 100_000)
+    await writeValues(cluster, c, 'notes', valueCount)
     cluster.hub.partition([b.name])
     await c.node.set(notes, 'name/7', 'changed')
     await cluster.pass(100)
@@ -87,7 +90,8 @@ function heapBytes(): number {
  * Number of keys to create and delete. `NAMES=1000000` runs a larger test, which takes a few
  * minutes.
  */
-const keyCount = Number(process.env['NAMES'] ?? 150_000)
+const keyCount = Number(process.env['NAMES'] ?? sizeAtLevel({ gate: 80_000, full: 150_000 }))
+const incarnationCount = roundsAtLevel(10_000)
 
 describe('memory and disk (invariant 7)', () => {
   test('release the old segment after a compaction', async () => {
@@ -128,14 +132,14 @@ describe('memory and disk (invariant 7)', () => {
     expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
   })
 
-  test('grow by less than 100 bytes for each of 10,000 incarnations of another server', async () => {
+  test(`grow by less than 100 bytes for each of ${incarnationCount} incarnations of another server`, async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [reader, writer] = await addServers(cluster, 2, { channels: [db] })
     await waitUntilAllAlive(cluster)
-    for (let incarnation = 0; incarnation < 10_000; incarnation += 1) {
-      // Restarts are slow because each one reads the whole disk. After the first 300, change the
+    for (let incarnation = 0; incarnation < incarnationCount; incarnation += 1) {
+      // Restarts are slow because each one reads the whole disk. After the first few, change the
       // entity ID instead, which creates a new writer just as a restart does.
-      if (incarnation < 300) await writer.stop().then(() => writer.start())
+      if (incarnation < roundsAtLevel(300)) await writer.stop().then(() => writer.start())
       else await writer.node.useEntity(entityIdOf(incarnation))
       for (const value of ['first', 'second']) {
         await writer.node.set(db, 'desk/1', `${value} ${incarnation}`)
@@ -143,10 +147,10 @@ describe('memory and disk (invariant 7)', () => {
       if (incarnation % 20 === 0) await cluster.pass(100)
     }
     await cluster.pass(10_000)
-    expect(reader.node.get(db, 'desk/1')).toBe('second 9999')
+    expect(reader.node.get(db, 'desk/1')).toBe(`second ${incarnationCount - 1}`)
     expect([...reader.disk.keys()].filter((name) => name.startsWith('retired/'))).toHaveLength(
-      10_000,
+      incarnationCount,
     )
-    expect(diskBytesOf(reader)).toBeLessThan(100 * 10_000)
+    expect(diskBytesOf(reader)).toBeLessThan(100 * incarnationCount)
   })
 })
