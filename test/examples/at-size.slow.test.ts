@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { Server } from 'node:http'
 import { Server as TcpServer, type AddressInfo } from 'node:net'
 import { createNode, defineChannel, isFiniteNumber, sumReducer, type Node } from 'lampfield'
-import { afterEach, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, describe, expect, test, vi } from 'vitest'
 import { WebSocket } from 'ws'
 import { makeTempDirectory } from '../support/machine.ts'
 import { example, read } from '../support/manual-pages.ts'
@@ -37,6 +37,14 @@ Server.prototype.listen = function (this: Server) {
   TcpServer.prototype.listen.call(this, { host: '127.0.0.1', port: 0 })
   return this
 }
+
+// Test files share their modules, so none may be carried into this file or out of it.
+vi.hoisted(() => vi.resetModules())
+afterAll(() => {
+  Reflect.deleteProperty(Server.prototype, 'listen')
+  vi.doUnmock(import('lampfield'))
+  vi.resetModules()
+})
 
 const stopSignals = ['SIGINT', 'SIGTERM'] as const
 const runnerHandlers = stopSignals.flatMap((signal) => process.listeners(signal))
