@@ -296,7 +296,10 @@ describe
       ['the first sync', 700],
     ] as const)('join alone, with an alarm, when a tunnel drops %s', async ([, mtu], t) => {
       const { host, links } = await createSites(t, { mtu })
-      await startServer(t, host, 'office')
+      const office = await startServer(t, host, 'office')
+      // The response to a sync must have a part that exceeds the MTU by itself. A busy node sends
+      // each part in a separate packet, so the states of a nearly empty node would get through.
+      await office.run(publishManyPackets)
       const branch = await startServer(t, links[0]!.host, 'branch')
       await branch.until(({ node }) => node.hasJoined())
       t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
