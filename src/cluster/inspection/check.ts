@@ -6,7 +6,14 @@
 import { conditionKinds, formatConditions } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { sleep } from '../environment.ts'
-import { isStandby, formatMember, type DescribedMember, type Member } from '../membership/member.ts'
+import { isLive } from '../membership/liveness/health.ts'
+import {
+  isDescribed,
+  isStandby,
+  formatMember,
+  type DescribedMember,
+  type Member,
+} from '../membership/member.ts'
 import { limits } from '../network/limits.ts'
 import { feedLengthIn } from '../replication/sync/client.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
@@ -63,13 +70,11 @@ export async function checkCluster(
   const alarms = alarmSymptomsOf(node)
   const isHealthy =
     hasJoined && alarms.every(({ kind }) => conditionKinds[kind].severity === 'note')
-  const isAlone = memberlist.live().length === 1
-  const unheardMembers =
-    isHealthy && isAlone ? memberlist.others().filter(isDiscoveredButUnheard) : []
+  const membersWithoutStates = isHealthy ? findMembersWithoutStates(node) : []
 
   const memberResults: MemberCheckResult[] = [
     ...comparisonResults,
-    ...unheardMembers.map((member) => ({
+    ...membersWithoutStates.map((member) => ({
       entity: member.feed.entity,
       name: formatMember(member),
       ...unreachableOutcome({ kind: 'only-found' }),
@@ -93,6 +98,24 @@ export async function checkCluster(
     isReplicationFinished(node, others[index]!, result, signal),
   )
   return { report, isReplicated }
+}
+
+/**
+ * Returns the members that this node has found, but from which no states have arrived. They are
+ * reported only if this node has no other live server to compare with, because the check would then
+ * pass without comparing anything.
+ */
+function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Member[] {
+  const others = memberlist.others()
+  if (others.some((member) => isLive(member) && isDescribed(member))) return []
+
+  // A heartbeat can cross a link that drops the larger sync response. The MTU alarm reports such a
+  // link only after the second failed connection.
+  const hasFailedFirstSync = (member: Member): boolean =>
+    !isDescribed(member) &&
+    member.status !== 'left' &&
+    diagnosis.failedConnectionCountOf(member) > 0
+  return others.filter((member) => isDiscoveredButUnheard(member) || hasFailedFirstSync(member))
 }
 
 /** Whether `Node.settled` can stop waiting for a member, given the outcome of its comparison. */

@@ -22,7 +22,10 @@ export interface InspectedNode {
   readonly telemetry: Pick<Telemetry, 'debug'>
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
-  readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers' | 'isolation'>
+  readonly diagnosis: Pick<
+    ConnectivityDiagnosis,
+    'stalledMembers' | 'failedConnectionCountOf' | 'isolation'
+  >
   readonly knownServers: Pick<KnownServers, 'missingServers' | 'departedServers'>
   readonly replica: Pick<Replica, 'states'>
   readonly lasting: Pick<LastingValues, 'winnerOf' | 'valueOf' | 'registers' | 'expiryClock'>

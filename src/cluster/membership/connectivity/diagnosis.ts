@@ -110,12 +110,20 @@ export class ConnectivityDiagnosis {
    * Returns the members whose connections repeatedly open and then close before a sync completes.
    */
   stalledMembers(): Member[] {
-    const now = this.options.clock.now()
-    return this.options.memberlist.others().filter(({ contact, isConnected }) => {
-      const failedCount = contact.connectionsWithoutSync - (isConnected ? 1 : 0)
-      const isRecent = isConnected || now < contact.disconnectedAt + failureExpiryMs
-      return failedCount >= stalledConnectionThreshold && isRecent
-    })
+    return this.options.memberlist
+      .others()
+      .filter((member) => this.failedConnectionCountOf(member) >= stalledConnectionThreshold)
+  }
+
+  /**
+   * Returns how many connections to a member in a row have closed before a sync completed, or 0 if
+   * the last of those failures has expired.
+   */
+  failedConnectionCountOf({ contact, isConnected }: Member): number {
+    if (isConnected) return Math.max(0, contact.connectionsWithoutSync - 1)
+
+    const isRecent = this.options.clock.now() < contact.disconnectedAt + failureExpiryMs
+    return isRecent ? contact.connectionsWithoutSync : 0
   }
 
   isolation(): Isolation {

@@ -80,6 +80,25 @@ describe('check() reports', () => {
       'it was discovered, and its states have not arrived yet',
     ])
   })
+
+  test('the only peer, when its connection closed before its states arrived', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const line = cluster.hub.line(['server2'], { roundTripMs: 100 })
+    await cluster.add(1)
+    await cluster.pass(5000)
+    const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
+    failSyncs(branch)
+    await cluster.pass(3000)
+    const findings = ['it was discovered, and its states have not arrived yet']
+
+    line.isOut = true
+    await cluster.waitFor(() => branch.node.hasJoined(), 30_000)
+    expect(await runFailingCheck(branch), 'while disconnected').toEqual(findings)
+
+    line.isOut = false
+    await cluster.pass(5000)
+    expect(await runFailingCheck(branch), 'on the second connection').toEqual(findings)
+  })
 })
 
 describe('roundTrips()', () => {
