@@ -41,13 +41,15 @@ const realtimeFiles = (more = ''): Files => ({
 })
 
 /**
- * Wraps Asterisk's console, and logs each command. The first output of `$COMMAND` lacks the lines
- * that match `$LOST`, as if Asterisk had given up on a console that was slow to read.
+ * Replaces Asterisk's console for the listings recorded in /var/tmp/listings, and logs each request
+ * for them. The first output of `$COMMAND` lacks the lines that match `$LOST`, as if Asterisk had
+ * given up on a slow reader. The real console would also lose lines at random on a busy machine.
  */
 const lossyConsoleScript = `#!/bin/sh
+[ -f "/var/tmp/listings/$2" ] || exec /usr/sbin/asterisk "$@"
 echo "$2" >>/var/tmp/commands
-[ "$2" = "$COMMAND" ] && [ "$(grep -cx "$2" /var/tmp/commands)" = 1 ] || exec /usr/sbin/asterisk "$@"
-/usr/sbin/asterisk "$@" | grep -v "$LOST"`
+[ "$2" = "$COMMAND" ] && [ "$(grep -cx "$2" /var/tmp/commands)" = 1 ] || exec cat "/var/tmp/listings/$2"
+grep -v "$LOST" "/var/tmp/listings/$2"`
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', () => {
   const lifetime = fileLifetime()
@@ -387,7 +389,13 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
 
   test('repeats only a listing from which a busy Asterisk has dropped a line', async (t) => {
     await resetServer({ 'pjsip.conf': udp + phones + trunk })
-    await server.run('lampfield asterisk setup --yes')
+    await server.run('lampfield asterisk setup --yes; mkdir /var/tmp/listings')
+    const pjsipCommands = ['list endpoints', 'show transports', 'show identifies'].map(
+      (words) => `pjsip ${words}`,
+    )
+    for (const command of ['module show', 'dialplan show', ...pjsipCommands]) {
+      await server.write(`/var/tmp/listings/${command}`, await server.console(command))
+    }
     await server.write('/usr/local/bin/asterisk', lossyConsoleScript)
     await server.run('chmod +x /usr/local/bin/asterisk')
     t.onTestFinished(async () => void (await server.run('rm /usr/local/bin/asterisk')))
