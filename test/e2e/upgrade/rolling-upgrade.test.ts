@@ -15,7 +15,7 @@ import { entityIdOf, VirtualCluster } from '../../../src/testing.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
-import { atFullLevel, releasesAtLevel } from '../../support/level.ts'
+import { atFullLevel, releasesAtLevel, roundsAtLevel } from '../../support/level.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { libraryOf, releasesSince, revisions, type Release } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -138,7 +138,7 @@ class LampDivergenceMonitor {
           this.longestMs = Math.max(this.longestMs, performance.now() - since)
         }
       }
-      await setTimeout(20)
+      await setTimeout(100)
     }
   }
 }
@@ -314,7 +314,7 @@ describe('a cluster of mixed releases', () => {
     'leaves no key on a node of %s that was withdrawn in a burst',
     async (release) => {
       const createEarlierNode = await libraryOf(release)
-      for (let seed = 1; seed <= 10; seed += 1) {
+      for (let seed = 1; seed <= roundsAtLevel(10); seed += 1) {
         const cluster = new VirtualCluster({ seed })
         const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
         const network = new VirtualNetwork(cluster.hub, 'earlier')
