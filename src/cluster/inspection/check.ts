@@ -110,10 +110,12 @@ function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Mem
   if (others.some((member) => isLive(member) && isDescribed(member))) return []
 
   // A heartbeat can cross a link that drops the larger sync response. The MTU alarm reports such a
-  // link only after the second failed connection.
+  // link only after the second failed connection. A member that only dialled in has no addresses,
+  // and may be a script that stopped during its handshake.
   const hasFailedFirstSync = (member: Member): boolean =>
     !isDescribed(member) &&
     member.status !== 'left' &&
+    member.contact.addresses.length > 0 &&
     diagnosis.failedConnectionCountOf(member) > 0
   return others.filter((member) => isDiscoveredButUnheard(member) || hasFailedFirstSync(member))
 }

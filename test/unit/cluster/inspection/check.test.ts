@@ -99,6 +99,20 @@ describe('check() reports', () => {
     await cluster.pass(5000)
     expect(await runFailingCheck(branch), 'on the second connection').toEqual(findings)
   })
+
+  test('nothing for a script that dialled in, and ended before its states arrived', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 100 })
+    const [server] = await addServers(cluster, 1)
+    await cluster.pass(5000)
+    const [script] = await addServers(cluster, 1, { peers: ['server1'] })
+    await cluster.until(() => server.network.connections.size > 0, 5000, 1)
+
+    script.kill()
+    await cluster.pass(10_000)
+
+    expect(await cluster.letRun(server.node.check())).toMatchObject({ agreed: true, members: [] })
+  })
 })
 
 describe('roundTrips()', () => {
