@@ -346,15 +346,17 @@ describe('the web UI', () => {
      * first keys and leaves the cursor in an unknown place, so each retry reloads to get a new
      * dialog.
      */
-    const logIn = (token: string): Promise<void> =>
-      expect
+    const logIn = async (token: string): Promise<void> => {
+      await expect
         .poll(async () => {
           await page.waitForTimeout(1000)
           execFileSync('xdotool', ['type', `anyone\t${token}\n`], { env })
-          const live = page.locator('#connection', { hasText: 'Live' }).waitFor({ timeout: 5000 })
-          return live.then(() => 'Live', loadPage)
+          const loaded = page.locator('#connection').waitFor({ timeout: 5000 })
+          return loaded.then(() => 'loaded', loadPage)
         })
-        .toBe('Live')
+        .toBe('loaded')
+      await page.locator('#connection', { hasText: 'Live' }).waitFor()
+    }
     await useToken('the-first-token-is-secret')
     await loadPage()
     await logIn('the-first-token-is-secret')
@@ -379,8 +381,9 @@ describe('the web UI', () => {
     await page.waitForTimeout(3000)
     // The web UI may send two requests at once, but must not keep retrying after a 401.
     expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
+    // The URL can have a query by now: if a login was only slow, its retry typed into the search box.
     const [challenge] = await Promise.all([
-      page.waitForResponse(`${alpha.url}/`),
+      page.waitForResponse((response) => response.request().isNavigationRequest()),
       logInAgainButton.click({ noWaitAfter: true }),
     ])
     expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
