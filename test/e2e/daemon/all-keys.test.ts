@@ -39,6 +39,9 @@ describe('a node that is still joining', () => {
       await other.set('shared_db', `cidname/${number}`, 'Ann')
     }
     for (const key of ['desk/1', 'desk/2', 'room/1']) await other.set('shared_db', key, 'x')
+    // Finish the work that these writes have queued. It could otherwise keep this node from
+    // answering until the daemon has given up on it, and has joined alone.
+    await other.settled()
 
     const run = await startDaemon(t, '--peer', other.addresses()[0]!)
     const [exported, deleted, replaced] = await Promise.all([
@@ -46,7 +49,7 @@ describe('a node that is still joining', () => {
       run('db deltree desk'),
       run('db import --replace - room', 'key,value\nroom/2,x\n'),
     ])
-    expect(exported.out.match(/Ann/g)?.length).toBe(50_000)
+    expect(exported.out.match(/Ann/g)?.length, exported.err).toBe(50_000)
     expect(deleted.out).toBe('deleted 2 values\n')
     expect(replaced.out).toContain('deleted 1 value\n')
   })
