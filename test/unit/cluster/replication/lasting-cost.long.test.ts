@@ -128,7 +128,7 @@ describe('memory and disk (invariant 7)', () => {
       sizes.push([heapBytes(), diskBytesOf(server)])
     }
     expect(server.disk.size).toBeLessThan(defaultMaxTombstones + 200)
-    expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(5e6)
+    expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(50 * (keyCount - 50_000))
     expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
   })
 
