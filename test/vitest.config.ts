@@ -56,8 +56,6 @@ const config: ViteUserConfig = defineConfig({
     hookTimeout: 300_000,
     expect: { poll: { timeout: 60_000 } },
     maxWorkers: 2,
-    // Share modules between test files, because loading libp2p takes longer than running most files.
-    isolate: false,
     coverage: {
       include: ['src/**/*.ts'],
       exclude: ['src/web-ui', 'src/packaging'],
@@ -73,9 +71,12 @@ const config: ViteUserConfig = defineConfig({
           name: 'quick',
           include: ['test/**/*.test.ts'],
           exclude: [...slow, ...long, ...e2e],
+          // Share modules between test files, because loading libp2p takes longer than running most
+          // of these files. The slow tier does the same.
+          isolate: false,
         },
       },
-      { extends: true, test: { name: 'slow', include: slow } },
+      { extends: true, test: { name: 'slow', include: slow, isolate: false } },
       // The long tier has a very generous timeout, because in CI it gets only the CPU time that the
       // tests with real servers leave over.
       {
@@ -86,8 +87,6 @@ const config: ViteUserConfig = defineConfig({
           exclude: fullLevelOnly,
           testTimeout: 4_500_000,
           execArgv: largeHeap,
-          // Some of these files measure the heap.
-          isolate: true,
         },
       },
       // The files of the last two tiers run side by side like all others, so a test must bring its
