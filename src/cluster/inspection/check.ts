@@ -109,15 +109,16 @@ function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Mem
   const others = memberlist.others()
   if (others.some((member) => isLive(member) && isDescribed(member))) return []
 
+  // Leave out a member that only dialled in: it may be a script that stopped during its handshake.
+  const foundMembers = others.filter(({ contact }) => contact.addresses.length > 0)
+
   // A heartbeat can cross a link that drops the larger sync response. The MTU alarm reports such a
-  // link only after the second failed connection. A member that only dialled in has no addresses,
-  // and may be a script that stopped during its handshake.
+  // link only after the second failed connection.
   const hasFailedFirstSync = (member: Member): boolean =>
     !isDescribed(member) &&
     member.status !== 'left' &&
-    member.contact.addresses.length > 0 &&
     diagnosis.failedConnectionCountOf(member) > 0
-  return others.filter((member) => isDiscoveredButUnheard(member) || hasFailedFirstSync(member))
+  return foundMembers.filter((member) => member.status === 'unheard' || hasFailedFirstSync(member))
 }
 
 /** Whether `Node.settled` can stop waiting for a member, given the outcome of its comparison. */
@@ -274,6 +275,3 @@ const unreachableOutcome = (finding: Finding): CheckOutcome => ({
 
 const isRelayed = (member: Member): boolean =>
   member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
-
-const isDiscoveredButUnheard = ({ status, contact }: Member): boolean =>
-  status === 'unheard' && contact.addresses.length > 0

@@ -75,9 +75,9 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
   const [modules, transports, endpoints, identifySections, identifiers] = await Promise.all([
     readTable('module show', /^(\S+\.so) .* \d+ +Running\b/gm, moduleFormat),
     readTransports(),
-    readTable('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,50})/gm),
+    readTable('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,50})/gm, pjsipFormat),
     readIdentifySections(),
-    readTable('pjsip show identifiers', /^(\w+) *$/gm),
+    runAsteriskCommand('pjsip show identifiers'),
   ])
 
   return {
@@ -91,7 +91,7 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
     transports,
     endpoints: endpoints.flat().map((name) => name.trim()),
     identifySections,
-    endpointIdentifierOrder: identifiers.flat(),
+    endpointIdentifierOrder: identifiers.match(/^\w+(?= *$)/gm) ?? [],
   }
 }
 
@@ -126,7 +126,7 @@ function parseMajorVersion(version: string): number | undefined {
 async function readTable(
   command: string,
   rowPattern: RegExp,
-  format: ListingFormat = pjsipFormat,
+  format: ListingFormat,
 ): Promise<string[][]> {
   const output = await readListing(command, format)
   return Array.from(output.matchAll(rowPattern), ([, ...cells]) => cells)
@@ -134,7 +134,7 @@ async function readTable(
 
 async function readTransports(): Promise<Transport[]> {
   const rowPattern = /^ *Transport: +(.+?) +(\w+) +\d+ +\d+ +\[?([^\s\]]+)\]?:(\d+)/gm
-  const rows = await readTable('pjsip show transports', rowPattern)
+  const rows = await readTable('pjsip show transports', rowPattern, pjsipFormat)
   return rows.map(([name = '', protocol = '', host = '', port]) => ({
     name,
     protocol,
@@ -145,7 +145,7 @@ async function readTransports(): Promise<Transport[]> {
 
 async function readIdentifySections(): Promise<IdentifySection[]> {
   const rowPattern = /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm
-  const rows = await readTable('pjsip show identifies', rowPattern)
+  const rows = await readTable('pjsip show identifies', rowPattern, pjsipFormat)
   return rows.map(([name = '', endpoint = '', matches = '']) => ({
     name,
     endpoint: endpoint.trim(),
