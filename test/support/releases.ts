@@ -11,6 +11,7 @@ export const revisions = {
   '0.7': 'c6ca89a',
   '0.8': '05ed2a6',
   '0.9': '438307e',
+  '1.0': '9d0aad11',
 } as const
 export type Release = keyof typeof revisions
 
