@@ -138,7 +138,9 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
     'cache-control': 'no-store',
     'x-content-type-options': 'nosniff',
   }
-  app.addHook('onRequest', async (_request, reply) => void reply.headers(headers))
+  app.addHook('onRequest', async (_request, reply) => {
+    reply.headers(headers)
+  })
   app.setNotFoundHandler(({ method, url }) => {
     throw notFoundError(`there is no ${method} ${url.split('?')[0]}: see ${apiRoot}/openapi.json`)
   })

@@ -117,7 +117,7 @@ export class EventQueue<Event> implements EventSink<Event> {
   #flushSoon(): void {
     if (this.#state !== 'idle' || this.#isFlushQueued) return
     this.#isFlushQueued = true
-    void Promise.resolve().then(() => {
+    queueMicrotask(() => {
       this.#isFlushQueued = false
       this.flush()
     })

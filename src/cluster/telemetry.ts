@@ -88,6 +88,15 @@ export class Telemetry {
     )
   }
 
+  /**
+   * Lets a task run on without a caller that awaits it. A rejection is reported as a bug, instead of
+   * crashing the process. The task must catch the failures that it expects, and must use `finally`
+   * for whatever its next run depends on.
+   */
+  runInBackground(action: string, task: Promise<unknown> | void): void {
+    task?.catch((error: unknown) => this.onBug(action, error))
+  }
+
   #logRateLimited(kind: LineKind, message: string, stack?: string): void {
     const minute = Math.floor(this.clock.wallMs() / 60_000)
     if (minute !== this.#currentMinute) this.#lineCounts.clear()

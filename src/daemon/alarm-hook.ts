@@ -36,7 +36,7 @@ export class AlarmHook {
   #mayRun = false
 
   constructor(
-    node: Node,
+    private readonly node: Node,
     private readonly runner: HookRunner,
   ) {
     node.monitorPlugins.observers.add((condition, phase) =>
@@ -53,7 +53,7 @@ export class AlarmHook {
   /** Lets the hook program run. Until this call, notices are only queued. */
   start(): void {
     this.#mayRun = true
-    void this.#runQueue()
+    this.#runNext()
   }
 
   #enqueue(notice: AlarmNotice): void {
@@ -64,20 +64,26 @@ export class AlarmHook {
     }
 
     this.#queue.push(notice)
-    if (this.#mayRun && this.#queue.length === 1) void this.#runQueue()
+    if (this.#mayRun && this.#queue.length === 1) this.#runNext()
   }
 
-  async #runQueue(): Promise<void> {
-    for (let notice = this.#queue[0]; notice !== undefined; notice = this.#queue[0]) {
-      const { onAlarm: program, timeLimitS = 0 } = this.#settings ?? {}
-      const { kind, phase, server, message } = notice
-      const args = [kind, phase, server, message]
+  #runNext(): void {
+    const [notice] = this.#queue
+    if (notice === undefined) return
 
-      if (program !== undefined) {
-        await this.runner.run({ program, args, cause: `the alarm ${kind}`, timeLimitS })
-      }
+    const finished = this.#runProgram(notice).finally(() => {
       this.#queue.shift()
-    }
+      this.#runNext()
+    })
+    this.node.runInBackground('the hook on_alarm', finished)
+  }
+
+  async #runProgram({ kind, phase, server, message }: AlarmNotice): Promise<void> {
+    const { onAlarm: program, timeLimitS = 0 } = this.#settings ?? {}
+    if (program === undefined) return
+
+    const args = [kind, phase, server, message]
+    await this.runner.run({ program, args, cause: `the alarm ${kind}`, timeLimitS })
   }
 }
 

@@ -232,6 +232,7 @@ export class ChangeHook {
           this.#runPending()
         })
       this.#running.set(id, { before, after, isInitial, finished })
+      this.node.runInBackground('the hook on_change', finished)
     }
   }
 }

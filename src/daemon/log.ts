@@ -35,7 +35,7 @@ function openOutput(): DestinationStream {
     return stream
   }
   let output: ReturnType<typeof openStream> | undefined
-  return { write: (line) => void (output ??= openStream()).write(line) }
+  return { write: (line) => (output ??= openStream()).write(line) }
 }
 
 export function createLogger(

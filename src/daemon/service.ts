@@ -139,10 +139,14 @@ export class Service {
   }
 
   /**
-   * Applies the settings that can change while the node is running. If the new configuration has
-   * errors, nothing is changed.
+   * Applies the settings that can change while the node is running, in the background. If the new
+   * configuration has errors, nothing is changed.
    */
-  async reload({ settings, settingViews, errors }: Configuration): Promise<void> {
+  reload(configuration: Configuration): void {
+    this.#node.runInBackground('a reload', this.#applyConfiguration(configuration))
+  }
+
+  async #applyConfiguration({ settings, settingViews, errors }: Configuration): Promise<void> {
     try {
       if (errors.length > 0) throw configurationError({ errors })
       // Reload the components in reverse order, so that the HTTP server comes first. Only the HTTP
@@ -211,7 +215,7 @@ export class Service {
           signal.throwIfAborted()
         }
         await node.start({ prepare })
-        void this.#changeHook.catchUp()
+        node.runInBackground('the hook on_change', this.#changeHook.catchUp())
       },
       reload: async ({ general }) => node.usePeers(general.peer),
       close: async ({ isRestart }) => {

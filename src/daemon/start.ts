@@ -42,7 +42,7 @@ export async function runDaemon(flags: Flags, terminal: Terminal, version: strin
   const logger = createLogger(general, terminal)
   for (const { source, sentence } of configuration.warnings) logger.warn(`${source}: ${sentence}`)
   const service = new Service(configuration, logger, version)
-  const stopSignal = handleSignals(terminal, () => void service.reload(loadConfiguration()))
+  const stopSignal = handleSignals(terminal, () => service.reload(loadConfiguration()))
 
   try {
     await service.start(stopSignal)

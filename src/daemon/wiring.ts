@@ -61,7 +61,7 @@ export function createBridge(settings: Settings, node: Node, log: Log): Bridge |
     settings: bridgeSettingsOf(settings),
     latestDevices: reducers.latest,
     journalFile,
-    udp: withHostResolution(systemUdp, asterisk.asterisk.host, systemClock),
+    udp: withHostResolution(systemUdp, asterisk.asterisk.host, systemClock, node),
     entityFixed: general.entityId !== undefined,
     log,
   })

@@ -34,7 +34,7 @@ export class EventHistory {
     const { signal } = this.#abortController
     node.addEventListener(
       'member',
-      ({ detail }) => void this.#namesByEntity.set(detail.entity, detail.name),
+      ({ detail }) => this.#namesByEntity.set(detail.entity, detail.name),
       { signal },
     )
     const recordEvents = <Type extends EventType>(

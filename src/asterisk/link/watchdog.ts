@@ -124,7 +124,8 @@ export class Watchdog {
     if (silentMs < probeAfterSilenceMs) return
 
     this.#probe()
-    if (this.#asteriskState !== 'gone') void this.#disconnectIfGone(silentMs)
+    if (this.#asteriskState === 'gone') return
+    this.options.node.runInBackground('the watchdog of Asterisk', this.#disconnectIfGone(silentMs))
   }
 
   #checkForMissingReports(): void {

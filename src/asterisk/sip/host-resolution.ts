@@ -7,6 +7,7 @@ import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
 import type { Cancel, Clock } from '../../cluster/environment.ts'
 import { readInterfaceTable } from '../../cluster/network/interfaces.ts'
+import type { Node } from '../../cluster/node.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
 /**
@@ -43,7 +44,12 @@ function findLocalAddressFor(peer: string, resolvedAddress: string): string {
  * Wraps `udp` so that it accepts host names, and keeps working when the address behind a name
  * changes. `peer` is Asterisk's host name or address. The name does not have to resolve yet.
  */
-export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
+export function withHostResolution(
+  udp: Udp,
+  peer: string,
+  clock: Clock,
+  node: Pick<Node, 'runInBackground'>,
+): Udp {
   let peerAddress = isIP(peer) > 0 ? peer : undefined
   let localAddress = ''
   const resolvePeer = async (onError: (error: Error) => void): Promise<void> => {
@@ -88,12 +94,20 @@ export function withHostResolution(udp: Udp, peer: string, clock: Clock): Udp {
             ? localAddress
             : findLocalAddressFor(peerAddress, resolvedAddress)
         if (desiredAddress !== localAddress) await rebindTo(desiredAddress).catch(onError)
-        if (isOpen && isIP(peer) === 0) {
-          cancelNextLookup = clock.after(lookupIntervalMs, () => void trackAddressChanges())
-        }
+      }
+
+      const scheduleLookup = (): void => {
+        if (!isOpen || isIP(peer) > 0) return
+        cancelNextLookup = clock.after(lookupIntervalMs, () => {
+          node.runInBackground(
+            `the lookup of ${peer}`,
+            trackAddressChanges().finally(scheduleLookup),
+          )
+        })
       }
 
       await trackAddressChanges()
+      scheduleLookup()
       return {
         send(text, to) {
           const host = to.host === peer ? peerAddress : to.host

@@ -68,7 +68,8 @@ export class Connections {
 
   ping(peer: string): void {
     const connection = this.findByPeer(peer)
-    if (connection !== undefined) void this.#states.get(connection)?.pinger.send()
+    if (connection === undefined) return
+    this.telemetry.runInBackground('a ping', this.#states.get(connection)?.pinger.send())
   }
 
   /**

@@ -2,7 +2,6 @@
  * Dials other nodes over libp2p. If a host responds but the connection is unusable, tries to find
  * out why: a different cluster key, a different cluster name, or no node behind the port.
  */
-import { setImmediate } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import { onAbort } from '../environment.ts'
@@ -71,7 +70,7 @@ export class Connector {
 
   async #connect(address: string, attempt: DialAttempt): Promise<Connection> {
     const { peer, responseTimeoutMs, onResponse, signal } = attempt
-    const { node, connections } = this.options
+    const { node, connections, telemetry } = this.options
 
     // Workaround: reuse an existing connection to this address. When dialling without a peer ID,
     // libp2p would perform a full handshake before noticing that the connection exists.
@@ -86,26 +85,25 @@ export class Connector {
     }
 
     const timeout = new AbortController()
-    const abortIfSilent = async (): Promise<void> => {
+    const abortIfSilent = (): void => {
       // If this process was stalled, the response may be waiting in the socket, because Node.js
       // runs timers before it reads sockets. Yield once before giving up on the dial.
-      await setImmediate()
-      if (respondedAt === undefined) timeout.abort()
+      setImmediate(() => {
+        if (respondedAt === undefined) timeout.abort()
+      })
     }
-    const timer = setTimeout(() => void abortIfSilent(), responseTimeoutMs)
+    const timer = setTimeout(abortIfSilent, responseTimeoutMs)
     const settled = new AbortController()
-    onAbort(signal, settled.signal, () => void abortIfSilent())
+    onAbort(signal, settled.signal, abortIfSilent)
 
     try {
       const target = multiaddr(peer === undefined ? address : `${address}/p2p/${peer}`)
       return await node.dial(target, { signal: timeout.signal, onProgress })
     } catch (error) {
       if (respondedAt !== undefined && isClosedByPeer(error)) {
-        void this.#diagnoseHandshakeClose(
-          address,
-          responseTimeoutMs,
-          performance.now() - respondedAt,
-        )
+        const closedAfterMs = performance.now() - respondedAt
+        const diagnosis = this.#diagnoseHandshakeClose(address, responseTimeoutMs, closedAfterMs)
+        telemetry.runInBackground('the diagnosis of a handshake', diagnosis)
       }
       if (!timeout.signal.aborted) throw error
       throw new Error(`no response within ${Math.round(responseTimeoutMs)} ms`, { cause: error })

@@ -119,7 +119,14 @@ export function createComponents(
     network,
     telemetry,
   })
-  const scheduler = new SyncScheduler({ memberlist, detector, syncClient, diffPolicy, clock })
+  const scheduler = new SyncScheduler({
+    memberlist,
+    detector,
+    syncClient,
+    diffPolicy,
+    clock,
+    telemetry,
+  })
   const drain = new Drain({ memberlist, detector, gossip, syncClient, network, clock })
 
   const { seeds } = dialler

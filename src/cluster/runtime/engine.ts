@@ -279,7 +279,9 @@ export class Engine {
   ): Promise<RoundTripReport> {
     const device = `Custom:lampfield-bench-${this.components.memberlist.self.peer}`
     const makeChange = (index: number): void => {
-      void this.set(channel, device, index % 2 === 0 ? 'INUSE' : 'NOT_INUSE', { kept: false })
+      const state = index % 2 === 0 ? 'INUSE' : 'NOT_INUSE'
+      const write = this.set(channel, device, state, { kept: false })
+      this.components.telemetry.runInBackground('a round-trip measurement', write)
     }
     const report = await withCombinedSignal([signal, this.leaving], (combinedSignal) =>
       measureRoundTrips(this.components, { changes, makeChange, signal: combinedSignal }),

@@ -91,6 +91,17 @@ describe('a failed sync', () => {
   })
 })
 
+describe('a bug in a background task', () => {
+  test('is counted, and fails the simulation with its stack', async () => {
+    const { cluster, lines, a } = await startWithLogCapture()
+    a.node.runInBackground('a task', Promise.reject(new RangeError('a bug')))
+
+    await expect(cluster.pass(100)).rejects.toThrow(/RangeError: a bug\n +at /)
+    expect(lines).toContain('error internal error in a task, please report it: a bug')
+    expect(a.node.stats()['internal_errors']).toBe(1)
+  })
+})
+
 describe('stats()', () => {
   test('counts dials by their result', async () => {
     const { a } = await startWithLogCapture({ peers: ['server2', 'gone'] })

@@ -105,7 +105,9 @@ export class MdnsSupplement {
   constructor(private readonly options: MdnsSupplementOptions) {}
 
   async start(): Promise<void> {
-    this.#cancelTicks = every(systemClock, tickIntervalMs, () => void this.#tick())
+    this.#cancelTicks = every(systemClock, tickIntervalMs, () => {
+      this.options.telemetry.runInBackground('mDNS discovery', this.#tick())
+    })
     await this.#tick()
   }
 
@@ -203,7 +205,10 @@ export class MdnsSupplement {
     this.#isAnswerDue = false
 
     for (const socket of this.#sockets.values()) {
-      void socket.send(interfaces, ({ addresses }) => encodeAnnouncement(this.options, addresses))
+      const sending = socket.send(interfaces, ({ addresses }) =>
+        encodeAnnouncement(this.options, addresses),
+      )
+      this.options.telemetry.runInBackground('an mDNS announcement', sending)
     }
   }
 

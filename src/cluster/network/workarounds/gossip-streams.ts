@@ -48,7 +48,11 @@ export class GossipStreams {
   }
 
   #offerToGossipsub(connection: Connection): void {
-    void this.#topology?.onConnect?.(connection.remotePeer, this.#toNonBlocking(connection))
+    const offer = this.#topology?.onConnect?.(
+      connection.remotePeer,
+      this.#toNonBlocking(connection),
+    )
+    this.telemetry.runInBackground('offering a connection to gossipsub', offer)
   }
 
   #toNonBlocking(connection: Connection): Connection {
@@ -56,7 +60,7 @@ export class GossipStreams {
       newStream: async (protocols) => {
         const pending = this.#pendingStreams.get(connection)
         if (!this.#hasPendingStreamTo(connection.remotePeer)) {
-          void this.#openStream(connection, protocols)
+          this.telemetry.runInBackground('opening gossip', this.#openStream(connection, protocols))
         }
         if (typeof pending !== 'object') throw new Error('the stream is not open yet')
 

@@ -17,6 +17,7 @@ import type { Seeds } from '../../membership/connectivity/seeds.ts'
 import { isLive } from '../../membership/liveness/health.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
+import type { Telemetry } from '../../telemetry.ts'
 import type { Gossip } from '../gossip.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 import { ChecksumHistory } from './checksum-history.ts'
@@ -45,6 +46,7 @@ export interface HandoffDependencies {
   readonly readiness: { readonly hasJoined: boolean }
   readonly settings: { readonly mdns?: boolean }
   readonly clock: Clock
+  readonly telemetry: Telemetry
 }
 
 /** All steps of a handoff together take at most `timeoutMs`. Call `end` after the last one. */
@@ -131,14 +133,15 @@ export class Handoff {
    * until the handoff times out.
    */
   async handOffWrites(): Promise<void> {
-    const { memberlist, clock } = this.deps
+    const { memberlist, clock, telemetry } = this.deps
     const awaitingAck = new Set<Member>()
 
     while (this.hasWritesToHandOff && !this.#abortController.signal.aborted) {
       for (const member of memberlist.neighbours()) {
         if (awaitingAck.has(member) || this.#hasAcknowledgedAll(member)) continue
         awaitingAck.add(member)
-        void this.#requestAck(member).then(() => awaitingAck.delete(member))
+        const request = this.#requestAck(member).finally(() => awaitingAck.delete(member))
+        telemetry.runInBackground('the handoff', request)
       }
       await sleep(clock, pollIntervalMs, this.#abortController.signal)
     }

@@ -7,6 +7,7 @@ import type { FailureDetector } from '../../membership/liveness/failure-detector
 import { clockOffsetOf, type Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import { limits } from '../../network/limits.ts'
+import type { Telemetry } from '../../telemetry.ts'
 import type { SyncTrigger } from '../events.ts'
 import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { SyncClient } from './client.ts'
@@ -27,6 +28,7 @@ export interface SyncSchedulerDependencies {
   readonly syncClient: Pick<SyncClient, 'sync'>
   readonly diffPolicy: Pick<MerkleDiffPolicy, 'beginPeriod' | 'oldestPostponed'>
   readonly clock: Clock
+  readonly telemetry: Telemetry
 }
 
 export class SyncScheduler {
@@ -71,7 +73,7 @@ export class SyncScheduler {
    * peer is already running.
    */
   requestNow(trigger: SyncTrigger, peer: string): void {
-    if (!this.#isStopped && !this.#runningSince.has(peer)) void this.#runSync(peer, trigger)
+    if (!this.#isStopped && !this.#runningSince.has(peer)) this.#startSync(peer, trigger)
   }
 
   /**
@@ -151,7 +153,7 @@ export class SyncScheduler {
     const near = pending.filter(([peer]) => !this.#isFar(peer))
     const far = pending.filter(([peer]) => this.#isFar(peer))
     for (const [peer, trigger] of [...near, ...far]) {
-      if (!this.#mustWait(peer, now)) void this.#runSync(peer, trigger)
+      if (!this.#mustWait(peer, now)) this.#startSync(peer, trigger)
     }
 
     if (this.#pendingTriggers.size > 0) {
@@ -192,15 +194,22 @@ export class SyncScheduler {
     return this.deps.memberlist.find(peer)?.health.link?.isNear === false
   }
 
+  #startSync(peer: string, trigger: SyncTrigger): void {
+    this.deps.telemetry.runInBackground('the sync scheduler', this.#runSync(peer, trigger))
+  }
+
   async #runSync(peer: string, trigger: SyncTrigger): Promise<void> {
     this.#pendingTriggers.delete(peer)
     this.#runningSince.set(peer, this.deps.clock.now())
 
     // A failed sync is not retried here. If the peer is alive and updates are still missing, the
     // peer's next heartbeat triggers another sync.
-    await this.deps.syncClient.sync(peer, trigger)
-    this.#runningSince.delete(peer)
-    this.#startPendingSyncs()
+    try {
+      await this.deps.syncClient.sync(peer, trigger)
+    } finally {
+      this.#runningSince.delete(peer)
+      this.#startPendingSyncs()
+    }
   }
 }
 
