@@ -35,7 +35,14 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('npm run deb', () =
     const debian = join(directory, 'debian')
     const freshRoot = await debianRoot('bookworm', ['git', 'nodejs', 'npm'])
     await shell('cp --archive "$1" "$2"', freshRoot, debian)
-    await commitCopy(join(debian, 'srv/lampfield'))
+    const checkout = join(debian, 'srv/lampfield')
+    await commitCopy(checkout)
+    const otherArchitecture = `lampfield_${version.replace('-', '~')}_riscv64.deb`
+    await shell(
+      'cd "$1"; touch lampfield_9.0.0_amd64.deb other.deb "$2"',
+      checkout,
+      otherArchitecture,
+    )
 
     // Build before the system boots, because it then has no route to the npm registry. It takes
     // the registry, the name servers and the certificates from this machine.
@@ -47,6 +54,10 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('npm run deb', () =
     const build = `node --version; cd /srv/lampfield; ${example('install.md', 'npm run deb')}`
     const output = await shell('unshare --mount sh -ec "$1" sh "$2" "$3"', script, debian, build)
     expect(output).toMatch(/^v18\./)
+
+    // Only the packages of other versions are removed.
+    expect(readdirSync(checkout)).not.toContain('lampfield_9.0.0_amd64.deb')
+    await shell('cd "$1"; rm other.deb "$2"', checkout, otherArchitecture)
 
     const system = await DebianSystem.start(t, debian, new Lan(t, 1).hosts[0]!)
     const install = example('install.md', 'apt install').trim()

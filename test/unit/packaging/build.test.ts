@@ -12,9 +12,10 @@ import { root } from '../../support/manual-pages.ts'
 const directory = makeTempDirectory()
 
 // This npm "downloads" a file with the wrong content, which stops every build at its first step.
+// It also prints the directory in which it runs.
 writeFileSync(
   join(directory, 'npm'),
-  '#!/bin/sh\nfor spec; do :; done\necho wrong >"$(echo "$spec" | tr @ -).tgz"\n',
+  '#!/bin/sh\necho "npm in $PWD" >&2\nfor spec; do :; done\necho wrong >"$(echo "$spec" | tr @ -).tgz"\n',
   { mode: 0o755 },
 )
 
@@ -46,15 +47,21 @@ describe.runIf(hasPrerequisites('dpkg-deb', 'git'))('the build script', () => {
     expect(status).toBe(1)
   })
 
-  test('leaves only packages of the current version', () => {
-    const script =
-      'touch lampfield_1.9.0_amd64.deb lampfield_1.9.0_arm64.deb lampfield_1.10.0_arm64.deb other.deb'
-    const { files } = runInCheckout('', `${script}; src/packaging/build amd64`)
+  test('keeps the previous package if the build fails', () => {
+    const script = 'touch lampfield_1.9.0_amd64.deb; src/packaging/build amd64'
+    const { status, files } = runInCheckout('', script)
 
-    expect(files.filter((name) => name.endsWith('.deb'))).toEqual([
-      'lampfield_1.10.0_arm64.deb',
-      'other.deb',
-    ])
+    expect(status).toBe(1)
+    expect(files).toContain('lampfield_1.9.0_amd64.deb')
+  })
+
+  test.for([
+    ['/var/tmp, because /tmp can be a small RAM disk', '', '/var/tmp'],
+    ['TMPDIR if that is set', `TMPDIR=${directory}`, directory],
+  ])('works in %s', ([, variable, parent]) => {
+    const { stderr } = runInCheckout('', `${variable} src/packaging/build amd64`)
+
+    expect(stderr).toContain(`npm in ${parent}/tmp.`)
   })
 
   test.for([
