@@ -60,6 +60,16 @@ describe('the launcher', () => {
     })
   })
 
+  test('names the command that builds a checkout without dist', () => {
+    expect(runWithNode('22.0.0', `rm -r dist; ${bin.lampfield} status`)).toEqual({
+      status: 2,
+      stdout: '',
+      stderr: expect.stringMatching(
+        /^lampfield: the program is not built: run "npm ci && npm run build" in \S+\/checkout-\w+\n$/,
+      ),
+    })
+  })
+
   test('behaves as if dist/cli/main.js had been run', () => {
     const bundle = 'console.log(process.argv[1]); await new Promise(() => {})'
 
