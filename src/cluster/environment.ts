@@ -44,7 +44,13 @@ export const systemClock: Clock = {
       const immediate = setImmediate(task)
       return () => clearImmediate(immediate)
     }
-    const timer = setTimeout(task, Math.min(delayMs, maxTimerDelayMs))
+    if (delayMs > maxTimerDelayMs) {
+      let cancel = systemClock.after(maxTimerDelayMs, () => {
+        cancel = systemClock.after(delayMs - maxTimerDelayMs, task)
+      })
+      return () => cancel()
+    }
+    const timer = setTimeout(task, delayMs)
     return () => clearTimeout(timer)
   },
 }

@@ -121,6 +121,12 @@ export interface NodeOptions {
    */
   readonly entriesMax?: number
   /**
+   * Removes a server from this node's member list, and ends its alarm, once it has been dead for
+   * this many milliseconds (at least 1,000). Unlike `forget`, this deletes no value, and the node
+   * keeps trying to reach the server. Default: never.
+   */
+  readonly forgetAfterMs?: number
+  /**
    * The logger, for example `console`. Every connection, sync and status change is logged at the
    * `debug` level. Default: no logging, except that internal errors and lost writes are emitted as
    * process warnings.
@@ -190,6 +196,7 @@ const nodeOptionTypes: OptionTypes<NodeOptions> = {
   admit: aString,
   heartbeatMs: aNumber,
   entriesMax: aNumber,
+  forgetAfterMs: aNumber,
   log: { name: 'a Log', test: (value) => logLevels.some((level) => aFunction.test(value[level])) },
   clock: {
     name: 'a Clock',
@@ -241,6 +248,11 @@ export function readOptions(rawOptions: NodeOptions): Settings {
   }
   if (!(Number.isInteger(entriesMax) && entriesMax > 0)) {
     throw invalidArgument(`entriesMax is ${entriesMax}: use a whole number above 0`)
+  }
+  if (options.forgetAfterMs !== undefined && options.forgetAfterMs < 1000) {
+    throw invalidArgument(
+      `forgetAfterMs is ${options.forgetAfterMs}: use at least 1000, or omit it`,
+    )
   }
   if (![undefined, 'everyone', 'known'].includes(options.admit)) {
     throw invalidArgument(`admit is ${options.admit}: use everyone or known`)

@@ -45,6 +45,7 @@ export function createDaemonNode(
     admit: general.admit,
     heartbeatMs: general.heartbeatMs,
     entriesMax: general.entriesMax,
+    forgetAfterMs: general.forgetAfter,
     log,
   })
 }

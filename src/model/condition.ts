@@ -67,7 +67,7 @@ const libraryConditionKinds = {
   ),
   'entity-conflict': alarm(
     'Two running servers have the same entity ID, usually after cloning.',
-    'Give each server its own entity_id; if a data directory was copied, delete the copy.',
+    'Give each server its own ID: set entityid in asterisk.conf and restart Asterisk, or set entity_id on a server without Asterisk. If a data directory was copied, delete the copy.',
   ),
   open: alarm(
     'This server listens on a public address without a cluster key.',

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { silentLog } from '../../src/cluster/environment.ts'
 import { ApiClient } from '../../src/api/client/client.ts'
 import { ApiServer, type ApiServerOptions } from '../../src/api/server.ts'
-import { createNode, type Node } from '../../src/index.ts'
+import { createNode, type Node, type NodeOptions } from '../../src/index.ts'
 import { parseHint } from '../../src/model/hint.ts'
 
 /** A real node on loopback, together with its HTTP API server and a client for it. */
@@ -32,6 +32,7 @@ export class NodeWithApi implements AsyncDisposable {
     name: string,
     others: readonly NodeWithApi[] = [],
     options: Partial<ApiServerOptions> = {},
+    nodeOptions: NodeOptions = {},
   ): Promise<NodeWithApi> {
     const peers = others.flatMap(({ node }) => node.addresses())
     const node = createNode({
@@ -42,6 +43,7 @@ export class NodeWithApi implements AsyncDisposable {
       peers,
       entriesMax: options.entriesMax,
       channels: ['device_state', 'mwi', 'shared_db'],
+      ...nodeOptions,
     })
     await node.start()
     const served = new NodeWithApi(node, options)

@@ -8,7 +8,7 @@ import { afterAll, describe, expect, test } from 'vitest'
 import { createAuthorizationHeader } from '../../src/asterisk/sip/digest.ts'
 import { formatSip, parseSip } from '../../src/asterisk/sip/message.ts'
 import { parseStateMessage } from '../../src/asterisk/link/state-message.ts'
-import { parseDurationMs } from '../../src/cli/commands/duration.ts'
+import { parseDurationMs } from '../../src/user-io/duration.ts'
 import {
   formatClusterKeyFile,
   readClusterKeys,

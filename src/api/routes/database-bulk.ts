@@ -10,7 +10,7 @@ import { databaseChannel, keyErrorMessage } from '../../model/channel.ts'
 import { databaseValueErrorMessage } from '../../model/database.ts'
 import { isCallTargetKey } from '../../model/user-features.ts'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
-import { maxTtlMs } from '../../model/crdt/version.ts'
+import { maxTtlDays, maxTtlMs } from '../../model/crdt/version.ts'
 import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
@@ -56,7 +56,7 @@ export function importErrorMessage({
 }: DatabaseValue): string | undefined {
   const isExpiryTooFar = expiresAt - Date.now() > maxTtlMs
   const expiryErrorMessage = isExpiryTooFar
-    ? 'a value expires within 24 days: give an earlier time, or none'
+    ? `a value expires within ${maxTtlDays} days: give an earlier time, or none`
     : undefined
   return (
     keyErrorMessage(databaseChannel, key)?.replace('a name', 'a key') ??

@@ -1,7 +1,7 @@
 /**
  * Health checks for process supervisors and load balancers. `/healthz` succeeds whenever the daemon
  * responds. `/readyz` succeeds from the end of the node's initial sync until the node begins to
- * stop.
+ * stop, unless the node is locked out by its cluster key.
  */
 import { Type } from 'typebox'
 import { LampfieldError } from '../../model/error.ts'
@@ -27,6 +27,12 @@ export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
     () => {
       if (node.status !== 'running') {
         throw new LampfieldError('not-running', `the node is ${node.status}`)
+      }
+      if (node.keyRefusingHost !== undefined) {
+        throw new LampfieldError(
+          'not-running',
+          `the node lacks the values of the cluster, because its peer ${node.keyRefusingHost} refuses its cluster key: give both the same key`,
+        )
       }
       if (node.hasJoined()) return { status: node.status }
       throw new LampfieldError('not-running', 'the node has not finished its initial sync')

@@ -16,7 +16,7 @@ import {
   type Output,
 } from '../../user-io/terminal.ts'
 import { command, query, type Command } from '../command.ts'
-import { parseDurationMs } from './duration.ts'
+import { parseDurationMs } from '../../user-io/duration.ts'
 
 const channelChoices = `${builtInChannelNames.slice(0, -1).join(', ')} or ${builtInChannelNames.at(-1)}`
 

@@ -75,7 +75,7 @@ function* missingPartners({ memberlist, readiness }: InspectedNode): Generator<A
 
   for (const member of memberlist.live()) {
     const partner = missingPartnerOf(member, memberlist.all())
-    if (partner === undefined) continue
+    if (partner === undefined || memberlist.hiddenPeers.has(partner.peer)) continue
 
     const message =
       `${partner.name}, the other server of the standby pair with ${formatMember(member)}, has crashed ` +

@@ -54,12 +54,14 @@ export class KnownServers {
 
   /**
    * Returns the known servers that should be running, but are not in the memberlist. Servers that
-   * shut down cleanly and temporary nodes are not counted as missing.
+   * shut down cleanly, hidden servers and temporary nodes are not counted as missing.
    */
   missingServers(): KnownServer[] {
     const listed = this.memberlist.servers().map(({ description }) => description)
     const isExpected = (server: KnownServer): boolean =>
-      !hasLeft(server) && server.isTemporary === false
+      !hasLeft(server) &&
+      server.isTemporary === false &&
+      !this.memberlist.hiddenPeers.has(server.peer)
     return this.#servers.filter(
       (server) =>
         isExpected(server) && !listed.some((description) => isSameServer(description, server)),
@@ -192,7 +194,7 @@ function findAbsentServers(
   })
 }
 
-const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
+export const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
 
 /**
  * Returns whether a member is the same server as a known one. Either the entity ID or the name must

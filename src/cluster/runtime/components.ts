@@ -7,6 +7,7 @@ import type { EventSink } from '../event-queue.ts'
 import { OwnFeed } from '../feed/own-feed.ts'
 import { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
 import { Dialler } from '../membership/connectivity/dialler.ts'
+import { AutoForget } from '../membership/auto-forget.ts'
 import { Departures } from '../membership/departures.ts'
 import type { MembershipEvent } from '../membership/events.ts'
 import { FailureDetector } from '../membership/liveness/failure-detector.ts'
@@ -16,6 +17,7 @@ import { Libp2pNetwork } from '../network/libp2p-network.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import { Telemetry } from '../telemetry.ts'
+import { KeyRefusals } from './key-refusals.ts'
 import { Readiness } from './readiness.ts'
 import { LocalWriter } from '../replication/local-writer.ts'
 import { EntryLimit } from '../replication/entry-limit.ts'
@@ -55,6 +57,10 @@ export function createComponents(
   const detector = new FailureDetector(memberlist, network, clock, events)
   const departures = new Departures(memberlist, detector, clock)
   const knownServers = new KnownServers(memberlist, store)
+  const autoForget = new AutoForget(
+    { memberlist, knownServers, store, clock },
+    settings.forgetAfterMs,
+  )
   const dialler = new Dialler(memberlist, detector, network, clock, events, telemetry)
   const diagnosis = new ConnectivityDiagnosis({
     memberlist,
@@ -142,10 +148,19 @@ export function createComponents(
     clock,
     telemetry,
   })
+  const keyRefusals = new KeyRefusals({ seeds, readiness, syncClient, store, clock })
 
   const environment = { settings, clock, store, network, telemetry, incarnation }
   const membership = { memberlist, detector, departures, knownServers, dialler, seeds, diagnosis }
   const replication = { lasting, replica, entryLimit, receiver, gossip, localWriter }
   const sync = { syncServer, syncClient, scheduler, drain, acks }
-  return { ...environment, ...membership, ...replication, ...sync, readiness }
+  return {
+    ...environment,
+    ...membership,
+    ...replication,
+    ...sync,
+    autoForget,
+    readiness,
+    keyRefusals,
+  }
 }

@@ -343,7 +343,7 @@ export class Engine {
   // The methods below handle messages and connection events from the network.
 
   #createNetworkHandlers(): NetworkHandlers {
-    const { memberlist, detector, dialler, diagnosis } = this.components
+    const { memberlist, detector, dialler, diagnosis, keyRefusals } = this.components
     return {
       onMessage: (data, from) => this.#onMessage(data, from),
       onRequest: (peer, data) => this.#onRequest(peer, data),
@@ -365,7 +365,10 @@ export class Engine {
       },
       onDiscover: (peer, addresses) => dialler.onDiscover(memberlist.getOrAdd(peer), addresses),
       onUnused: (peer) => dialler.onUnused(memberlist.getOrAdd(peer)),
-      onObstacle: (failure) => diagnosis.onConnectFailure(failure),
+      onObstacle: (failure) => {
+        diagnosis.onConnectFailure(failure)
+        keyRefusals.onConnectFailure(failure)
+      },
       onObserved: () => this.publishDescription(),
       knownAddresses: () => this.#knownAddresses(),
     }
@@ -556,12 +559,16 @@ export class Engine {
   }
 
   #sweepMembers(): void {
-    const { departures, knownServers } = this.components
+    const { departures, knownServers, autoForget, readiness } = this.components
     const forgotten = departures.forgottenPeers()
     const forgottenServers = knownServers.missingServers().filter(({ peer }) => forgotten.has(peer))
     departures.sweep()
     if (knownServers.update(forgotten)) this.#setSeeds()
-    for (const server of forgottenServers) this.#reporter.reportForgotten(server)
+
+    const hiddenServers = readiness.hasJoined ? autoForget.update() : []
+    for (const server of [...forgottenServers, ...hiddenServers]) {
+      this.#reporter.reportForgotten(server)
+    }
   }
 
   #setSeeds(): void {

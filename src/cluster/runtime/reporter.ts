@@ -80,8 +80,8 @@ export class Reporter {
   }
 
   /**
-   * Reports that a server was removed with `forget`. This covers servers that are not members, but
-   * only known servers.
+   * Reports that a server was removed with `forget` or by `forgetAfterMs`. This covers servers that
+   * are no longer listed as members.
    */
   reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
     const from = this.#reportedStatuses.get(`${entity} ${name}`) ?? 'dead'

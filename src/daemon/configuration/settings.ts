@@ -9,6 +9,7 @@ import {
   parsePeerAddress,
 } from '../../cluster/network/address.ts'
 import { logLevels } from '../../cluster/environment.ts'
+import { parseDurationMs } from '../../user-io/duration.ts'
 import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
 import type { HttpOptions } from '../../api/token.ts'
 import { eventChannelNames } from '../../model/built-in-channels.ts'
@@ -156,6 +157,12 @@ export const settingDefinitions = {
       '250000',
       (text) => parseWholeNumber(text, 1, 10_000_000),
       'The maximum number of entries in the cluster, which guards against running out of memory. Above 90 % of this limit, servers over their share cannot add keys, and an alarm is raised.',
+    ),
+    forgetAfter: singleSetting(
+      'DURATION',
+      'never',
+      parseForgetAfterMs,
+      'How long a dead server stays in the member list and raises an alarm, such as 10m. No value is deleted, and a server that returns joins as usual.',
     ),
     logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'The log level.'),
     logFormat: singleSetting(
@@ -482,6 +489,14 @@ function parseHttpUrl(text: string): string {
 export function parseWholeNumber(text: string, min: number, max: number): number {
   if (/^\d{1,10}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
   throw invalidArgument(`"${text}" is not a whole number from ${min} to ${max}`)
+}
+
+function parseForgetAfterMs(text: string): number | undefined {
+  if (text.toLowerCase() === 'never') return undefined
+
+  const ms = parseDurationMs(text)
+  if (ms === 0) throw invalidArgument(`"${text}" is too short: use at least 1s, or never`)
+  return ms
 }
 
 function parseShortName(text: string): string {

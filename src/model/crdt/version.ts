@@ -4,8 +4,12 @@
 import { hash } from 'node:crypto'
 import type { EntityId } from '../entity-id.ts'
 
-/** The longest allowed time to live. A Node.js timer overflows just before 25 days. */
-export const maxTtlMs: number = 24 * 86_400_000
+/**
+ * The longest allowed time to live, which is also the longest that browsers keep a cookie. Releases
+ * up to 1.0 shorten a time to live that they receive to 24 days.
+ */
+export const maxTtlDays = 400
+export const maxTtlMs: number = maxTtlDays * 86_400_000
 
 /**
  * The dot of a value is unique within its channel. Tombstones need no unique dot, and share the

@@ -152,6 +152,18 @@ describe('db import', () => {
     expect(sharedValues()).toEqual(values)
   })
 
+  test('accepts an expiry in 400 days, as db put does', async () => {
+    const expiresAt = Date.now() + 400 * 86_400_000
+    await runImport(`key,value,expires\na/1,x,${new Date(expiresAt).toISOString()}\n`)
+    await lampfield('db', 'put', 'a', '2', 'x', '--for', '400d')
+
+    const withinAMinute = expect.closeTo(expiresAt, -5)
+    expect(served.node.list('shared_db')).toEqual([
+      { key: 'a/1', value: 'x', expiresAt: withinAMinute },
+      { key: 'a/2', value: 'x', expiresAt: withinAMinute },
+    ])
+  })
+
   test('reads the CSV of the manual', async () => {
     await runImport(example('import-formats.md', 'family,key,value'))
     expect(sharedValues()).toEqual({ 'desk/104': '5001', 'cidname/5551234': 'Smith, Jo' })
@@ -177,7 +189,7 @@ describe('db import', () => {
     ['key,value,Value\na/1,x,y\n', 1, 'two columns'],
     ['key,value,expires\na/1,x,\na/2,x,01/02/2031\n', 3, 'not a time'],
     ['key,value,expires\na/1,x,\na/2,x,2021-02-30 10:00\n', 3, 'not a time'],
-    ['key,value,expires\na/1,x,\na/2,x,2999-01-01T00:00Z\n', 3, 'within 24 days'],
+    ['key,value,expires\na/1,x,\na/2,x,2999-01-01T00:00Z\n', 3, 'within 400 days'],
     ['[\n{"key": "a/1", "value": "x"},\n{"key": "a/2",\n"value": 7}\n]', 3, 'must be strings'],
     ['[\n{"key": "a/1", "value": "x"},\n{"key": "a/2" "value": "y"}\n]', 3, 'not JSON'],
     ['[\n{"key": "a/1", "value": "x"},\n{"key": "a/2", "val', 3, 'cut off'],

@@ -122,8 +122,8 @@ describe('a mistake at the command line', () => {
   })
 
   test('--for beyond its limit is refused with the range', async () => {
-    const { code, err } = await runCli('set', 'Custom:backup', 'INUSE', '--for', '30d')
-    expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 24d, not 30d')])
+    const { code, err } = await runCli('set', 'Custom:backup', 'INUSE', '--for', '401d')
+    expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 400d, not 401d')])
   })
 
   test.for([

@@ -102,7 +102,7 @@ describe('a state with a time to live', () => {
     }
   })
 
-  test.each([0, -1, Number.NaN, 25 * 86_400_000])('is refused if ttlMs is %d', async (ttlMs) => {
+  test.each([0, -1, Number.NaN, 401 * 86_400_000])('is refused if ttlMs is %d', async (ttlMs) => {
     const [, a] = await startVirtualCluster(2, nodeOptions)
     await expect(
       a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs }),

@@ -91,6 +91,18 @@ on_change = /bin/no-such-program`
     ])
   })
 
+  test('reads forget_after as a duration, which needs a unit', () => {
+    const read = (text: string): number | undefined =>
+      parseConfig(`[general]\nforget_after = ${text}`).settings.general.forgetAfter
+    expect(['10m', '1H 30M', 'Never'].map(read)).toEqual([600_000, 5_400_000, undefined])
+    expect(errorMessagesOf('[general]\nforget_after = 600')).toEqual([
+      expect.stringMatching(/^:2 .*is not a duration such as 30m/),
+    ])
+    expect(errorMessagesOf('[general]\nforget_after = 0s')).toEqual([
+      expect.stringMatching(/^:2 .*use at least 1s, or never/),
+    ])
+  })
+
   test('refuses a setting that is given twice', () => {
     expect(errorMessagesOf('[general]\nname = a\nname = b')).toEqual([
       ':3 this is set a second time: keep one line',
