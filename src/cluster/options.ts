@@ -20,7 +20,7 @@ import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalidArgument } from '../model/error.ts'
 import { nameErrorMessage } from '../model/name.ts'
-import { parseListenAddress, parsePeerAddress } from './network/address.ts'
+import { isDialable, parseListenAddress, parsePeerAddress } from './network/address.ts'
 import {
   ignoringLogErrors,
   logLevels,
@@ -172,6 +172,8 @@ export interface Settings extends Omit<NodeOptions, 'clusterKey' | 'channels' | 
   readonly log: Log
   readonly clock: Clock
   readonly identity: () => Identity
+  /** Whether the network can dial an address that comes from another node or from the store. */
+  readonly isDialable: (address: string) => boolean
 }
 
 const maxClusterKeys = 8
@@ -267,6 +269,8 @@ export function readOptions(rawOptions: NodeOptions): Settings {
     clock: systemClock,
     identity: createIdentity,
     ...options,
+    // A custom network has its own format for addresses.
+    isDialable: options.network === undefined ? isDialable : () => true,
     log: ignoringLogErrors(options.log ?? defaultLog),
     cluster,
     entityId: entityId === undefined ? undefined : parseEntityId(entityId),

@@ -28,6 +28,7 @@ import {
   SyncResponse,
 } from '../../src/cluster/feed/messages.ts'
 import { readDescription } from '../../src/cluster/membership/description.ts'
+import { isDialable } from '../../src/cluster/network/address.ts'
 import { parseListenAddress, parsePeerAddress } from '../../src/cluster/network/address.ts'
 import { decodeStoreContent, encodeRecord } from '../../src/cluster/storage/records.ts'
 import { parseRemoteNode } from '../../src/api/client/remote.ts'
@@ -134,7 +135,7 @@ const parsers: Record<string, Parser> = {
     samples: ['["INUSE",7,"0200000000011",3,1000,1,1007]'],
   },
   'member descriptions': {
-    parse: (input) => readDescription(parseEntry(`[${input.toString()},1]`)?.value),
+    parse: (input) => readDescription(parseEntry(`[${input.toString()},1]`)?.value, isDialable),
     samples: [
       JSON.stringify({
         entity: eid,

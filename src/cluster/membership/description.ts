@@ -5,6 +5,7 @@
 import type { ChannelRole } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { nameErrorMessage } from '../../model/name.ts'
+import { filterAddresses } from '../network/address.ts'
 
 export type MemberMetadata = Readonly<Record<string, string>>
 
@@ -95,15 +96,21 @@ const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   lineMs: optional(Number.isFinite),
 }
 
-/** Validates an untrusted value as a description. Returns undefined if it is malformed. */
-export function readDescription(value: unknown): Description | undefined {
+/**
+ * Validates an untrusted value as a description. Returns undefined if it is malformed. An address
+ * that cannot be dialled is only left out, because a later release may add new kinds.
+ */
+export function readDescription(
+  value: unknown,
+  isDialable: (address: string) => boolean,
+): Description | undefined {
   if (!isObject(value)) return undefined
 
   const fields = value as Readonly<Record<string, unknown>>
   const isValid = Object.entries(fieldValidators).every(([name, validator]) =>
     validator(fields[name]),
   )
-  return isValid ? (value as Description) : undefined
+  return isValid ? filterAddresses(value as Description, isDialable) : undefined
 }
 
 /**

@@ -1,9 +1,9 @@
 /**
- * Converts between user-written addresses and libp2p multiaddresses, and chooses the addresses that
- * a node listens on.
+ * Converts between user-written addresses and libp2p multiaddresses, validates the addresses that
+ * other hosts send, and chooses the addresses that a node listens on.
  */
 import { hash } from 'node:crypto'
-import { isIP } from 'node:net'
+import { BlockList, isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
 import { invalidArgument } from '../../model/error.ts'
@@ -66,6 +66,45 @@ function isTcpMultiaddr(address: string): boolean {
   }
 }
 
+/** The unspecified, multicast and broadcast addresses, which name no single host. */
+const hostlessAddresses = new BlockList()
+hostlessAddresses.addAddress('0.0.0.0')
+hostlessAddresses.addSubnet('224.0.0.0', 4)
+hostlessAddresses.addAddress('255.255.255.255')
+hostlessAddresses.addAddress('::', 'ipv6')
+hostlessAddresses.addSubnet('ff00::', 8, 'ipv6')
+
+/**
+ * Returns whether a multiaddress consists of one host's IP address and a TCP port, which is how
+ * every release lists its own addresses. Apply this wherever an address enters the node, other than
+ * from its options: mDNS, a member's description, identify, DNS and the store.
+ */
+export function isDialable(address: string): boolean {
+  const [, version, host = '', port] =
+    /^\/ip([46])\/([\da-f.:]+)\/tcp\/([1-9]\d{0,4})$/.exec(address) ?? []
+  if (isIP(host) !== Number(version) || Number(port) > 65_535) return false
+  return !hostlessAddresses.check(host, version === '6' ? 'ipv6' : 'ipv4')
+}
+
+/** The addresses of a server, as in its description and in the store. */
+interface AddressLists {
+  readonly addresses: readonly string[]
+  readonly observedAddresses?: readonly string[]
+}
+
+/** Returns a copy of a server's record that has only the accepted addresses. */
+export function filterAddresses<Server extends AddressLists>(
+  server: Server,
+  isAccepted: (address: string) => boolean,
+): Server {
+  const { addresses, observedAddresses } = server
+  return {
+    ...server,
+    addresses: addresses.filter(isAccepted),
+    ...(observedAddresses && { observedAddresses: observedAddresses.filter(isAccepted) }),
+  }
+}
+
 /** Formats a multiaddress as `host:port` where possible. */
 export function formatPeerAddress(address: string): string {
   const [, kind, host, , port] = address.split('/')
@@ -79,6 +118,8 @@ export const hostOf = (address: string): string => address.split('/')[2] ?? ''
 /** Returns the part of a multiaddress that names the host, such as `/ip4/10.0.0.7`. */
 export const withoutPort = (address: string): string => address.replace(/\/tcp\/.*/, '')
 
+export const withoutPeerId = (address: string): string => address.replace(/\/p2p\/.*/, '')
+
 export const portOf = (address: string): number => Number(address.split('/')[4])
 
 export const isDnsAddress = (address: string): boolean => /^\/dns[46]?\//.test(address)
@@ -90,7 +131,7 @@ export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/
  * others. A remote host that dialled a loopback address would only reach itself.
  */
 export function reachableAddresses(addresses: readonly { toString(): string }[]): string[] {
-  const withoutPeerIds = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
+  const withoutPeerIds = addresses.map((address) => withoutPeerId(address.toString()))
   const nonLoopback = withoutPeerIds.filter((address) => !isLoopback(address))
   return nonLoopback.length > 0 ? nonLoopback : withoutPeerIds
 }

@@ -2,7 +2,7 @@
  * Collects the hosts at which other nodes see this one, as libp2p's identify protocol reports them,
  * and derives this node's observed addresses from them.
  */
-import { isLoopback, portOf, withoutPort } from './address.ts'
+import { isDialable, isLoopback, portOf, withoutPeerId, withoutPort } from './address.ts'
 
 /** A server can have several uplinks, but each address that no longer works delays a dial. */
 const maxHosts = 3
@@ -13,8 +13,9 @@ export class ObservedHosts {
 
   /** Records the address that a peer has reported, and returns whether its host is new. */
   add(observedAddress: string, ownAddresses: readonly string[]): boolean {
-    const host = withoutPort(observedAddress)
-    const isUsable = /^\/ip[46]\/[^/]+$/.test(host) && !isLoopback(`${host}/`)
+    const address = withoutPeerId(observedAddress)
+    const host = withoutPort(address)
+    const isUsable = isDialable(address) && !isLoopback(address)
     const isKnown = this.#hosts.includes(host) || ownAddresses.map(withoutPort).includes(host)
     if (!isUsable || isKnown) return false
 

@@ -5,6 +5,7 @@
  */
 import { hash } from 'node:crypto'
 import { unescape } from 'node:querystring'
+import { nameErrorMessage } from '../../model/name.ts'
 
 export interface Protocols {
   readonly topic: string
@@ -24,6 +25,9 @@ export function protocolsOf(cluster: string): Protocols {
   }
 }
 
+/** Validates a cluster name that another host has sent, before it appears in an alarm. */
+export const isClusterName = (name: string): boolean => nameErrorMessage(name, 64) === undefined
+
 /**
  * Extracts the cluster name from the protocols that a peer supports. Returns undefined if the peer
  * is not a Lampfield node.
@@ -31,7 +35,10 @@ export function protocolsOf(cluster: string): Protocols {
 export function clusterNameOf(protocols: readonly string[]): string | undefined {
   for (const protocol of protocols) {
     const [, escaped] = /^\/lampfield\/([^/]+)\/question\//.exec(protocol) ?? []
-    if (escaped !== undefined) return unescape(escaped)
+    if (escaped === undefined) continue
+
+    const cluster = unescape(escaped)
+    if (isClusterName(cluster)) return cluster
   }
   return undefined
 }

@@ -11,6 +11,7 @@ import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import { isDialable } from './address.ts'
 
 /** Exit code of `getent` when the name has no address. */
 const notFoundExitCode = 2
@@ -51,10 +52,15 @@ export async function resolveName(name: string, signal: AbortSignal): Promise<st
  */
 export async function resolveDnsAddress(address: string, signal: AbortSignal): Promise<string[]> {
   const [, kind, name = '', ...rest] = address.split('/')
-  const allHosts = await resolveName(name, signal)
-  const preferred = allHosts.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
-  const hosts = preferred.length > 0 ? preferred : allHosts
-  return hosts.map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
+  const hosts = await resolveName(name, signal)
+  const addresses = hosts
+    .map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
+    .filter(isDialable)
+  if (addresses.length === 0) throw new Error(`${name} has no address that can be dialled`)
+
+  const preferredPrefix = kind === 'dns6' ? '/ip6/' : '/ip4/'
+  const preferred = addresses.filter((candidate) => candidate.startsWith(preferredPrefix))
+  return preferred.length > 0 ? preferred : addresses
 }
 
 async function runGetent(name: string, signal: AbortSignal): Promise<string[]> {

@@ -13,12 +13,14 @@
  * ID, announces periodically.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { peerIdFromString } from '@libp2p/peer-id'
 import * as dns from 'dns-packet'
 import { every, systemClock, type Cancel } from '../../environment.ts'
 import type { Telemetry } from '../../telemetry.ts'
-import { hostOf, reachableAddresses } from '../address.ts'
+import { hostOf, isDialable, reachableAddresses } from '../address.ts'
 import { isPrivateAddress } from '../admission.ts'
 import { isOnNetworkOf, listInterfaces, type NetworkInterface } from '../interfaces.ts'
+import { isClusterName } from '../protocols.ts'
 import { maxAddressesPerPacket, instanceNameOf } from './mdns.ts'
 import { MulticastSocket, type SocketFamily } from './multicast-socket.ts'
 
@@ -42,7 +44,7 @@ const announcerExpiryMs = 12_000
 const maxAnnouncers = 1000
 
 const serviceTagPattern = /^_lampfield-[0-9a-f]{8}\._udp\.local$/
-const addressRecordPattern = /^dnsaddr=(\/ip[46]\/[0-9a-f.:]+\/tcp\/\d{1,5})\/p2p\/(\w{40,60})$/
+const addressRecordPattern = /^dnsaddr=(.+)\/p2p\/(\w{40,60})$/
 const clusterPrefix = 'cluster='
 
 export interface MdnsSupplementOptions {
@@ -140,7 +142,13 @@ export class MdnsSupplement {
   async #openSocket(family: SocketFamily): Promise<void> {
     try {
       const socket = await MulticastSocket.open(family, {
-        onPacket: (data, sender, isOnLink) => this.#onPacket(data, sender, isOnLink),
+        onPacket: (data, sender, isOnLink) => {
+          try {
+            this.#onPacket(data, sender, isOnLink)
+          } catch (error) {
+            this.options.telemetry.onBug(`an mDNS packet from ${sender}`, error)
+          }
+        },
         onPortTaken: this.options.onPortTaken,
         onError: (error) => this.options.telemetry.onFailure(`mDNS over ${family}`, error),
       })
@@ -308,12 +316,27 @@ function decodePacket(data: Buffer): LampfieldPacket | undefined {
   const matches = records
     .map((record) => addressRecordPattern.exec(record))
     .filter((match) => match !== null)
+    .filter(([, address = '']) => isDialable(address))
+  const peer = matches[0]?.[2]
+  if (peer !== undefined && !isPeerId(peer)) return undefined
+
+  const cluster = records
+    .find((record) => record.startsWith(clusterPrefix))
+    ?.slice(clusterPrefix.length)
+  if (cluster !== undefined && !isClusterName(cluster)) return undefined
+
   return {
     serviceTag,
-    peer: matches[0]?.[2],
+    peer,
     addresses: matches.map(([, address = '']) => address),
-    cluster: records
-      .find((record) => record.startsWith(clusterPrefix))
-      ?.slice(clusterPrefix.length),
+    cluster,
+  }
+}
+
+function isPeerId(text: string): boolean {
+  try {
+    return peerIdFromString(text).toString() === text
+  } catch {
+    return false
   }
 }

@@ -15,7 +15,7 @@ import { mdns, type MulticastDNSComponents } from '@libp2p/mdns'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import type { Packet } from 'dns-packet'
 import type { Telemetry } from '../../telemetry.ts'
-import { reachableAddresses } from '../address.ts'
+import { isDialable, reachableAddresses } from '../address.ts'
 import { isPrivateAddress } from '../admission.ts'
 import { isOnLocalNetwork } from '../interfaces.ts'
 import { decorate } from '../workarounds/decorate.ts'
@@ -35,12 +35,6 @@ const minAnswerIntervalMs = 1000
 const answersPerQuery = 3
 /** Maximum number of addresses in an announcement. More would not fit into one packet. */
 export const maxAddressesPerPacket = 6
-
-/**
- * Matches TCP addresses with a literal IP. Needed because the library passes on any multiaddress
- * that it receives, including host names.
- */
-const tcpAddressPattern = /^\/ip[46]\/[^/]+\/tcp\/\d+$/
 
 /** Returns a node's mDNS service instance name, which is the end of its peer ID. */
 export const instanceNameOf = (peer: string): string => peer.slice(-20)
@@ -125,7 +119,13 @@ export class Mdns implements Startable {
 
     // Workaround: listen to the library directly, because libp2p's `peer:discovery` event fires
     // only once per peer, and not again after a partition.
-    discovery.addEventListener('peer', (event) => this.#onPeer(event))
+    discovery.addEventListener('peer', (event) => {
+      try {
+        this.#onPeer(event)
+      } catch (error) {
+        this.options.telemetry.onBug('an mDNS response', error)
+      }
+    })
     this.#discovery = discovery
     return discovery
   }
@@ -159,7 +159,7 @@ export class Mdns implements Startable {
     if (!this.#isSenderLocal()) return event.stopImmediatePropagation()
 
     const { id, multiaddrs } = event.detail
-    const addresses = multiaddrs.filter((address) => tcpAddressPattern.test(address.toString()))
+    const addresses = multiaddrs.map(String).filter(isDialable)
     this.options.onPeer(id.toString(), reachableAddresses(addresses))
   }
 
