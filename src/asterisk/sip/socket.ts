@@ -1,5 +1,6 @@
 /** The UDP socket over which the node exchanges SIP requests and responses with Asterisk. */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { formatAddress, type Address } from '../settings.ts'
 import { ClientTransactions } from './client-transactions.ts'
@@ -31,6 +32,7 @@ export interface SipHandler {
 }
 
 export interface SipSocketOptions {
+  readonly node: Pick<Node, 'reportBug'>
   readonly listen: Address
   /** The configured address of Asterisk. Datagrams from other hosts are dropped without parsing. */
   readonly peer: Address
@@ -75,11 +77,17 @@ export class SipSocket {
   }
 
   async open(handler: SipHandler): Promise<void> {
-    const { listen, udp, log } = this.options
+    const { node, listen, udp, log } = this.options
     try {
       this.#socket = await udp.bind(
         listen,
-        (data, from) => this.#onDatagram(data, from, handler),
+        (data, from) => {
+          try {
+            this.#onDatagram(data, from, handler)
+          } catch (error) {
+            node.reportBug('a SIP message', error)
+          }
+        },
         ({ message }) => log.debug(`asterisk: ${message}`),
       )
     } catch (cause) {

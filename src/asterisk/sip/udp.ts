@@ -41,7 +41,10 @@ export const systemUdp: Udp = {
       socket.once('error', reject).bind(port, host, resolve),
     )
     socket.removeAllListeners('error').on('error', onError)
-    socket.on('message', (data, from) => onDatagram(data, { host: from.address, port: from.port }))
+    socket.on('message', (data, from) => {
+      // UDP allows the source port 0, but no response can be sent to it.
+      if (from.port !== 0) onDatagram(data, { host: from.address, port: from.port })
+    })
     return { send: (text, to) => socket.send(text, to.port, to.host), close: () => socket.close() }
   },
 
