@@ -10,15 +10,14 @@ export function* soleRelaySymptomsOf({ memberlist }: InspectedNode): Generator<S
   for (const { relay, dependants } of findSoleRelays(memberlist)) {
     const names = dependants.map(({ description }) => description.name).sort()
     const shownNames = names.slice(0, maxNames).join(', ') + (names.length > maxNames ? ', …' : '')
+    const dependence = names.length === 1 ? '1 server depends' : `${names.length} servers depend`
     const { entity, name } = relay.description
     yield {
       kind: 'sole-relay',
       subject: serverIdOf(relay),
       entity,
       server: name,
-      message:
-        `If ${formatMember(relay)} fails, the cluster splits: it is the only link between ` +
-        `${shownNames} and the other servers.`,
+      message: `If ${formatMember(relay)} fails, the cluster splits: ${dependence} on it (${shownNames}).`,
     }
   }
 }

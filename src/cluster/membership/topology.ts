@@ -10,7 +10,10 @@ import type { Memberlist } from './memberlist.ts'
 
 export interface SoleRelay {
   readonly relay: DescribedMember
-  /** The smallest of the groups into which the cluster would split. */
+  /**
+   * The servers outside the largest group into which the cluster would split. If no single group is
+   * the largest, all servers depend on the relay.
+   */
   readonly dependants: readonly DescribedMember[]
 }
 
@@ -18,7 +21,8 @@ const shortIdOf = ({ peer }: Member): string => peer.slice(-8)
 
 /** Returns the neighbours that this node would publish, or undefined if it is well connected. */
 export function describeNeighbours(memberlist: Memberlist): string[] | undefined {
-  const otherCount = memberlist.live().length - 1
+  // A suspect member, such as one that is restarting, is not a missing connection.
+  const otherCount = memberlist.others().filter(({ status }) => status === 'alive').length
   const neighbours = memberlist.neighbours()
   const isSparse = otherCount >= 2 && 2 * neighbours.length <= otherCount
   return isSparse ? neighbours.map(shortIdOf).sort() : undefined
@@ -39,14 +43,17 @@ export function findSoleRelays(memberlist: Memberlist): SoleRelay[] {
     .filter((server) => listedIds.has(shortIdOf(server)))
     .flatMap((relay) => {
       const groups = findGroups(servers.filter((server) => server !== relay))
-      const [dependants] = groups.sort((a, b) => a.length - b.length)
-      return groups.length > 1 && dependants !== undefined ? [{ relay, dependants }] : []
+      const [largest, ...rest] = groups.sort((a, b) => b.length - a.length)
+      if (largest === undefined || rest.length === 0) return []
+
+      const isTie = rest.some((group) => group.length === largest.length)
+      return [{ relay, dependants: (isTie ? groups : rest).flat() }]
     })
 }
 
-/** Divides the servers into groups that can reach each other, in an order that all nodes share. */
+/** Divides the servers into groups that can reach each other. */
 function findGroups(servers: readonly DescribedMember[]): DescribedMember[][] {
-  const remaining = new Set(servers.toSorted((a, b) => (a.peer < b.peer ? -1 : 1)))
+  const remaining = new Set(servers)
   const groups: DescribedMember[][] = []
 
   for (const first of remaining) {

@@ -170,7 +170,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft'))('two branches behind NAT',
     for (const index of [1, 2]) await startServer(t, hosts, index, { clusterKey: [] })
 
     const note =
-      /^note: If a \(10\.1\.0\.2\) fails, the cluster splits: .* between [bc] and .*4001/m
+      /^note: If a \(10\.1\.0\.2\) fails, the cluster splits: 2 servers depend on it \(b, c\).*4001/m
     const run = (command: string) => cli([command, '--data-dir', dataDirectory])
     await expect.poll(async () => (await run('status')).out, { interval: 1000 }).toMatch(note)
     for (const command of ['status', 'check']) {

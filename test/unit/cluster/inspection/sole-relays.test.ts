@@ -36,11 +36,38 @@ describe('a server whose failure would split the cluster', () => {
     expect(node.conditions()).toEqual([
       expect.objectContaining({
         severity: 'note',
-        message: expect.stringMatching(/^If server1 .*fails.* between server4 and the other/),
+        message: expect.stringMatching(/^If server1 .*fails.*: 1 server depends on it \(server4\)/),
         remedy: expect.stringContaining('second server'),
       }),
     ])
     expect(await cluster.letRun(node.check())).toMatchObject({ agreed: true, alarms: [] })
+  })
+
+  test('has the same note on every server, which counts five branches of equal size', async () => {
+    const { servers } = await startSites(1, 1, 1, 1, 1, 1)
+    const notes = servers.map(({ node }) => node.conditions().map(({ message }) => message))
+
+    const note = /^If server1 .*: 5 servers depend on it \(server2, server3, server4, …\)\.$/
+    expect(notes).toEqual(servers.map(() => [expect.stringMatching(note)]))
+  })
+
+  test('does not appear in a full mesh when a server takes 12 s to restart', async () => {
+    const cluster = await startSites(3)
+    const relays = new Set<string>()
+    const recordRelays = (): boolean => {
+      const running = cluster.servers.filter(({ node }) => node.status === 'running')
+      for (const relay of running.flatMap(relaysSeenBy)) relays.add(relay)
+      return false
+    }
+
+    for (const server of cluster.servers) {
+      await server.stop({ returnMs: 30_000 })
+      // The fraction puts the servers' timers out of step.
+      await cluster.pass(12_300)
+      await server.start()
+      await cluster.until(recordRelays, 3000, 50)
+    }
+    expect([...relays]).toEqual([])
   })
 
   test('is named only while there is no second one', async () => {
