@@ -255,11 +255,12 @@ export class LastingValues {
    * periodically, once the node has joined and so has measured the clocks of its neighbours.
    *
    * Every later write is dated after the horizon, and that cannot be undone. The earliest clock of
-   * any live member therefore decides which tombstones are in the past.
+   * any member therefore decides which tombstones are in the past. Dead and stopped members count
+   * too, or a node with a wrong clock would rely on that clock as soon as it is alone.
    */
   *pruneTombstones(maxTombstones: number = defaultMaxTombstones): Work {
     const { memberlist, clock } = this.deps
-    const offsetsMs = memberlist.live().map((member) => clockOffsetOf(member, clock))
+    const offsetsMs = memberlist.all().map((member) => clockOffsetOf(member, clock))
     const earliestWallMs = clock.wallMs() + Math.min(0, ...offsetsMs)
 
     for (const [channel, registers] of this.#registers) {

@@ -60,6 +60,28 @@ describe('after deletions by a server whose clock is a year ahead', () => {
     expect(tombstoneCountOf(right)).toBe(deletionsMax + 1 + deletionsMax)
   })
 
+  test.for(['dead', 'stopped'])(
+    'the later write wins after the only other server was %s',
+    async (absence) => {
+      const { cluster, wrong, right } = await deleteWithClockAhead()
+      if (absence === 'dead') cluster.hub.partition([wrong.name], [right.name])
+      else await right.stop()
+      await cluster.pass(8000)
+      expect(tombstoneCountOf(wrong)).toBe(deletionsMax + 1)
+
+      wrong.clockOffsetMs = 0
+      cluster.hub.partition([wrong.name], [right.name])
+      if (absence === 'stopped') await right.start()
+      await wrong.node.set(db, 'desk/1', 'earlier')
+      await cluster.pass(1000)
+      await right.node.set(db, 'desk/1', 'later')
+      cluster.hub.heal()
+      await cluster.pass(15_000)
+
+      expect([wrong, right].map(({ node }) => node.get(db, 'desk/1'))).toEqual(['later', 'later'])
+    },
+  )
+
   test('that server does not discard the tombstones while it restarts', async () => {
     const { cluster, wrong } = await deleteWithClockAhead()
 
