@@ -21,7 +21,7 @@ export interface InspectedNode {
   readonly settings: Settings
   readonly telemetry: Pick<Telemetry, 'debug'>
   readonly memberlist: Memberlist
-  readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
+  readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf' | 'isCaughtUp'>
   readonly diagnosis: Pick<
     ConnectivityDiagnosis,
     'stalledMembers' | 'failedConnectionCountOf' | 'isolation'

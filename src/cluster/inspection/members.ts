@@ -46,7 +46,7 @@ export function leaderViewOf(
   channel: string,
   serverCount: number,
 ): MemberView | undefined {
-  if (!node.readiness.hasJoined) return undefined
+  if (!node.readiness.hasJoined || !node.detector.isCaughtUp) return undefined
 
   const leader = leaderOf(node.memberlist.servers(), channel, serverCount)
   return leader === undefined ? undefined : toMemberView(node, leader, alarmsOf(node))

@@ -34,6 +34,8 @@ export type MembershipEvent =
    * A member's connection has closed, and its host refuses new connections to the member's port.
    */
   | { readonly type: 'port-refused'; readonly peer: string }
+  /** This process has stalled, and the neighbour `peer` may have declared it dead meanwhile. */
+  | { readonly type: 'catch-up-wanted'; readonly peer: string }
   /**
    * The heartbeat of a member that is not a neighbour is overdue. The engine should sync with the
    * neighbour `peer`, which may have a newer heartbeat. If `peer` is undefined, the engine picks a

@@ -23,6 +23,7 @@ export type SyncTrigger =
   /** A member's message has shown that this node missed some of that member's updates. */
   | 'gap'
   | 'late heartbeat'
+  | 'own stall'
   | 'members differ'
   | 'clocks differ'
   | 'member gone'

@@ -518,6 +518,9 @@ export class Engine {
       case 'sync-wanted':
         return scheduler.request(event.trigger, event.peer)
 
+      case 'catch-up-wanted':
+        return scheduler.request('own stall', event.peer)
+
       case 'evidence-wanted':
         return scheduler.request('late heartbeat', event.peer)
     }

@@ -45,6 +45,8 @@ export class DetectorClock {
   constructor(
     private readonly monotonicClock: Clock,
     private readonly task: () => void,
+    /** `silenceMs` is the longest time for which the peers can have heard nothing from this node. */
+    private readonly onStall: (silenceMs: number, endedAt: number) => void,
   ) {
     this.#timer = new DeadlineTimer(monotonicClock, (lateMs) => this.#onTimer(lateMs))
   }
@@ -52,6 +54,12 @@ export class DetectorClock {
   /** When the grace period for reconnecting after the last stall ends. Can be in the future. */
   get reconnectGraceEndsAt(): number {
     return this.#lastStall.reconnectGraceEndsAt
+  }
+
+  /** Like `silenceMs` of `onStall`, for a stall that `advance` has yet to record. Otherwise 0. */
+  get unrecordedStallMs(): number {
+    const isStalled = this.#timer.lateMs > timerSlackMs
+    return isStalled ? this.monotonicClock.now() - this.#lastMonotonicMs : 0
   }
 
   start(): void {
@@ -82,6 +90,7 @@ export class DetectorClock {
     this.#totalStalledMs += stallMs
 
     const now = this.#lastMonotonicMs - this.#totalStalledMs
+    if (stallMs > 0) this.onStall(this.#lastMonotonicMs - previousMonotonicMs, now)
     if (stallMs > 2 * timerSlackMs) {
       const reconnectGraceEndsAt = now + Math.min(maxReconnectGraceMs, 3 * stallMs)
       this.#lastStall = { startedAt: previousMonotonicMs, endedAt: now, reconnectGraceEndsAt }

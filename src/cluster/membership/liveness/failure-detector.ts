@@ -33,6 +33,7 @@ import {
 } from './probing.ts'
 import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
 import { DetectorClock } from './detector-clock.ts'
+import { StallRecovery } from './stall-recovery.ts'
 import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
 
 /** How a heartbeat reached this node. */
@@ -50,6 +51,7 @@ export interface HeartbeatSource {
 export class FailureDetector implements VerdictContext {
   readonly heartbeatMs: number
   readonly #detectorClock: DetectorClock
+  readonly #stallRecovery: StallRecovery
   /** When this node next sends its periodic pings (see `pingRing`). */
   #nextPingRoundAt = 0
   /** When this node last polled its neighbours for the overdue heartbeats of other members. */
@@ -67,7 +69,17 @@ export class FailureDetector implements VerdictContext {
     private readonly events: EventSink<MembershipEvent>,
   ) {
     this.heartbeatMs = memberlist.minHeartbeatMs
-    this.#detectorClock = new DetectorClock(clock, () => this.#tick())
+    this.#detectorClock = new DetectorClock(
+      clock,
+      () => this.#tick(),
+      (silenceMs, endedAt) => this.#stallRecovery.onStall(silenceMs, endedAt),
+    )
+    this.#stallRecovery = new StallRecovery(this, this.#detectorClock)
+  }
+
+  /** False after a long stall of this process, until the node has synced with its neighbours. */
+  get isCaughtUp(): boolean {
+    return this.#stallRecovery.isCaughtUp
   }
 
   start(): void {
@@ -454,6 +466,9 @@ export class FailureDetector implements VerdictContext {
 
     if (peersToPoll.size > 0) this.#lastPolledAt = now
     for (const peer of peersToPoll) this.events.emit({ type: 'evidence-wanted', peer })
+
+    const peersToSync = isPingRound ? this.#stallRecovery.poll() : []
+    for (const peer of peersToSync) this.events.emit({ type: 'catch-up-wanted', peer })
   }
 
   /**

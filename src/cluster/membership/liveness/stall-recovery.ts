@@ -1,0 +1,75 @@
+/**
+ * Tracks whether this node has caught up after a stall that was long enough for it to be declared
+ * dead. Until then, it must not name a leader:
+ *
+ * 1. The leader A stalls. B declares A dead, takes over, and records that it has run a job.
+ * 2. A continues. It has not seen B's record yet, and would run the same job again.
+ *
+ * A sync ends both problems at once: the request tells B that A is back, and the response has B's
+ * writes.
+ */
+import type { DetectorClock } from './detector-clock.ts'
+import { isLive, type Health } from './health.ts'
+import type { Timeouts } from './timeouts.ts'
+
+interface Members {
+  others(): readonly Health[]
+  timeoutsOf(health: Health): Timeouts
+}
+
+export class StallRecovery {
+  /** The neighbours that may have declared this node dead. Cleared once none of them is awaited. */
+  readonly #witnesses = new Set<Health>()
+  /** When the last long stall ended, on the `DetectorClock`. */
+  #stallEndedAt = Number.NEGATIVE_INFINITY
+
+  constructor(
+    private readonly members: Members,
+    private readonly clock: Pick<DetectorClock, 'now' | 'unrecordedStallMs'>,
+  ) {}
+
+  /** Also false directly after a stall, before any timer or message has been handled. */
+  get isCaughtUp(): boolean {
+    const isNewStall = this.#findWitnesses(this.clock.unrecordedStallMs).length > 0
+    return !isNewStall && this.#findAwaited().length === 0
+  }
+
+  onStall(silenceMs: number, endedAt: number): void {
+    for (const witness of this.#findWitnesses(silenceMs)) {
+      this.#witnesses.add(witness)
+      this.#stallEndedAt = endedAt
+    }
+  }
+
+  /** Ends the recovery if it is complete. Returns the neighbours with which a sync is still due. */
+  poll(): string[] {
+    const awaited = this.#findAwaited()
+    if (awaited.length === 0) this.#witnesses.clear()
+    return awaited.filter(({ isConnected }) => isConnected).map(({ peer }) => peer)
+  }
+
+  #findWitnesses(silenceMs: number): Health[] {
+    if (silenceMs === 0) return []
+
+    return this.members.others().filter((health) => {
+      const { ackTimeoutMs, refuteTimeoutMs } = this.members.timeoutsOf(health)
+      return isRunning(health) && health.isDirect && silenceMs >= ackTimeoutMs + refuteTimeoutMs
+    })
+  }
+
+  #findAwaited(): Health[] {
+    if (this.#witnesses.size === 0) return []
+
+    return this.members.others().filter((health) => {
+      if (!this.#witnesses.has(health) || !isRunning(health)) return false
+
+      // A witness that is only heard through a relay may be unable to reconnect.
+      const reconnectDeadline = this.#stallEndedAt + this.members.timeoutsOf(health).deadAfterMs
+      const canSync = health.isDirect || this.clock.now() < reconnectDeadline
+      return canSync && health.lastSyncStartedAt < this.#stallEndedAt
+    })
+  }
+}
+
+const isRunning = (health: Health): boolean =>
+  isLive(health) && health.restartDeadline === undefined
