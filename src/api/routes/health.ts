@@ -1,11 +1,12 @@
 /**
  * Health checks for process supervisors and load balancers. `/healthz` succeeds whenever the daemon
  * responds. `/readyz` succeeds from the end of the node's initial sync until the node begins to
- * stop, unless the node is locked out by its cluster key.
+ * stop, unless the node is locked out by its cluster key or has given up waiting for the values.
  */
 import { Type } from 'typebox'
 import { LampfieldError } from '../../model/error.ts'
 import { createRouteOptions, type App, type RouteDependencies } from './route.ts'
+import { assertHasValues } from './waits.ts'
 
 export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
   const statusSchema = Type.Object({ status: Type.String() })
@@ -34,6 +35,7 @@ export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
           `the node lacks the values of the cluster, because its peer ${node.keyRefusingHost} refuses its cluster key: give both the same key`,
         )
       }
+      assertHasValues(node)
       if (node.hasJoined()) return { status: node.status }
       throw new LampfieldError('not-running', 'the node has not finished its initial sync')
     },

@@ -46,4 +46,15 @@ async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean):
     throw new LampfieldError('not-running', message)
   }
   await node.until(checkReady, { signal })
+  assertHasValues(node)
+}
+
+/** Throws if the node has joined only because it gave up waiting for the values of a server. */
+export function assertHasValues({ readiness: { lacksValuesOf } }: Node): void {
+  if (lacksValuesOf === undefined) return
+
+  throw new LampfieldError(
+    'not-running',
+    `the node lacks the values of the cluster, because ${lacksValuesOf} connected but did not send them: check that server, or restart this node to go on without it`,
+  )
 }

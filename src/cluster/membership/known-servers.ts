@@ -46,12 +46,6 @@ export class KnownServers {
     return this.#servers.flatMap(({ addresses }) => addresses)
   }
 
-  get observedAddresses(): string[] {
-    return this.#servers.flatMap((server) =>
-      hasLeft(server) ? [] : (server.observedAddresses ?? []),
-    )
-  }
-
   /**
    * Returns the known servers that should be running, but are not in the memberlist. Servers that
    * shut down cleanly, hidden servers and temporary nodes are not counted as missing.

@@ -13,6 +13,7 @@ import type { MembershipEvent } from '../membership/events.ts'
 import { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import { Memberlist } from '../membership/memberlist.ts'
 import { KnownServers } from '../membership/known-servers.ts'
+import { filtersByAddress } from '../network/admission.ts'
 import { Libp2pNetwork } from '../network/libp2p-network.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
@@ -61,10 +62,20 @@ export function createComponents(
     { memberlist, knownServers, store, clock },
     settings.forgetAfterMs,
   )
-  const dialler = new Dialler(memberlist, detector, network, clock, events, telemetry)
+  const dialler = new Dialler({
+    memberlist,
+    knownServers,
+    detector,
+    network,
+    clock,
+    events,
+    telemetry,
+    filtersByAddress: filtersByAddress(settings),
+  })
+  const { seeds } = dialler
   const diagnosis = new ConnectivityDiagnosis({
     memberlist,
-    dialler,
+    seeds,
     network,
     clock,
     isMdnsEnabled: settings.mdns !== false,
@@ -135,7 +146,6 @@ export function createComponents(
   })
   const drain = new Drain({ memberlist, detector, gossip, syncClient, network, clock })
 
-  const { seeds } = dialler
   const readiness = new Readiness({
     memberlist,
     detector,

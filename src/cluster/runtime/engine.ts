@@ -17,7 +17,6 @@ import { checkCluster, type ClusterCheckResult } from '../inspection/check.ts'
 import { orphanedKeysOf } from '../inspection/entries.ts'
 import { measureRoundTrips } from '../inspection/round-trips.ts'
 import { labelOf, type Member } from '../membership/member.ts'
-import { filtersByAddress } from '../network/admission.ts'
 import { entityIdFromInterfaces } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
@@ -132,7 +131,7 @@ export class Engine {
     await gossip.prepare()
     await network.start(memberlist.self.feed.identity, this.#createNetworkHandlers())
 
-    this.#setSeeds()
+    dialler.usePeers(this.#peers)
     gossip.start()
     this.#tick()
     detector.start()
@@ -308,7 +307,7 @@ export class Engine {
 
   usePeers(peers: readonly string[]): void {
     this.#peers = peers
-    this.#setSeeds()
+    this.components.dialler.usePeers(peers)
   }
 
   /**
@@ -361,7 +360,9 @@ export class Engine {
       },
       onData: (peer) => {
         const member = memberlist.find(peer)
-        if (member !== undefined) this.#runAndFlush(() => detector.onData(member))
+        if (member === undefined) return
+        dialler.onData(member)
+        this.#runAndFlush(() => detector.onData(member))
       },
       onDiscover: (peer, addresses) => dialler.onDiscover(memberlist.getOrAdd(peer), addresses),
       onUnused: (peer) => dialler.onUnused(memberlist.getOrAdd(peer)),
@@ -422,8 +423,14 @@ export class Engine {
     telemetry.debug(`disconnected from ${labelOf(member)} at ${host}`)
     drain.onDisconnect(member)
     syncClient.onDisconnect(member)
+    // A running member closes a connection that has stopped working. Its firewall may refuse its
+    // port, so a refusal suggests a crash only if the connection worked until the end.
+    const wasWorking = detector.isConnectionWorking(member)
     detector.onDisconnect(member)
     dialler.onDisconnect(member, host)
+    if (wasWorking) {
+      telemetry.runInBackground('the check for a crash', dialler.checkForCrash(member))
+    }
   }
 
   #onPingOrAck(member: Member, isAck: boolean, roundTripMs: number | undefined): void {
@@ -556,32 +563,22 @@ export class Engine {
     lasting.checkClocks()
     if (readiness.hasJoined) this.#events.run(lasting.pruneTombstones(settings.deletionsMax))
     this.#events.run(localWriter.cleanUp())
-    readiness.persist()
+    readiness.tick()
     scheduler.tick()
     this.#events.flush()
   }
 
   #sweepMembers(): void {
-    const { departures, knownServers, autoForget, readiness } = this.components
+    const { departures, knownServers, dialler, autoForget, readiness } = this.components
     const forgotten = departures.forgottenPeers()
     const forgottenServers = knownServers.missingServers().filter(({ peer }) => forgotten.has(peer))
     departures.sweep()
-    if (knownServers.update(forgotten)) this.#setSeeds()
+    if (knownServers.update(forgotten)) dialler.scheduleTick()
 
     const hiddenServers = readiness.hasJoined ? autoForget.update() : []
     for (const server of [...forgottenServers, ...hiddenServers]) {
       this.#reporter.reportForgotten(server)
     }
-  }
-
-  #setSeeds(): void {
-    const { settings, dialler, knownServers } = this.components
-    dialler.setSeeds({
-      configured: this.#peers,
-      remembered: knownServers.addresses,
-      // A seed accepts any peer, so an observed address would let an unknown host in.
-      observed: filtersByAddress(settings) ? [] : knownServers.observedAddresses,
-    })
   }
 }
 

@@ -32,6 +32,11 @@ export interface JoinSource {
 export interface JoinInputs<TSource extends JoinSource = JoinSource> {
   readonly sources: readonly TSource[]
   /**
+   * The unconnected servers with which this node has recently completed a handshake, but no sync.
+   * Empty if this node has the cluster's values, from its store or from another server.
+   */
+  readonly interruptedSources: readonly TSource[]
+  /**
    * Whom this node has completed a sync with so far: at least one node that had `joined` the
    * cluster, only nodes that were still `starting`, or `none`.
    */
@@ -62,7 +67,14 @@ export interface JoinInputs<TSource extends JoinSource = JoinSource> {
 
 /** What a joining node is still waiting for, and from which sources. */
 export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
-  readonly reason: 'values' | 'feeds' | 'neighbours' | 'far-server' | 'seed' | 'search'
+  readonly reason:
+    | 'values'
+    | 'feeds'
+    | 'neighbours'
+    | 'interrupted'
+    | 'far-server'
+    | 'seed'
+    | 'search'
   readonly sources: readonly TSource[]
 }
 
@@ -73,7 +85,7 @@ export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
 export function findJoinBlocker<TSource extends JoinSource>(
   inputs: JoinInputs<TSource>,
 ): JoinBlocker<TSource> | undefined {
-  const { sources, syncedWith } = inputs
+  const { sources, interruptedSources, syncedWith } = inputs
 
   const sourcesAhead = sources.filter(({ isAhead }) => isAhead)
   if (sourcesAhead.length > 0) return { reason: 'values', sources: sourcesAhead }
@@ -90,6 +102,7 @@ export function findJoinBlocker<TSource extends JoinSource>(
     return { reason: 'neighbours', sources: neighboursToAwait }
   }
 
+  if (interruptedSources.length > 0) return { reason: 'interrupted', sources: interruptedSources }
   if (inputs.isFarServerMissing) return { reason: 'far-server', sources: [] }
   if (awaitsSeed(inputs)) return { reason: 'seed', sources: [] }
   if (!inputs.isPastDeadline && isSearching(inputs)) return { reason: 'search', sources: [] }
@@ -101,7 +114,9 @@ export function findJoinBlocker<TSource extends JoinSource>(
  * is dialling a configured seed or still expects data from some server, and otherwise `searching`.
  * The inputs must exclude that neighbour, or the two nodes could wait for each other.
  */
-export function joinStageOf({ sources, seeds }: JoinInputs): JoinStage {
+export function joinStageOf({ sources, interruptedSources, seeds }: JoinInputs): JoinStage {
+  if (interruptedSources.length > 0) return 'fetching'
+
   const isAwaitingDataFrom = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
     isAhead || (link === 'connected' && isFeedMissing)
   return seeds === 'dialling' || sources.some(isAwaitingDataFrom) ? 'fetching' : 'searching'

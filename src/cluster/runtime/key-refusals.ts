@@ -47,7 +47,7 @@ export class KeyRefusals {
     if (kind !== 'cluster-key' || wasReady) return
 
     const isConfigured = seeds.all.some(
-      (seed) => seed.kind === 'configured' && hostOf(seed.address) === host,
+      (seed) => seed.isConfigured && hostOf(seed.address) === host,
     )
     if (isConfigured) this.#latest = { host, refusedAt: clock.now() }
   }

@@ -6,7 +6,8 @@
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { JoinStage } from '../feed/messages.ts'
 import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
-import { handshakeTimeoutMs, type Seeds } from '../membership/connectivity/seeds.ts'
+import { handshakeTimeoutMs } from '../membership/connectivity/seed.ts'
+import type { Seeds } from '../membership/connectivity/seeds.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import { isDeadOrLeft } from '../membership/liveness/health.ts'
 import { wanTimeoutRangeMs } from '../membership/liveness/timeouts.ts'
@@ -39,6 +40,7 @@ const blockerPhrases: Readonly<Record<JoinBlocker['reason'], (servers: string) =
   values: (servers) => `the shared values of ${servers}`,
   feeds: (servers) => `the states of ${servers}`,
   neighbours: (servers) => `the initial sync of ${servers}`,
+  interrupted: (servers) => `the values of ${servers}, whose connection was interrupted`,
   'far-server': () => 'a server at another site to reconnect',
   seed: () => 'a configured peer to respond',
   search: () => 'other servers to be discovered',
@@ -52,8 +54,8 @@ export interface ReadinessDependencies {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
-  readonly seeds: Pick<Seeds, 'all' | 'isConnecting' | 'shouldDelayStartup'>
-  readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers'>
+  readonly seeds: Pick<Seeds, 'progress' | 'hasOthers' | 'of'>
+  readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers' | 'isInOtherCluster'>
   readonly syncClient: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
   readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
   readonly store: Pick<
@@ -71,6 +73,8 @@ export class Readiness {
   #lastResyncAt = Number.NEGATIVE_INFINITY
   /** What this node is still waiting for, or undefined once it has joined. */
   #blocker: JoinBlocker<MemberSource> | undefined = { reason: 'search', sources: [] }
+  /** A server whose values this node was still without when it joined. */
+  #givenUpOn: Member | undefined
   #cancelPolling: Cancel = () => {}
 
   constructor(private readonly deps: ReadinessDependencies) {}
@@ -94,6 +98,14 @@ export class Readiness {
   }
 
   /**
+   * Names the server whose values this node lacks although it has joined, because it gave up waiting
+   * for them. Undefined again once a sync has brought the cluster's values.
+   */
+  get lacksValuesOf(): string | undefined {
+    return this.#givenUpOn === undefined ? undefined : formatMember(this.#givenUpOn)
+  }
+
+  /**
    * Whether this node can serve reads, because it has the newest values that it can currently get.
    * Normally the node must have joined first. The exception is a node that is only waiting for a
    * far server: once that server has had time to connect, the values restored from disk are good
@@ -104,7 +116,7 @@ export class Readiness {
     if (this.#blocker?.reason !== 'far-server') return this.hasJoined
 
     const isOverdue = clock.now() >= this.#startedAt + handshakeTimeoutMs
-    return store.hasCompleteState && isOverdue && this.#seedProgress([]) !== 'dialling'
+    return store.hasCompleteState && isOverdue && this.#seedProgress() !== 'dialling'
   }
 
   /**
@@ -126,6 +138,13 @@ export class Readiness {
     this.#cancelPolling()
   }
 
+  /** Call this once per heartbeat. */
+  tick(): void {
+    const member = this.#givenUpOn
+    if (member !== undefined && !this.#mayLackValuesOf(member)) this.#givenUpOn = undefined
+    this.persist()
+  }
+
   /**
    * Persists two facts for this node's next start:
    *
@@ -136,7 +155,7 @@ export class Readiness {
   persist(): void {
     const { memberlist, detector, syncClient, store } = this.deps
     if (!this.hasJoined) return
-    if (syncClient.firstSyncAt !== undefined) store.persistJoined()
+    if (syncClient.firstSyncAt !== undefined && this.#givenUpOn === undefined) store.persistJoined()
 
     // Round the timeouts coarsely, so that small variations do not cause disk writes.
     const roundingMs = wanTimeoutRangeMs.min
@@ -156,6 +175,7 @@ export class Readiness {
 
     if (this.#blocker === undefined) {
       this.#cancelPolling()
+      this.#givenUpOn = this.#unsyncedServers()[0]
       telemetry.debug(`this node is ready after ${Math.round(clock.now() - this.#startedAt)} ms`)
       return
     }
@@ -187,7 +207,7 @@ export class Readiness {
     }
   }
 
-  #collectJoinInputs(...ignoredPeers: readonly string[]): JoinInputs<MemberSource> {
+  #collectJoinInputs(ignoredPeer?: string): JoinInputs<MemberSource> {
     const { memberlist, replica, syncClient, scheduler, store, clock } = this.deps
     const now = clock.now()
 
@@ -195,12 +215,18 @@ export class Readiness {
     const completeEntities = new Set(
       feeds.filter((feed) => feed.isActive && feed.isComplete).map(({ entity }) => entity),
     )
-    const members = this.#membersToAwait().filter(({ peer }) => !ignoredPeers.includes(peer))
+    const toSources = (members: readonly Member[]): MemberSource[] =>
+      members
+        .filter(({ peer }) => peer !== ignoredPeer)
+        .map((member) => toJoinSource(member, completeEntities))
+    const isWorthAwaiting = ({ isConnected, contact }: Member): boolean =>
+      !isConnected && now < contact.firstHandshakeAt! + limits.stepTimeoutMs
 
     return {
-      sources: members.map((member) => toJoinSource(member, completeEntities)),
+      sources: toSources(this.#membersToAwait()),
+      interruptedSources: toSources(this.#unsyncedServers().filter(isWorthAwaiting)),
       syncedWith: syncClient.syncedWith,
-      seeds: this.#seedProgress(ignoredPeers),
+      seeds: this.#seedProgress(ignoredPeer),
       isFarServerMissing: Object.entries(store.farTimeouts).some(
         ([entity, timeoutMs]) => now < this.#startedAt + timeoutMs && !completeEntities.has(entity),
       ),
@@ -216,29 +242,53 @@ export class Readiness {
    * and giving up early would present stale values from disk as current.
    */
   #searchDeadline(): number {
-    const { memberlist, seeds, syncClient, store } = this.deps
+    const { seeds, syncClient, store } = this.deps
     const { firstSyncAt } = syncClient
     if (firstSyncAt !== undefined) {
       return Math.max(this.#startedAt, firstSyncAt) + limits.discoveryTimeoutMs
     }
 
-    const knowsOthers = seeds.all.some(({ peer }) => peer !== memberlist.self.peer)
     return (
       this.#startedAt +
-      (store.hasCompleteState && knowsOthers ? handshakeTimeoutMs : limits.discoveryTimeoutMs)
+      (store.hasCompleteState && seeds.hasOthers ? handshakeTimeoutMs : limits.discoveryTimeoutMs)
     )
   }
 
-  #seedProgress(ignoredPeers: readonly string[]): JoinInputs['seeds'] {
-    const { memberlist, seeds, store, clock } = this.deps
-    const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
-    if (seeds.shouldDelayStartup([...connected, ...ignoredPeers])) return 'dialling'
+  #seedProgress(ignoredPeer?: string): JoinInputs['seeds'] {
+    const { seeds, store, clock } = this.deps
+    const progress = seeds.progress(ignoredPeer)
 
     // A node that has restored its values from disk need not wait for all retries of its configured
     // seeds. It still waits briefly, because the network may come up seconds after the node starts.
     const canRelyOnRestoredValues =
       store.hasCompleteState && clock.now() >= this.#startedAt + handshakeTimeoutMs
-    return seeds.isConnecting && !canRelyOnRestoredValues ? 'retrying' : 'tried'
+    return progress === 'retrying' && canRelyOnRestoredValues ? 'tried' : progress
+  }
+
+  /**
+   * Returns the servers that this node has found and completed a handshake with, but whose values it
+   * may still lack. A member that only dialled in is left out, because it may be a script.
+   */
+  #unsyncedServers(): Member[] {
+    const { memberlist, seeds, diagnosis } = this.deps
+    const hasExited = (member: Member): boolean =>
+      seeds.of(member).some(({ phase }) => phase === 'refused')
+    // A node that has never carried a message may belong to another cluster, or be a script too.
+    const isServer = (member: Member): boolean =>
+      member.health.link !== undefined || !(hasExited(member) || diagnosis.isInOtherCluster(member))
+
+    return memberlist
+      .others()
+      .filter(
+        ({ contact }) => contact.firstHandshakeAt !== undefined && contact.addresses.length > 0,
+      )
+      .filter((member) => this.#mayLackValuesOf(member) && isServer(member))
+  }
+
+  #mayLackValuesOf({ status, sync }: Member): boolean {
+    const { store, syncClient } = this.deps
+    if (status === 'left' || sync.stage !== undefined) return false
+    return !store.hasCompleteState && syncClient.syncedWith !== 'joined'
   }
 
   /**

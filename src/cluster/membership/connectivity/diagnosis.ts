@@ -8,7 +8,7 @@ import { sortRemoteFirst, hostOf, isLoopback } from '../../network/address.ts'
 import type { Network, ConnectFailure } from '../../network/network.ts'
 import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
-import type { Dialler } from './dialler.ts'
+import type { Seeds } from './seeds.ts'
 
 /**
  * How long this node must be alone before it reports isolation. Two servers normally need about a
@@ -24,6 +24,12 @@ const isolationDelayMs = 6000
 const failureExpiryMs = 60_000
 
 const maxRecordedFailures = 20
+
+/**
+ * How long dials must fail before a member is reported as unreachable. Brief failures are normal
+ * while a server starts or a network recovers.
+ */
+const unreachableAfterMs = 3000
 
 /**
  * A member is reported as stalled when this many connections to it in a row have closed before a
@@ -49,7 +55,7 @@ export type Isolation =
 
 export interface ConnectivityDiagnosisOptions {
   readonly memberlist: Memberlist
-  readonly dialler: Pick<Dialler, 'seeds' | 'unreachableMembers'>
+  readonly seeds: Pick<Seeds, 'progress' | 'unanswered' | 'hasFailed'>
   readonly network: Pick<Network, 'addresses'>
   readonly clock: Clock
   /** Whether this node searches for other nodes on the local network. */
@@ -126,8 +132,15 @@ export class ConnectivityDiagnosis {
     return isRecent ? contact.connectionsWithoutSync : 0
   }
 
+  /** Returns whether a node of another cluster was found on one of this member's hosts. */
+  isInOtherCluster({ contact }: Member): boolean {
+    return contact.addresses.some((address) =>
+      this.#recordedFailures.has(`cluster-name ${hostOf(address)}`),
+    )
+  }
+
   isolation(): Isolation {
-    const { memberlist, dialler, network, clock, isMdnsEnabled } = this.options
+    const { memberlist, seeds, network, clock, isMdnsEnabled } = this.options
     const now = clock.now()
     if (memberlist.live().length > 1 || now < this.#lastPeerLiveAt + isolationDelayMs) {
       return { kind: 'none' }
@@ -143,17 +156,17 @@ export class ConnectivityDiagnosis {
     // This node has no live peers, and no cause was found. That is not worth reporting if the node
     // knows other members, which may simply have stopped, or if it is still connecting to a
     // configured seed.
-    const isAloneExpected = memberlist.others().length > 0 || dialler.seeds.isConnecting
+    const isAloneExpected = memberlist.others().length > 0 || seeds.progress() !== 'tried'
     return isMdnsEnabled && !isAloneExpected ? { kind: 'unheard', isOffline } : { kind: 'none' }
   }
 
   #findCauses(ownAddresses: readonly string[], now: number): IsolationCause[] {
-    const { memberlist, dialler } = this.options
+    const { memberlist, seeds } = this.options
     const failures = this.#relevantFailures(now)
     const isExplained = (address: string): boolean =>
       failures.some(({ host }) => host === hostOf(address))
 
-    const unreachable = dialler.unreachableMembers().map(({ contact }) => contact.addresses)
+    const unreachable = this.#unreachableMembers(now).map(({ contact }) => contact.addresses)
     const firewalls = unreachable
       .filter((addresses) => !addresses.some(isExplained))
       .flatMap((addresses) => firewallCauseOf(addresses, ownAddresses))
@@ -161,11 +174,27 @@ export class ConnectivityDiagnosis {
     // Configured seeds that do not respond are normally reported. Report none of them if a member
     // has shut down cleanly, because that member's address is expected to be silent.
     const hasMemberLeft = memberlist.others().some(({ status }) => status === 'left')
-    const unanswered = (hasMemberLeft ? [] : dialler.seeds.unanswered)
+    const unanswered = (hasMemberLeft ? [] : seeds.unanswered)
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
       .map((address): IsolationCause => ({ kind: 'unanswered', address }))
 
     return [...failures, ...firewalls, ...unanswered]
+  }
+
+  /**
+   * Returns the members that keep announcing themselves by mDNS, but that this node cannot connect
+   * to. That usually points to a firewall.
+   */
+  #unreachableMembers(now: number): Member[] {
+    const { memberlist, seeds } = this.options
+    return memberlist.others().filter((member) => {
+      const { status, contact } = member
+      const isAnnounced =
+        (status === 'unheard' || status === 'dead') && now < contact.announcedUntil
+      return (
+        isAnnounced && now > contact.wantedSince + unreachableAfterMs && seeds.hasFailed(member)
+      )
+    })
   }
 
   /**

@@ -1,287 +1,283 @@
 /**
- * Maintains the list of seeds. They come from the `peers` option, whose host names are resolved
- * here, and from the known servers (`known-servers.ts`).
+ * Maintains the list of seeds: one for each address in the `peers` option, of a member, or of a
+ * known server. Also tells each seed what the memberlist says about the node at its address.
  */
 import type { Clock } from '../../environment.ts'
-import { isDnsAddress } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
-import type { Telemetry } from '../../telemetry.ts'
-import type { Member } from '../member.ts'
+import type { KnownServer } from '../../storage/node-store.ts'
+import type { FailureDetector } from '../liveness/failure-detector.ts'
+import { isLive } from '../liveness/health.ts'
+import { isSynced, type Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
-import type { DialAttempts } from './contact.ts'
-import { longTimeoutEveryNthAttempt, type PendingDials } from './pending-dials.ts'
+import { ConfiguredPeer } from './configured-peer.ts'
+import { Seed, type Presence } from './seed.ts'
 
 /**
- * Interval between DNS lookups of a host name from the `peers` option. The fast interval applies
- * while this node has no connections, or while dials to one of the name's addresses fail, because
- * servers may have been added or moved.
+ * Delays of the first dial after a discovery or a disconnect, and of the dial after an answer. The
+ * node with the larger peer ID dials `second`, so that two nodes do not dial each other at once.
  */
-const lookupIntervalMs = { fast: 3000, normal: 30_000 }
+const dialDelaysMs = { afterDisconnect: 500, second: 400, secondAfterAnswer: 100 }
 
 /**
- * How long startup waits for a DNS lookup. A working name server responds within this time, even
- * across a WAN link.
+ * The longest round trip at which a silent connection is worth replacing. On a slower link, a new
+ * handshake takes longer than TCP's next retransmission does.
  */
-const dnsTimeoutMs = 1500
+export const maxReplacementRoundTripMs = 150
+
+/** How long a dial must have been in its handshake before its seed is no longer `unanswered`. */
+const briefHandshakeMs = 2500
 
 /**
- * Time in which a healthy node completes a handshake, unless its link is slow. A frozen process
- * still accepts TCP connections, but never completes the handshake.
+ * In a cluster of up to 200 nodes, the largest supported size, every node connects to every other,
+ * because that is cheaper than forwarding messages. In a larger cluster, each node has about 20
+ * connections.
  */
-export const handshakeTimeoutMs = 5500
+const meshLimits = { maxFullMeshNodes: 200, partialMeshConnections: 20 }
 
-export interface Seed extends DialAttempts {
-  readonly address: string
-  readonly addedAt: number
-  /**
-   * `configured` if the user supplied the address or a name that resolves to it. Otherwise it comes
-   * from the known servers, as one that a server listens on (`remembered`) or as one of its
-   * observed addresses.
-   */
-  kind: keyof SeedAddresses
-  nextAt: number
-  /** When a live member was last known to be at this address. Initially `addedAt`. */
-  lastReachedAt: number
-  /**
-   * Whether a connection to this address has closed, and no member has been reached there since.
-   */
-  wasNeighbour: boolean
-  /** The peer ID that last responded at this address. */
-  peer: string | undefined
-  /**
-   * Estimated time by which the peer that responded at this address will have sent its state. Until
-   * then, this node treats the peer as still connecting.
-   */
-  connectingUntil: number
-}
+/** How far a starting node has got with its configured seeds. See `JoinInputs.seeds`. */
+export type SeedProgress = 'dialling' | 'retrying' | 'tried'
 
-export interface SeedAddresses {
-  readonly configured: readonly string[]
-  readonly remembered: readonly string[]
-  readonly observed: readonly string[]
-}
-
-/** Lookup state of a host name from the `peers` option. */
-interface DnsName {
-  readonly configuredAt: number
-  /** The resolved addresses. Undefined until the first lookup has finished. */
-  addresses: readonly string[] | undefined
-  /**
-   * When the last lookup finished. Infinity while a lookup is running, so that no second one
-   * starts.
-   */
-  lookedUpAt: number
+export interface SeedsDependencies {
+  readonly memberlist: Memberlist
+  readonly knownServers: { readonly servers: readonly KnownServer[] }
+  readonly detector: Pick<FailureDetector, 'isSilent'>
+  readonly network: Pick<Network, 'lookUp'>
+  readonly clock: Clock
+  /** Whether this node admits only known hosts. An observed address does not make a host known. */
+  readonly filtersByAddress: boolean
 }
 
 export class Seeds {
-  #configured: readonly string[] = []
-  #remembered: readonly string[] = []
-  #observed: readonly string[] = []
-  #dnsNames = new Map<string, DnsName>()
-  #all: readonly Seed[] = []
+  configuredPeers: readonly ConfiguredPeer[] = []
+  #byAddress = new Map<string, Seed>()
+  /** The members that may be at each seed. Several sites can use the same private address. */
+  #membersBySeed = new Map<Seed, Member[]>()
 
-  constructor(
-    private readonly network: Pick<Network, 'lookUp'>,
-    private readonly dials: PendingDials,
-    private readonly clock: Clock,
-    private readonly telemetry: Telemetry,
-  ) {}
+  constructor(private readonly deps: SeedsDependencies) {}
 
-  get all(): readonly Seed[] {
-    return this.#all
+  /** All seeds, in the order in which to dial them. */
+  get all(): Seed[] {
+    return [...this.#byAddress.values()]
   }
 
-  /**
-   * The configured host names that do not resolve, and the configured addresses at which no server
-   * responds.
-   */
+  /** Whether any seed may lead to a node other than this one. */
+  get hasOthers(): boolean {
+    return this.all.some(({ peer }) => peer !== this.deps.memberlist.self.peer)
+  }
+
+  /** The configured names that do not resolve, and the configured seeds that do not respond. */
   get unanswered(): string[] {
-    return [...new Set(this.#configured)].flatMap((configuredAddress) => {
-      if (this.#addressesOf(configuredAddress)?.length === 0) return configuredAddress
-      const unansweredSeeds = this.#seedsOf(configuredAddress).filter((seed) =>
-        this.#isUnanswered(seed),
-      )
-      return unansweredSeeds.map(({ address }) => address)
-    })
+    const unresolved = this.configuredPeers.filter(({ addresses }) => addresses?.length === 0)
+    const seeds = this.all.filter((seed) => seed.isConfigured && this.#isUnanswered(seed))
+    return [...unresolved.map(({ entry }) => entry), ...seeds.map(({ address }) => address)]
   }
 
-  /**
-   * Whether this node is still trying to reach a configured seed, and it is too early to give up.
-   * This allows for a slow link or slow DNS.
-   */
-  get isConnecting(): boolean {
-    const isSeedConnecting = (seed: Seed): boolean =>
-      seed.peer === undefined ? !this.#isUnanswered(seed) : this.clock.now() < seed.connectingUntil
-    return this.#unresolvedNames().length > 0 || this.#hasConfiguredSeed(isSeedConnecting)
+  at(addresses: readonly string[]): Seed[] {
+    return addresses.flatMap((address) => this.#byAddress.get(address) ?? [])
   }
 
-  /**
-   * Returns whether startup should keep waiting for a configured seed. Startup waits while the
-   * first dial is in progress. Once the server has responded, startup waits a limited time for it
-   * to appear in `neighbours`.
-   *
-   * The result soon becomes false for a dead address, a frozen node or an unresponsive name server.
-   * The `isConnecting` getter stays true for longer.
-   */
-  shouldDelayStartup(neighbours: readonly string[]): boolean {
-    const isSeedConnecting = ({
-      address,
-      peer,
-      failures,
-      addedAt,
-      connectingUntil,
-    }: Seed): boolean => {
-      if (peer !== undefined) {
-        return !neighbours.includes(peer) && this.clock.now() < connectingUntil
+  of(member: Member): Seed[] {
+    return this.at(addressesOf(member)).filter((seed) => this.membersAt(seed).includes(member))
+  }
+
+  membersAt(seed: Seed): readonly Member[] {
+    return this.#membersBySeed.get(seed) ?? []
+  }
+
+  /** Returns whether the member has been dialled in vain at each of its addresses. */
+  hasFailed(member: Member): boolean {
+    const seeds = this.of(member)
+    return seeds.length > 0 && seeds.every(({ failures }) => failures > 0)
+  }
+
+  /** A seed at which `ignoredPeer` has completed a handshake is left out of account. */
+  progress(ignoredPeer?: string): SeedProgress {
+    const { memberlist, clock } = this.deps
+    const isReached = ({ phase, peer = '' }: Seed): boolean =>
+      phase === 'reached' || peer === ignoredPeer || memberlist.find(peer)?.isConnected === true
+    const seeds = this.all.filter((seed) => seed.isConfigured && !isReached(seed))
+    const resolving = this.configuredPeers.filter(({ addresses }) => addresses === undefined)
+    if ([...seeds, ...resolving].some(({ deadline }) => clock.now() < deadline)) return 'dialling'
+
+    const isRetried = (seed: Seed): boolean => seed.peer === undefined && !this.#isUnanswered(seed)
+    return resolving.length > 0 || seeds.some(isRetried) ? 'retrying' : 'tried'
+  }
+
+  configure(entries: readonly string[]): void {
+    const { network, clock } = this.deps
+    this.configuredPeers = [...new Set(entries)].map(
+      (entry) =>
+        this.configuredPeers.find((configured) => configured.entry === entry) ??
+        new ConfiguredPeer(entry, network, clock),
+    )
+    this.update()
+  }
+
+  /** Rebuilds the list. A seed that was already listed keeps its record. */
+  update(): void {
+    const { memberlist, knownServers, clock, filtersByAddress } = this.deps
+    const now = clock.now()
+    const previous = this.#byAddress
+    this.#byAddress = new Map()
+    this.#membersBySeed = new Map()
+
+    // Another server can advertise an address that this one has too, as with Docker's bridge.
+    const ownAddresses = new Set(memberlist.self.description?.addresses)
+    const configured = new Set(this.configuredPeers.flatMap(({ addresses }) => addresses ?? []))
+    const add = (addresses: Iterable<string>, member?: Member, since = now): void => {
+      for (const address of addresses) {
+        if (ownAddresses.has(address)) continue
+        const seed =
+          this.#byAddress.get(address) ?? previous.get(address) ?? new Seed(address, now, since)
+        this.#byAddress.set(address, seed)
+        if (member !== undefined) this.#membersBySeed.set(seed, [...this.membersAt(seed), member])
       }
-      if (failures > 0) return this.dials.expectsHandshake(address, handshakeTimeoutMs)
-
-      // Startup waits a limited time for the first dial to each address. Measure that time from
-      // when the address was added, because the dial itself may wait in a queue. Otherwise, a
-      // frozen server at the end of a long list would delay startup by the queueing time too.
-      return (
-        this.clock.now() < addedAt + handshakeTimeoutMs || this.dials.expectsHandshake(address, 0)
-      )
     }
-    const isWithinDnsTimeout = ({ configuredAt }: DnsName): boolean =>
-      this.clock.now() < configuredAt + dnsTimeoutMs
-    return (
-      this.#unresolvedNames().some(isWithinDnsTimeout) || this.#hasConfiguredSeed(isSeedConnecting)
-    )
-  }
 
-  replace({ configured, remembered, observed }: SeedAddresses): void {
-    this.#configured = configured
-    this.#remembered = remembered
-    this.#observed = observed
-
-    const hostNames = this.network.lookUp === undefined ? [] : configured.filter(isDnsAddress)
-    const createDnsName = (): DnsName => ({
-      configuredAt: this.clock.now(),
-      addresses: undefined,
-      lookedUpAt: Number.NEGATIVE_INFINITY,
-    })
-    this.#dnsNames = new Map(
-      hostNames.map((configuredAddress) => [
-        configuredAddress,
-        this.#dnsNames.get(configuredAddress) ?? createDnsName(),
-      ]),
-    )
-    this.#rebuildSeeds()
-  }
-
-  /**
-   * Starts the DNS lookups that are due. Each promise resolves once that lookup's addresses have
-   * been added to the seeds.
-   */
-  startDueLookups(now: number, isAlone: boolean): Promise<void>[] {
-    const due = [...this.#dnsNames].filter(
-      ([configuredAddress, name]) => now >= this.#lookupDueAt(configuredAddress, name, isAlone),
-    )
-    return due.map(([configuredAddress, name]) => this.#lookUp(configuredAddress, name))
-  }
-
-  nextLookupAt(isAlone: boolean): number {
-    return Math.min(
-      ...[...this.#dnsNames].map(([configuredAddress, name]) =>
-        this.#lookupDueAt(configuredAddress, name, isAlone),
-      ),
-    )
-  }
-
-  #lookupDueAt(configuredAddress: string, { lookedUpAt }: DnsName, isAlone: boolean): number {
-    const needsFastRetry =
-      isAlone || this.#seedsOf(configuredAddress).some(({ failures }) => failures > 0)
-    return lookedUpAt + (needsFastRetry ? lookupIntervalMs.fast : lookupIntervalMs.normal)
-  }
-
-  async #lookUp(configuredAddress: string, name: DnsName): Promise<void> {
-    name.lookedUpAt = Number.POSITIVE_INFINITY
-    try {
-      name.addresses = await this.network.lookUp?.(configuredAddress)
-    } catch (error) {
-      // Keep the previously resolved addresses when a lookup fails.
-      this.telemetry.onFailure(`the DNS lookup of ${configuredAddress}`, error)
-      name.addresses ??= []
+    const liveCount = memberlist.live().length
+    for (const member of memberlist.others()) {
+      const isWanted = member.status !== 'left' && isInMesh(memberlist.self, member, liveCount)
+      if (isWanted || member.isConnected) {
+        add(addressesOf(member), member, member.contact.wantedSince)
+      }
     }
-    name.lookedUpAt = this.clock.now()
-    this.#rebuildSeeds()
+    add(configured)
+    for (const { peer, addresses, observedAddresses = [], isTemporary } of knownServers.servers) {
+      const member = memberlist.find(peer)
+      if (member !== undefined && (isLive(member) || member.status === 'left')) continue
+
+      // A temporary node that this incarnation has never met counts as long gone. If it still
+      // runs, it is probing this node.
+      const since = isTemporary === true ? Number.NEGATIVE_INFINITY : now
+      add(addresses, undefined, since)
+      if (!filtersByAddress && addresses.length > 0) add(observedAddresses, undefined, since)
+    }
+
+    for (const seed of this.#byAddress.values()) {
+      const isConfigured = configured.has(seed.address)
+      if (isConfigured && !seed.isConfigured) seed.since = now
+      seed.isConfigured = isConfigured
+      this.#updateSeed(seed, now)
+    }
   }
 
-  /** A seed that was already listed keeps its retry state. */
-  #rebuildSeeds(): void {
-    const configured = new Set(
-      this.#configured.flatMap((configuredAddress) => this.#addressesOf(configuredAddress) ?? []),
-    )
-    const previousSeeds = new Map(this.#all.map((seed) => [seed.address, seed]))
-    const remembered = new Set(this.#remembered)
+  /** Returns the neighbour whose connection shows that a dial of this seed would add nothing. */
+  neighbourAt(seed: Seed): Member | undefined {
+    const responder = this.deps.memberlist.find(seed.peer ?? '')
+    if (responder?.isConnected === true) return responder
 
-    this.#all = [...new Set([...configured, ...remembered, ...this.#observed])].map((address) => {
-      const seed = previousSeeds.get(address) ?? createSeed(address, this.clock.now())
-      if (configured.has(address)) seed.kind = 'configured'
-      else seed.kind = remembered.has(address) ? 'remembered' : 'observed'
-      return seed
-    })
+    return this.membersAt(seed).find((each) => each.isConnected && isProvenAt(each, seed.address))
+  }
+
+  #updateSeed(seed: Seed, now: number): void {
+    const { self } = this.deps.memberlist
+    const member = findLastWanted(this.membersAt(seed))
+    const isWantedAgain = member !== undefined && member.contact.wantedSince > seed.since
+    // An address can pass from one server to another, as with DHCP.
+    if (isWantedAgain && member.peer !== seed.peer) seed.peer = undefined
+
+    seed.presence = this.#presenceAt(seed, now)
+    if (seed.isBeingDialled || seed.presence === 'silent') return
+    if (seed.presence === 'connected') return seed.onReached()
+
+    if (isWantedAgain) seed.restart(member.contact.wantedSince)
+    else if (seed.phase === 'reached') seed.restart(now)
+
+    const dialsSecond = member !== undefined && self.peer > member.peer
+    const wasConnected = member?.health.link !== undefined && isLive(member)
+    if (seed.phase === 'answered') {
+      seed.dialDelayMs = dialsSecond ? dialDelaysMs.secondAfterAnswer : 0
+    } else {
+      seed.dialDelayMs =
+        (wasConnected ? dialDelaysMs.afterDisconnect : 0) + (dialsSecond ? dialDelaysMs.second : 0)
+    }
+  }
+
+  #presenceAt(seed: Seed, now: number): Presence {
+    if (seed.peer === this.deps.memberlist.self.peer) return 'connected'
+
+    const neighbour = this.neighbourAt(seed)
+    if (neighbour !== undefined) {
+      return this.#isWorthReplacing(neighbour, seed) ? 'silent' : 'connected'
+    }
+
+    const members = this.membersAt(seed)
+    const unconnected = members.filter(({ isConnected }) => !isConnected)
+    // Without another candidate, assume that a neighbour is at all of its addresses. But a
+    // configured seed may lead to another server behind the router at which it was observed.
+    const isClaimed = (member: Member): boolean =>
+      !seed.isConfigured || ownAddressesOf(member).includes(seed.address)
+    if (unconnected.length === 0 && members.some(isClaimed)) return 'connected'
+
+    if (unconnected.some(({ status }) => status === 'alive')) return 'relayed'
+    return unconnected.some(({ contact }) => now < contact.announcedUntil) ? 'announced' : 'missing'
   }
 
   /**
-   * Returns the addresses that a configured address resolves to, or undefined for a host name whose
-   * first lookup has not finished.
+   * A connection is kept until its first sync has completed. Otherwise a flapping link would close
+   * one after the other, which the diagnosis takes for a link that drops large packets.
    */
-  #addressesOf(configuredAddress: string): readonly string[] | undefined {
-    const name = this.#dnsNames.get(configuredAddress)
-    return name === undefined ? [configuredAddress] : name.addresses
+  #isWorthReplacing(member: Member, { address }: Seed): boolean {
+    const { link } = member.health
+    if (link === undefined || !isSynced(member) || !this.deps.detector.isSilent(link)) return false
+    return link.roundTripMs < maxReplacementRoundTripMs && address === lastAddressOf(member)
   }
 
-  /** Returns the host names whose first lookup has not finished. */
-  #unresolvedNames(): DnsName[] {
-    return [...this.#dnsNames.values()].filter(({ addresses }) => addresses === undefined)
+  /** Two failures rule out a link that is merely slow, because the second attempt allows for it. */
+  #isUnanswered({ phase, failures, attemptedAt }: Seed): boolean {
+    const isHandshaking =
+      phase === 'handshaking' && this.deps.clock.now() > attemptedAt + briefHandshakeMs
+    return failures >= 2 && !isHandshaking
   }
+}
 
-  #hasConfiguredSeed(matches: (seed: Seed) => boolean): boolean {
-    return this.#configured.some((configuredAddress) =>
-      this.#seedsOf(configuredAddress).some(matches),
-    )
-  }
+/** Returns the unconnected member that this node most recently had a reason to dial. */
+function findLastWanted(members: readonly Member[]): Member | undefined {
+  const unconnected = members.filter(({ isConnected }) => !isConnected)
+  return unconnected.toSorted((a, b) => b.contact.wantedSince - a.contact.wantedSince)[0]
+}
 
-  #seedsOf(configuredAddress: string): Seed[] {
-    const addresses = this.#addressesOf(configuredAddress) ?? []
-    return this.#all.filter(({ address }) => addresses.includes(address))
-  }
+/** Returns the member's address on the host of its current or last connection. */
+export function lastAddressOf(member: Member): string | undefined {
+  const [first] = addressesOf(member)
+  return first?.startsWith(`${member.contact.lastRemoteHost}/`) === true ? first : undefined
+}
 
-  /**
-   * Returns whether a seed can be reported as not responding: two dials in a row have failed, and
-   * no handshake is in progress. For a server that was never connected, the second dial has the
-   * long timeout, which rules out a link that is merely slow.
-   */
-  #isUnanswered({ address, failures }: Seed): boolean {
-    return failures >= longTimeoutEveryNthAttempt.unknown && !this.dials.isInHandshake(address)
-  }
+/** Returns the addresses at which a member was found or listens, without the observed ones. */
+export const ownAddressesOf = ({ contact, description }: Member): string[] => [
+  ...contact.addresses,
+  ...(description?.addresses ?? []),
+]
+
+/**
+ * Returns a member's addresses in the order in which to dial them. The host of its last connection
+ * comes first, and then those at which it was found, because an advertised private address may
+ * belong to another machine on this node's network. The observed addresses are only guesses.
+ */
+function addressesOf(member: Member): string[] {
+  const addresses = [...ownAddressesOf(member), ...(member.description?.observedAddresses ?? [])]
+  const lastHost = `${member.contact.lastRemoteHost}/`
+  return [...new Set([...addresses.filter((each) => each.startsWith(lastHost)), ...addresses])]
 }
 
 /**
- * Returns the members, including this node, that have responded at a seed's address or advertise
- * it. An observed address counts only for a seed of that kind: all servers behind one router share
- * it, so it does not show that a configured seed leads to this member rather than to another.
+ * Returns whether a neighbour is certainly the node at this address. That is unknown for a
+ * neighbour behind NAT: its private address can exist at another site too, and its observed address
+ * is shared by all servers behind its router.
  */
-export function membersAt({ address, kind, peer }: Seed, memberlist: Memberlist): Member[] {
-  return memberlist.all().filter((member) => {
-    const { description } = member
-    const addresses = kind === 'observed' ? description?.observedAddresses : description?.addresses
-    return member.peer === peer || addresses?.includes(address) === true
-  })
+function isProvenAt({ description, contact }: Member, address: string): boolean {
+  const addresses = description?.addresses ?? contact.addresses
+  const lastHost = `${contact.lastRemoteHost}/`
+  return addresses.includes(address) && addresses.some((each) => each.startsWith(lastHost))
 }
 
-function createSeed(address: string, addedAt: number): Seed {
-  return {
-    address,
-    addedAt,
-    kind: 'remembered',
-    nextAt: 0,
-    lastReachedAt: addedAt,
-    wasNeighbour: false,
-    failures: 0,
-    peer: undefined,
-    connectingUntil: 0,
-  }
+/**
+ * Returns whether two nodes should connect. In a very large cluster, each node connects to a
+ * pseudo-random subset. The choice depends only on the pair of peer IDs, so both nodes agree on it.
+ */
+function isInMesh(a: Member, b: Member, liveCount: number): boolean {
+  if (liveCount <= meshLimits.maxFullMeshNodes) return true
+
+  const pairFraction = (Math.imul(a.peerHash | 1, b.peerHash | 1) >>> 0) / 2 ** 32
+  return pairFraction < meshLimits.partialMeshConnections / liveCount
 }

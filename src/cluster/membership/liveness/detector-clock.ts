@@ -22,8 +22,9 @@ const maxReconnectGraceMs = 2500
 const minTaskIntervalMs = 20
 
 interface Stall {
-  /** When the stall began, on the monotonic clock. The other two fields are on this clock. */
+  /** When the stall began, on the monotonic clock. The other times are on this clock. */
   readonly startedAt: number
+  readonly lengthMs: number
   readonly endedAt: number
   readonly reconnectGraceEndsAt: number
 }
@@ -33,7 +34,12 @@ export class DetectorClock {
   #dueAt = Number.POSITIVE_INFINITY
   /** Total duration of all stalls, which is how far this clock lags behind the monotonic clock. */
   #totalStalledMs = 0
-  #lastStall: Stall = { startedAt: 0, endedAt: Number.NEGATIVE_INFINITY, reconnectGraceEndsAt: 0 }
+  #lastStall: Stall = {
+    startedAt: 0,
+    lengthMs: 0,
+    endedAt: Number.NEGATIVE_INFINITY,
+    reconnectGraceEndsAt: 0,
+  }
   /** The reading of the monotonic clock at the last call of `advance`. */
   #lastMonotonicMs = 0
   /**
@@ -93,7 +99,12 @@ export class DetectorClock {
     if (stallMs > 0) this.onStall(this.#lastMonotonicMs - previousMonotonicMs, now)
     if (stallMs > 2 * timerSlackMs) {
       const reconnectGraceEndsAt = now + Math.min(maxReconnectGraceMs, 3 * stallMs)
-      this.#lastStall = { startedAt: previousMonotonicMs, endedAt: now, reconnectGraceEndsAt }
+      this.#lastStall = {
+        startedAt: previousMonotonicMs,
+        lengthMs: stallMs,
+        endedAt: now,
+        reconnectGraceEndsAt,
+      }
     }
     return now
   }
@@ -106,6 +117,12 @@ export class DetectorClock {
   earliestArrivalAt(now: number): number {
     const { startedAt, endedAt } = this.#lastStall
     return now < endedAt + timerSlackMs ? startedAt : this.#lastMonotonicMs
+  }
+
+  /** Returns the length of the last stall while its grace period lasts, and otherwise 0. */
+  recentStallMs(now: number): number {
+    const { lengthMs, reconnectGraceEndsAt } = this.#lastStall
+    return now < reconnectGraceEndsAt ? lengthMs : 0
   }
 
   /** Converts a past time from the monotonic clock to this clock. */

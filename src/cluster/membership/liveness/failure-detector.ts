@@ -153,6 +153,17 @@ export class FailureDetector implements VerdictContext {
     return link.isSilent(this.#detectorClock.now())
   }
 
+  /**
+   * Returns whether a neighbour has no reason to give up on its connection with this node: it
+   * acknowledges pings in time, and this process has not just had a long stall.
+   */
+  isConnectionWorking({ health }: Member): boolean {
+    const now = this.#detectorClock.advance()
+    const { ackTimeoutMs, refuteTimeoutMs } = this.timeoutsOf(health)
+    const hasStalled = this.#detectorClock.recentStallMs(now) > refuteTimeoutMs
+    return !hasStalled && health.link?.isAckLate(now, ackTimeoutMs) === false
+  }
+
   onHeartbeat(member: Member, head: Head, { from, aliveAt }: HeartbeatSource): void {
     const { health } = member
     const { goodbye } = head

@@ -44,6 +44,8 @@ export class Link {
   pingDueAt: number = never
   #openedAt = 0
   #slowSince = never
+  /** The shortest round trip on the current connection, which no outage or congestion inflates. */
+  #minRoundTripMs = 0
   /** Recent round-trip times, newest first. */
   #roundTripSamples: number[] = []
 
@@ -57,12 +59,19 @@ export class Link {
     return now > this.lastDataAt + farPingIntervalMs + ackSlackMs + this.roundTripMs
   }
 
+  /** Returns whether a ping has gone unacknowledged for clearly longer than a round trip. */
+  isAckLate(now: number, ackTimeoutMs: number): boolean {
+    const slackMs = Math.min(ackTimeoutMs, 2 * ackSlackMs)
+    return now > this.oldestUnackedPingAt + this.#minRoundTripMs + slackMs
+  }
+
   onOpen(handshakeMs: number, now: number): void {
     const roundTripMs = handshakeMs / handshakeRoundTrips
     this.isNear =
       roundTripMs < (this.isNear ? wanLinkThreshold.roundTripMs : limits.nearRoundTripMs)
     this.#addSample(roundTripMs)
 
+    this.#minRoundTripMs = roundTripMs
     this.#openedAt = now
     this.lastDataAt = now
     this.lastGossipAt = now
@@ -79,6 +88,7 @@ export class Link {
   }
 
   onAck(roundTripMs: number, now: number): void {
+    this.#minRoundTripMs = Math.min(this.#minRoundTripMs, roundTripMs)
     const isSlow = roundTripMs >= wanLinkThreshold.roundTripMs
     this.#slowSince = isSlow ? Math.min(this.#slowSince, now) : never
     const staysNear = this.isNear && now < this.#slowSince + wanLinkThreshold.durationMs

@@ -38,7 +38,7 @@ const pollIntervalMs = 5
 
 export interface HandoffDependencies {
   readonly memberlist: Memberlist
-  readonly seeds: Pick<Seeds, 'all' | 'shouldDelayStartup'>
+  readonly seeds: Pick<Seeds, 'hasOthers' | 'hasFailed' | 'progress'>
   readonly gossip: Pick<Gossip, 'commitAll'>
   readonly lasting: Pick<LastingValues, 'registers'>
   readonly syncClient: Pick<SyncClient, 'sync' | 'syncFeeds' | 'firstSyncAt'>
@@ -104,7 +104,7 @@ export class Handoff {
     const isDiscovering = settings.mdns !== false && !readiness.hasJoined
     const isLastNode =
       others.length === 0
-        ? !isDiscovering && seeds.all.every(({ peer }) => peer === memberlist.self.peer)
+        ? !isDiscovering && !seeds.hasOthers
         : others.every(({ status }) => status === 'left')
     return isLastNode ? 0 : acks.unacknowledgedCount
   }
@@ -176,11 +176,9 @@ export class Handoff {
     const { memberlist, seeds, syncClient } = this.deps
     if (syncClient.firstSyncAt !== undefined) return memberlist.others().some(isLive)
 
-    const isBeingDialled = ({ status, contact }: Member): boolean =>
-      status === 'unheard' && contact.attempts.failures === 0
-    return (
-      seeds.shouldDelayStartup([memberlist.self.peer]) || memberlist.others().some(isBeingDialled)
-    )
+    const isBeingDialled = (member: Member): boolean =>
+      member.status === 'unheard' && !seeds.hasFailed(member)
+    return seeds.progress() === 'dialling' || memberlist.others().some(isBeingDialled)
   }
 
   async #requestAck({ peer }: Member): Promise<void> {

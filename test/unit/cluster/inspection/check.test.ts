@@ -92,7 +92,7 @@ describe('check() reports', () => {
     const findings = ['it was discovered, and its states have not arrived yet']
 
     line.isOut = true
-    await cluster.waitFor(() => branch.node.hasJoined(), 30_000)
+    await cluster.waitFor(() => branch.node.hasJoined(), 41_000)
     expect(await runFailingCheck(branch), 'while disconnected').toEqual(findings)
 
     line.isOut = false

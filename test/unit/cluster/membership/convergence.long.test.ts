@@ -287,7 +287,7 @@ describe('a joining server', () => {
     const onConnect = vi
       .spyOn(first.network.handlers!, 'onConnect')
       .mockImplementation(() => first.kill({ power: true }))
-    await waitUntil(cluster, () => joiner.node.hasJoined(), 10_000, 100)
+    await waitUntil(cluster, () => joiner.node.hasJoined(), 41_000, 100)
     expect(onConnect).toHaveBeenCalledOnce()
   })
 })

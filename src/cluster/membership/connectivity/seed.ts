@@ -1,0 +1,238 @@
+/**
+ * This node's record of one seed, and the pure function that decides what to do with it next. The
+ * row numbers are those of the table under "Reconnecting" in `src/README.md`.
+ *
+ * A _probe_ is a bare TCP connection attempt. It costs far less than a dial, and can overlap with
+ * the next probe, so a seed whose dial has failed is probed until it answers:
+ *
+ * ```text
+ *  new ──► dialling ──► handshaking ──► opening ──► reached ──► new, when the connection closes
+ *             │  ▲           │
+ *             │  answered    │
+ *             ▼  ▲           ▼
+ *     unanswered, refused, unusable
+ * ```
+ */
+import { handshakeRoundTrips, limits } from '../../network/limits.ts'
+
+export type Phase =
+  /** Not dialled since there was last a reason to. */
+  | 'new'
+  /** A probe was answered, and the dial is due. */
+  | 'answered'
+  /** A dial is waiting for the TCP connection. */
+  | 'dialling'
+  | 'handshaking'
+  /** The handshake has succeeded, but the connection carries no messages yet. */
+  | 'opening'
+  | 'reached'
+  /** The last attempt got no response, as in an outage. */
+  | 'unanswered'
+  /** The host is up, but has no node at this port. */
+  | 'refused'
+  /** The port answers, but dials fail, for example because the cluster keys differ. */
+  | 'unusable'
+
+/** What the memberlist says about the node at a seed's address. */
+export type Presence =
+  /** The node is this one, or a neighbour. */
+  | 'connected'
+  /** The node is a neighbour across a WAN link, whose connection is silent. */
+  | 'silent'
+  /** The node is alive behind a relay. */
+  | 'relayed'
+  /** The node announces itself by mDNS, but is not alive. */
+  | 'announced'
+  | 'missing'
+
+/** A `probe` waits for its turn in the budget that all seeds share, unless it is `extra`. */
+export interface Step {
+  readonly action: 'none' | 'dial' | 'probe' | 'slow-probe' | 'extra-probe'
+  readonly at: number
+}
+
+/** The budget: this node sends at most one probe in this time, however many seeds it has. */
+export const probeIntervalMs = 1000 / 3
+
+/** One seed gets at most half of the budget. */
+const seedProbeIntervalMs = 2 * probeIntervalMs
+
+const backoffRangeMs = { min: 1000, max: 30_000 } as const
+
+/** After this long, a missing server is no longer expected back at any moment. */
+const longAbsenceMs = 86_400_000
+
+/**
+ * How many extra probes a configured seed gets before it was first reached. Servers often start
+ * together, and with a long list of them, each would get a turn only every few seconds.
+ */
+const extraProbeCount = 10
+
+/**
+ * TCP retransmits for as long as a probe waits, so only one probe in this many allows for the
+ * slowest supported link.
+ */
+const longProbePeriod = 8
+
+/**
+ * Time in which a healthy node completes a handshake, unless its link is slow. A frozen process
+ * still accepts TCP connections, but never completes the handshake.
+ */
+export const handshakeTimeoutMs = 5500
+
+/** Includes two spare round trips, because the round-trip time comes from a single sample. */
+const maxHandshakeRoundTrips = handshakeRoundTrips + 2
+
+export class Seed {
+  phase: Phase = 'new'
+  /** Until when a starting node can expect this seed to make progress in its current phase. */
+  deadline: number
+  /** When the backoff began. In the phases `new` and `answered`, the dial is measured from here. */
+  since: number
+  attemptedAt = Number.NEGATIVE_INFINITY
+  /** Number of probes since the last answer, including those that are still waiting. */
+  probeCount = 0
+  /** Number of failed attempts in a row. A probe counts only if it waited long enough. */
+  failures = 0
+  /** The peer ID that last completed a handshake at this address. */
+  peer: string | undefined
+  /** The round-trip time to this address, as of the last connection or answer. */
+  roundTripMs: number | undefined
+  /** When a connection at this address was last lost, and whether it was to a temporary node. */
+  loss: { readonly at: number; readonly isTemporary: boolean } | undefined
+
+  // The remaining fields are derived from the configuration and the memberlist, by `Seeds`.
+
+  isConfigured = false
+  presence: Presence = 'missing'
+  /** Delay of a dial that the node at this address may be about to make too. */
+  dialDelayMs = 0
+
+  constructor(
+    readonly address: string,
+    now: number,
+    since: number,
+  ) {
+    this.since = since
+    this.deadline = now + handshakeTimeoutMs
+  }
+
+  get isBeingDialled(): boolean {
+    return this.phase === 'dialling' || this.phase === 'handshaking'
+  }
+
+  /** Whether the last attempt failed, and the seed is being probed. */
+  get hasFailed(): boolean {
+    return this.phase === 'unanswered' || this.phase === 'refused' || this.phase === 'unusable'
+  }
+
+  /** How long the next probe or dial waits for a response. */
+  get responseTimeoutMs(): number {
+    // If the round-trip time is unknown, begin with a long probe, because startup waits for it.
+    const firstLongProbe = this.roundTripMs === undefined ? 0 : longProbePeriod - 1
+    const isLong = this.hasFailed && this.probeCount % longProbePeriod === firstLongProbe
+    const roundTripMs = isLong ? limits.maxRoundTripMs : (this.roundTripMs ?? 0)
+    return limits.responseTimeoutMs(Math.min(limits.maxRoundTripMs, roundTripMs))
+  }
+
+  /** Forgets the failures, because there is a new reason to expect a node at this address. */
+  restart(since: number): void {
+    this.since = since
+    this.probeCount = 0
+    this.failures = 0
+    if (this.phase !== 'answered') this.phase = 'new'
+  }
+
+  onProbeSent(now: number): void {
+    this.attemptedAt = now
+    this.probeCount += 1
+  }
+
+  onProbeFailed(result: 'unanswered' | 'refused', timeoutMs: number, now: number): void {
+    if (!this.hasFailed) return
+
+    const neededMs = limits.responseTimeoutMs(this.roundTripMs ?? limits.maxRoundTripMs)
+    if (result === 'refused' || timeoutMs >= neededMs) this.failures += 1
+    if (result === 'refused' && this.phase !== 'refused') this.since = now
+    this.phase = result
+  }
+
+  onAnswer(elapsedMs: number, now: number): void {
+    if (this.phase !== 'unusable') this.since = now
+    this.phase = 'answered'
+    this.attemptedAt = now
+    this.probeCount = 0
+    this.roundTripMs = elapsedMs
+    this.deadline = now + Math.max(handshakeTimeoutMs, maxHandshakeRoundTrips * elapsedMs)
+  }
+
+  onDialStarted(now: number): void {
+    this.phase = 'dialling'
+    this.attemptedAt = now
+  }
+
+  onResponse(now: number): void {
+    const handshakeMs = maxHandshakeRoundTrips * (now - this.attemptedAt)
+    this.phase = 'handshaking'
+    this.deadline = Math.max(this.deadline, this.attemptedAt + handshakeMs)
+  }
+
+  onDialFailed(result: 'unanswered' | 'unusable'): void {
+    this.phase = result
+    this.failures += 1
+    this.deadline = Number.NEGATIVE_INFINITY
+  }
+
+  onHandshake(peer: string, now: number): void {
+    // Opening the connection and fetching the states takes about twice as long again as the dial.
+    if (peer !== this.peer) this.deadline = now + 2 * (now - this.attemptedAt)
+    this.phase = 'opening'
+    this.peer = peer
+    this.since = now
+    this.failures = 0
+  }
+
+  onReached(): void {
+    this.phase = 'reached'
+    this.probeCount = 0
+    this.failures = 0
+    this.deadline = Number.NEGATIVE_INFINITY
+  }
+}
+
+/** Returns what to do with a seed next, and when. The first row that applies decides. */
+export function nextStepOf(seed: Readonly<Seed>): Step {
+  const { phase, presence, since, attemptedAt, isConfigured } = seed
+
+  // Rows 1 and 2: there is nothing to do but to wait for the next event.
+  if (presence === 'connected' || seed.isBeingDialled) {
+    return { action: 'none', at: Number.POSITIVE_INFINITY }
+  }
+  // Row 3: find out when the WAN link returns, which can be long before TCP retransmits.
+  if (presence === 'silent') return { action: 'probe', at: attemptedAt + seedProbeIntervalMs }
+  // Row 4: a node has answered, or is likely to.
+  if (phase === 'new' || phase === 'answered') {
+    return { action: 'dial', at: since + seed.dialDelayMs }
+  }
+  // Row 5: the network closes a connection that stays unused only when it is dialled again.
+  if (phase === 'opening') return { action: 'dial', at: attemptedAt + backoffRangeMs.min }
+
+  // Row 6: this is no outage. A node that starts on a refusing host finds the cluster by itself,
+  // unless the address is this node's only way to it, or a firewall rejects an announced node.
+  const isVacant = phase === 'refused' && !isConfigured && presence === 'missing'
+  if (isVacant || phase === 'unusable' || presence === 'relayed') {
+    const backoffMs = Math.max(backoffRangeMs.min, (attemptedAt - since) / 10)
+    return { action: 'slow-probe', at: attemptedAt + Math.min(backoffRangeMs.max, backoffMs) }
+  }
+  // Row 7: the server is probably gone for good.
+  if (attemptedAt >= since + longAbsenceMs) {
+    return { action: 'slow-probe', at: attemptedAt + backoffRangeMs.max }
+  }
+  // Row 8: the server may be starting together with this one.
+  const wasNeverReached = seed.peer === undefined && seed.loss === undefined
+  if (isConfigured && wasNeverReached && seed.probeCount < extraProbeCount) {
+    return { action: 'extra-probe', at: attemptedAt + backoffRangeMs.min }
+  }
+  // Row 9: this may be an outage, which can end at any moment.
+  return { action: 'probe', at: attemptedAt + seedProbeIntervalMs }
+}
