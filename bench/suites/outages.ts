@@ -2,6 +2,8 @@
  * Measures whether a longer partition between real daemons takes longer to heal. measurements.md
  * describes the method.
  */
+import type { ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ip, Lan } from '../../test/support/lan.ts'
 import { Cleanup } from '../harness/cleanup.ts'
@@ -9,8 +11,9 @@ import { Cluster } from '../harness/cluster.ts'
 import { timerCycleMs } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { range } from '../harness/numbers.ts'
+import { killGroup } from '../harness/processes.ts'
 import { linkSettleMs, openSites } from '../harness/sites.ts'
-import { formatCount, type Row, type Suite } from '../harness/suite.ts'
+import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
 import { now } from '../harness/time.ts'
 
 const pairsPerNetwork = 7
@@ -28,28 +31,38 @@ const jitterMs = (seconds: number): number => Math.max(timerCycleMs, 100 * secon
  */
 const staggerMs = 1500
 
+/** The library nodes that have crashed before the first outage, and how many share a process. */
+const earlierCrashes = { count: 20, perProcess: 5 }
+
+/** Starts temporary nodes, and reports when their peer has had time to remember them. */
+const temporaryNodesScript = `
+const [library, peer, count] = process.argv.slice(1)
+const { createNode } = await import(library)
+const options = { peers: [peer], mdns: false, clusterKey: new Uint8Array(32).fill(1) }
+const nodes = Array.from({ length: Number(count) }, () => createNode(options))
+for (const node of nodes) await node.start()
+for (const node of nodes) await node.until(() => node.hasJoined())
+setTimeout(() => process.send('joined'), 1500)`
+
 const measureOf = (seconds: number): string => `after ${seconds} s (ms)`
 
 /** Two hosts, and a switch for the network between them. */
 interface HostPair {
   readonly hosts: readonly NamespaceHost[]
   readonly mdns: boolean
+  /** Whether the second daemon has seen library nodes crash, and sees one more in each outage. */
+  readonly hasCrashes?: boolean
   setConnected(isConnected: boolean): void
 }
 
 const networks: Readonly<Record<string, (cleanup: Cleanup) => Promise<HostPair>>> = {
   'a LAN, with mDNS': async (cleanup) => createLanPair(cleanup, { mdns: true }),
   'a LAN, with a peer line only': async (cleanup) => createLanPair(cleanup, { mdns: false }),
-
-  async 'a WAN link of 40 ms, with NAT'(cleanup) {
-    const sites = await openSites({ nat: true })
-    cleanup.onTestFinished(async () => sites[Symbol.asyncDispose]())
-    return {
-      hosts: [sites.office, sites.branch],
-      mdns: false,
-      setConnected: (isConnected) => void (sites.link.isOut = !isConnected),
-    }
-  },
+  'a WAN link of 40 ms, with NAT': createWanPair,
+  'the same, with 20 dead addresses': async (cleanup) => ({
+    ...(await createWanPair(cleanup)),
+    hasCrashes: true,
+  }),
 }
 
 export const outages: Suite = {
@@ -72,7 +85,8 @@ export const outages: Suite = {
         cleanup.onTestFinished(() => cluster[Symbol.asyncDispose]())
 
         await cluster.start()
-        measurements.push(() => row.attempt(() => measurePair(row, cluster, pair)))
+        if (pair.hasCrashes === true) await crashEarlierNodes(bench, pair)
+        measurements.push(() => row.attempt(() => measurePair(bench, row, cluster, pair)))
       }
     }
     await Promise.all(measurements.map((measure, index) => sleep(index * staggerMs).then(measure)))
@@ -90,14 +104,51 @@ function createLanPair(cleanup: Cleanup, { mdns }: { readonly mdns: boolean }): 
   }
 }
 
-async function measurePair(row: Row, cluster: Cluster, pair: HostPair): Promise<void> {
+async function createWanPair(cleanup: Cleanup): Promise<HostPair> {
+  const sites = await openSites({ nat: true })
+  cleanup.onTestFinished(async () => sites[Symbol.asyncDispose]())
+  return {
+    hosts: [sites.office, sites.branch],
+    mdns: false,
+    setConnected: (isConnected) => void (sites.link.isOut = !isConnected),
+  }
+}
+
+async function startTemporaryNodes(
+  bench: Bench,
+  { hosts }: HostPair,
+  count: number,
+): Promise<ChildProcess> {
+  const host = hosts[1]!
+  const args = [bench.lampfield, host.address, String(count)]
+  const child = host.spawnNode(['--input-type=module', '-e', temporaryNodesScript, ...args])
+  await once(child, 'message', { signal: AbortSignal.timeout(60_000) })
+  return child
+}
+
+async function crashEarlierNodes(bench: Bench, pair: HostPair): Promise<void> {
+  const { count, perProcess } = earlierCrashes
+  for (const _ of range(count / perProcess)) {
+    killGroup(await startTemporaryNodes(bench, pair, perProcess))
+  }
+}
+
+async function measurePair(
+  bench: Bench,
+  row: Row,
+  cluster: Cluster,
+  pair: HostPair,
+): Promise<void> {
   for (const [round, seconds] of lengthsSeconds.entries()) {
+    const victim = pair.hasCrashes === true ? await startTemporaryNodes(bench, pair, 1) : undefined
     await sleep(linkSettleMs + Math.random() * timerCycleMs)
     pair.setConnected(false)
 
     const keys = cluster.hosts.map((_, number) => `Outage/${round}-${number}`)
     await Promise.all(cluster.hosts.map((host, number) => host.call('set', keys[number]!, 'INUSE')))
-    await sleep(1000 * seconds + Math.random() * jitterMs(seconds))
+    await sleep(750 * seconds)
+    if (victim !== undefined) killGroup(victim)
+    await sleep(250 * seconds + Math.random() * jitterMs(seconds))
 
     const healedAt = now()
     pair.setConnected(true)
