@@ -18,7 +18,8 @@ metadata:
 spec:
   replicas: 3
   # Stop an old pod only after a new one has synced the state that must survive,
-  # such as night mode and voicemail counts.
+  # such as night mode and voicemail counts. Start one pod at a time: two new pods
+  # with a wrong cluster key would sync with each other, and both become ready.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   selector:
@@ -29,9 +30,18 @@ spec:
     spec:
       securityContext:
         fsGroup: 4001
+      # Prefer different machines, so that the values survive the loss of one.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: pbx }
+          matchLabelKeys: [pod-template-hash]
       containers:
         # Use your own Asterisk image. Its pjsip.conf needs a UDP transport on port 5060,
         # and the line: #include lampfield/pjsip.conf
+        # Under the "restricted" pod standard, it also needs a securityContext like the node's.
         - name: asterisk
           image: asterisk
           volumeMounts:
@@ -48,11 +58,16 @@ spec:
             - { name: LAMPFIELD_HTTP_TOKEN_FILE, value: /run/secrets/lampfield/token }
             - { name: LAMPFIELD_ASTERISK_MODE, value: bridge }
             - { name: LAMPFIELD_REDUCERS_LATEST, value: 'Custom:night*' }
+            # A pod that was killed never returns, so end its alarm.
+            - { name: LAMPFIELD_FORGET_AFTER, value: 10m }
           securityContext:
+            runAsNonRoot: true
             runAsUser: 4001
             runAsGroup: 4001
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+            seccompProfile: { type: RuntimeDefault }
           volumeMounts:
             - { name: secret, mountPath: /run/secrets/lampfield, readOnly: true }
             - { name: data, mountPath: /var/lib/lampfield }
@@ -71,3 +86,13 @@ spec:
           configMap: { name: lampfield-pjsip }
         - name: data
           emptyDir: {}
+---
+# Let "kubectl drain" evict one pod at a time, so that the others keep the values.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: pbx
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: pbx }
