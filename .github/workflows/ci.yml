@@ -18,7 +18,7 @@ permissions:
 
 jobs:
   run:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 180
     env:
       LEVEL: ${{ contains(fromJSON('["schedule", "workflow_dispatch"]'), github.event_name) && 'full' || inputs.level }}
