@@ -94,7 +94,8 @@ async function measureCluster(
 
   const pairs = (count * (count - 1)) / 2
   row.add('suspicions', await cluster.total('suspicions'))
-  row.add('redundant handshakes', (await cluster.total('acceptedConnections')) - pairs)
+  // The kernel counts an answered port probe like a connection with a handshake.
+  row.add('extra TCP connections', (await cluster.total('acceptedConnections')) - pairs)
 
   const quietest = idleSamples.reduce((least, idleUsage) =>
     idleUsage.cpuMs < least.cpuMs ? idleUsage : least,
