@@ -160,7 +160,7 @@ describe('the example', () => {
     expect(node.list(services).filter(({ value }) => value.state === 'up')).toHaveLength(1000)
   })
 
-  test('hot-reload starts one node for all reloads', async () => {
+  test('hot-reload starts no node on import, and one for all reloads', async () => {
     expect(read('test/examples/hot-reload.ts')).toContain(example('library.md', 'globalThis'))
 
     const first = await import('./hot-reload.ts')
@@ -168,6 +168,8 @@ describe('the example', () => {
     const second = await import('./hot-reload.ts')
 
     expect(second === first).toBe(false)
+    expect(nodes).toHaveLength(0)
+    expect(await second.getNode()).toBe(await first.getNode())
     expect(nodes).toHaveLength(1)
   })
 })

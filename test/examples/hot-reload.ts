@@ -8,5 +8,4 @@ async function startNode(): Promise<Node> {
 }
 
 const cache = globalThis as { lampfield?: Promise<Node> }
-cache.lampfield ??= startNode()
-export const node = await cache.lampfield
+export const getNode = (): Promise<Node> => (cache.lampfield ??= startNode())

@@ -2,9 +2,9 @@
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test } from 'vitest'
 import { makeTempDirectory } from '../../support/machine.ts'
-import { read, root } from '../../support/manual-pages.ts'
+import { example, read, root } from '../../support/manual-pages.ts'
 
 const directory = makeTempDirectory()
 
@@ -64,14 +64,29 @@ void main()
 `
 
 describe('the npm package', () => {
+  beforeAll(installTarball, 120_000)
+
   test('compiles and runs in a TypeScript project with "module": "commonjs"', () => {
-    installTarball()
     writeFileSync(join(directory, 'app/package.json'), '{}')
     writeFileSync(join(directory, 'app/tsconfig.json'), JSON.stringify({ compilerOptions }))
     writeFileSync(join(directory, 'app/main.ts'), application)
 
     // Compile with TypeScript 6, the last version that has `node10` resolution.
     expect(shell('node_modules/typescript/bin/tsc -p app; node app/main.js')).toBe('idle INUSE\n')
+  })
+
+  // Jest is not a dependency. Like Jest, run the file in a context without the real `process`.
+  test("is loaded by the manual's setup file for Jest", () => {
+    writeFileSync(join(directory, 'app/setup.js'), example('library.md', 'jest.doMock'))
+    writeFileSync(
+      join(directory, 'app/sandbox.cjs'),
+      `const mocks = {}
+      const jest = { doMock: (name, factory) => (mocks[name] = factory) }
+      const source = require('node:fs').readFileSync('app/setup.js', 'utf8')
+      require('node:vm').runInNewContext(source, { jest, require, __filename })
+      console.log(mocks['lampfield']().createNode().status, mocks['lampfield/testing']().entityIdOf(1))`,
+    )
+    expect(shell('node app/sandbox.cjs')).toBe('idle 02:00:00:00:00:01\n')
   })
 
   test('installs only gossipsub under an alias', () => {

@@ -417,7 +417,8 @@ export class LastingValues {
    *    value.
    *
    * If several values have the same timestamp, only the one that wins the tie expires. A node that
-   * has not opened the channel cannot break the tie, and waits for another node's tombstone.
+   * has not opened the channel cannot break the tie, and waits for another node's tombstone. If one
+   * of the values expires before they meet, as in a partition, its tombstone deletes both.
    */
   #setExpiryTimer(key: ChannelKey): void {
     const { clock } = this.deps
