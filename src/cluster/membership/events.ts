@@ -14,7 +14,7 @@ export type MembershipEvent =
   /**
    * No data has arrived on a far neighbour's connection for longer than pings and heartbeats allow.
    */
-  | { readonly type: 'link-silent' }
+  | { readonly type: 'connection-silent' }
   /**
    * This node suspects that a member is dead, because the direct connection to the member has gone
    * silent or closed. The suspicion must be published, so that the member can refute it if it is

@@ -415,7 +415,7 @@ export class Engine {
     scheduler.request('new connection', member.peer)
     // Send a heartbeat soon after a far neighbour connects, because the servers behind it may not
     // have heard from this node for a long time.
-    if (member.health.link?.isNear === false) gossip.commitSoon()
+    if (member.health.timing?.isNear === false) gossip.commitSoon()
   }
 
   #onDisconnect(member: Member, host: string): void {
@@ -478,7 +478,7 @@ export class Engine {
         if (event.member.status === 'dead') this.monitor.updateSoon()
         return this.#reporter.reportMember(event.member)
 
-      case 'link-silent':
+      case 'connection-silent':
         return dialler.scheduleTick()
 
       case 'accused':

@@ -21,7 +21,7 @@ export interface JoinSource {
    * known address, but is not connected yet. `relayed` means that its messages arrive only through
    * a relay. `found` means that it is known from discovery or a sync, but is still unheard.
    */
-  readonly link: 'connected' | 'opening' | 'relayed' | 'found'
+  readonly reach: 'connected' | 'opening' | 'relayed' | 'found'
   /** How far the source had got with joining, as of the last completed sync. */
   readonly stage: JoinStage | undefined
   /** Whether a sync has shown that the source has values which are not fully fetched yet. */
@@ -91,7 +91,7 @@ export function findJoinBlocker<TSource extends JoinSource>(
   if (sourcesAhead.length > 0) return { reason: 'values', sources: sourcesAhead }
 
   const sourcesWithMissingFeed = sources.filter(
-    ({ link, isFeedMissing }) => isFeedMissing && link !== 'found',
+    ({ reach, isFeedMissing }) => isFeedMissing && reach !== 'found',
   )
   if (sourcesWithMissingFeed.length > 0 || inputs.isApplying) {
     return { reason: 'feeds', sources: sourcesWithMissingFeed }
@@ -117,13 +117,13 @@ export function findJoinBlocker<TSource extends JoinSource>(
 export function joinStageOf({ sources, interruptedSources, seeds }: JoinInputs): JoinStage {
   if (interruptedSources.length > 0) return 'fetching'
 
-  const isAwaitingDataFrom = ({ link, isAhead, isFeedMissing }: JoinSource): boolean =>
-    isAhead || (link === 'connected' && isFeedMissing)
+  const isAwaitingDataFrom = ({ reach, isAhead, isFeedMissing }: JoinSource): boolean =>
+    isAhead || (reach === 'connected' && isFeedMissing)
   return seeds === 'dialling' || sources.some(isAwaitingDataFrom) ? 'fetching' : 'searching'
 }
 
-const mayStillProvideValues = ({ link, stage }: JoinSource): boolean =>
-  link === 'connected' && stage !== 'searching'
+const mayStillProvideValues = ({ reach, stage }: JoinSource): boolean =>
+  reach === 'connected' && stage !== 'searching'
 
 /**
  * Whether a joining node should keep waiting for a configured seed that has not responded. If the
@@ -136,8 +136,8 @@ function awaitsSeed({ seeds, syncedWith }: JoinInputs): boolean {
 }
 
 function isSearching({ sources, syncedWith, isSyncing }: JoinInputs): boolean {
-  const isExpected = ({ link, isFeedMissing }: JoinSource): boolean =>
-    link === 'opening' || isFeedMissing
+  const isExpected = ({ reach, isFeedMissing }: JoinSource): boolean =>
+    reach === 'opening' || isFeedMissing
   const mayDiscoverMoreServers = isSyncing && syncedWith !== 'joined'
   return sources.length === 0 || mayDiscoverMoreServers || sources.some(isExpected)
 }

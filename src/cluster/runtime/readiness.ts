@@ -196,7 +196,7 @@ export class Readiness {
     // 2. All of those neighbours are far. A near neighbour may need the WAN link for its own
     //    download.
     const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
-    const areAllAcrossWan = members.every(({ health }) => health.link?.isNear === false)
+    const areAllAcrossWan = members.every(({ health }) => health.timing?.isNear === false)
     const isParallel = reason === 'neighbours' && areAllAcrossWan
     if (members.length === 0 || (scheduler.isSyncing && !isParallel)) return
 
@@ -275,7 +275,8 @@ export class Readiness {
       seeds.of(member).some(({ phase }) => phase === 'refused')
     // A node that has never carried a message may belong to another cluster, or be a script too.
     const isServer = (member: Member): boolean =>
-      member.health.link !== undefined || !(hasExited(member) || diagnosis.isInOtherCluster(member))
+      member.health.timing !== undefined ||
+      !(hasExited(member) || diagnosis.isInOtherCluster(member))
 
     return memberlist
       .others()
@@ -327,7 +328,7 @@ function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): Me
   const mayBeAhead = sync.mayHaveNewLastingValues || (feed.isIgnored && sync.stage === undefined)
   return {
     member,
-    link: linkOf(member),
+    reach: reachOf(member),
     stage: sync.stage,
     // An interrupted sync may have fetched only some of the member's values. Keep waiting for the
     // rest while the member is connected, or merely suspect. Give up once the member is dead, or
@@ -338,7 +339,7 @@ function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): Me
   }
 }
 
-function linkOf({ isConnected, status, contact }: Member): JoinSource['link'] {
+function reachOf({ isConnected, status, contact }: Member): JoinSource['reach'] {
   if (isConnected) return 'connected'
   if (status === 'unheard') return 'found'
   return status === 'alive' && contact.addresses.length > 0 ? 'opening' : 'relayed'

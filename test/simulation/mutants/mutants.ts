@@ -56,13 +56,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a newer heartbeat does not refute a suspicion',
       invariant: 9,
-      find: 'health.lastSeenAt >= health.probe.openedAt',
-      replace: 'health.probe.accusers.size === 0',
+      find: 'health.lastSeenAt >= health.challenge.openedAt',
+      replace: 'health.challenge.accusers.size === 0',
     },
     {
       name: 'a silent member is never suspected',
       invariant: 5,
-      find: 'Math.min(silenceDeadline, probe?.suspectAt ?? silenceDeadline)',
+      find: 'Math.min(silenceDeadline, challenge?.suspectAt ?? silenceDeadline)',
       replace: 'Infinity',
     },
     {
@@ -404,7 +404,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a node that was suspended during a suspicion declares the peer dead as soon as it resumes',
       invariant: 9,
-      find: 'probe?.reconnectGraceEndsAt ?? 0',
+      find: 'challenge?.reconnectGraceEndsAt ?? 0',
       replace: '0',
     },
     {
@@ -422,8 +422,8 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a slow link that stays closed lengthens the timeouts',
       invariant: 5,
-      find: '!link.isNear && isDirect ?',
-      replace: '!link.isNear ?',
+      find: '!timing.isNear && isDirect ?',
+      replace: '!timing.isNear ?',
     },
   ],
   tests: [
@@ -470,10 +470,10 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       test: { file: 'convergence.long', title: 'does not delay changes among 8' },
     },
     {
-      name: 'a link that was once fast is never dialled with a long timeout',
+      name: 'a link that was once fast is never probed with a long timeout',
       invariant: 1,
       find: 'isLong ? limits.maxRoundTripMs',
-      replace: 'isLong && link === undefined ? limits.maxRoundTripMs',
+      replace: 'isLong && this.roundTripMs === undefined ? limits.maxRoundTripMs',
       test: { file: 'convergence.long', title: 'reconnects after its round trip grows' },
     },
     {

@@ -118,7 +118,7 @@ export class Dialler {
     if (member.isConnected) return
 
     const hasReturned = previousStatus === 'dead' && isLive(member)
-    if (hasReturned && member.health.link !== undefined) {
+    if (hasReturned && member.health.timing !== undefined) {
       member.contact.wantedSince = this.deps.clock.now()
     }
     this.scheduleTick()
@@ -142,7 +142,7 @@ export class Dialler {
     contact.wantedSince = now
 
     for (const seed of this.seeds.of(member)) {
-      seed.roundTripMs = health.link?.roundTripMs
+      seed.roundTripMs = health.timing?.roundTripMs
       if (seed.address !== lastAddressOf(member)) continue
       seed.loss = { at: now, isTemporary: description?.isTemporary === true }
     }

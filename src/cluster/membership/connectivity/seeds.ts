@@ -184,7 +184,7 @@ export class Seeds {
     else if (seed.phase === 'reached') seed.restart(now)
 
     const dialsSecond = member !== undefined && self.peer > member.peer
-    const wasConnected = member?.health.link !== undefined && isLive(member)
+    const wasConnected = member?.health.timing !== undefined && isLive(member)
     if (seed.phase === 'answered') {
       seed.dialDelayMs = dialsSecond ? dialDelaysMs.secondAfterAnswer : 0
     } else {
@@ -218,9 +218,10 @@ export class Seeds {
    * one after the other, which the diagnosis takes for a link that drops large packets.
    */
   #isWorthReplacing(member: Member, { address }: Seed): boolean {
-    const { link } = member.health
-    if (link === undefined || !isSynced(member) || !this.deps.detector.isSilent(link)) return false
-    return link.roundTripMs < maxReplacementRoundTripMs && address === lastAddressOf(member)
+    const { timing } = member.health
+    if (timing === undefined || !isSynced(member) || !this.deps.detector.isSilent(timing))
+      return false
+    return timing.roundTripMs < maxReplacementRoundTripMs && address === lastAddressOf(member)
   }
 
   /** Two failures rule out a link that is merely slow, because the second attempt allows for it. */

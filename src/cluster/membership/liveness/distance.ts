@@ -2,10 +2,10 @@
  * Classifies members as near or far, which determines how long they may be silent before they are
  * declared dead.
  *
- * For a neighbour, ping times decide (see `link.ts`). For other members, each node publishes the
- * name of its site and the timeout of its slowest WAN link. A site is named after its oldest node.
- * A member of this node's site is near, and any other member gets the longest published timeout. In
- * a cluster without WAN links, nodes publish neither, and every member is near.
+ * For a neighbour, ping times decide (see `connection-timing.ts`). For other members, each node
+ * publishes the name of its site and the timeout of its slowest WAN link. A site is named after its
+ * oldest node. A member of this node's site is near, and any other member gets the longest published
+ * timeout. In a cluster without WAN links, nodes publish neither, and every member is near.
  */
 import type { Description } from '../description.ts'
 import { isDescribed, type DescribedMember, type Member } from '../member.ts'
@@ -21,12 +21,12 @@ interface DistanceInputs {
 }
 
 export function distanceOf(
-  { link, isDirect }: Health,
+  { timing, isDirect }: Health,
   { isInOwnSite, slowestTimeoutMs }: DistanceInputs,
 ): Distance {
-  if (link?.isNear === true) return nearDistance
+  if (timing?.isNear === true) return nearDistance
 
-  const measuredMs = link === undefined ? 0 : wanTimeoutMs(link.roundTripMs)
+  const measuredMs = timing === undefined ? 0 : wanTimeoutMs(timing.roundTripMs)
   const assumedMs = isDirect || isInOwnSite ? 0 : slowestTimeoutMs
   const timeoutMs = Math.max(measuredMs, assumedMs)
   return timeoutMs === 0 ? nearDistance : { kind: 'far', timeoutMs }
@@ -57,7 +57,8 @@ export function describeSite(
 ): Pick<Description, 'site' | 'lineMs'> {
   if (slowestLinkTimeoutMs(self, live) === 0) return {}
 
-  const isNear = (member: Member): boolean => member === self || member.health.link?.isNear === true
+  const isNear = (member: Member): boolean =>
+    member === self || member.health.timing?.isNear === true
   const [site] = live.filter(isDescribed).filter(isNear).map(siteOf).sort()
   return { site, lineMs: Math.ceil(ownLinkTimeoutMs(live) / 1000) * 1000 }
 }
@@ -71,8 +72,8 @@ const siteOf = ({ peer, description }: DescribedMember): string =>
  * other end start to arrive through a relay.
  */
 function ownLinkTimeoutMs(live: readonly Member[]): number {
-  const timeouts = live.map(({ health: { link, isDirect } }) =>
-    link !== undefined && !link.isNear && isDirect ? wanTimeoutMs(link.roundTripMs) : 0,
+  const timeouts = live.map(({ health: { timing, isDirect } }) =>
+    timing !== undefined && !timing.isNear && isDirect ? wanTimeoutMs(timing.roundTripMs) : 0,
   )
   return Math.max(0, ...timeouts)
 }

@@ -1,7 +1,7 @@
 /**
  * A SWIM-style failure detector, which decides whether each member is alive, suspect or dead. It
  * records heartbeats, pings and other nodes' suspicions in a `Health` object per member, and
- * applies the pure rules in `verdict.ts` and `probing.ts` to them. It owns the only timer in this
+ * applies the pure rules in `verdict.ts` and `pings-and-polls.ts` to them. It owns the only timer in this
  * folder.
  *
  * Evidence that a member is alive carries a timestamp, so nodes can pass it on in any order and
@@ -20,17 +20,17 @@ import {
   type Departure,
   type Health,
   type EvidencePath,
-  type Probe,
+  type Challenge,
   type Verdict,
 } from './health.ts'
-import { Link } from './link.ts'
+import { ConnectionTiming } from './connection-timing.ts'
 import {
   closeDeadlineOf,
   gossipDueAt,
   needsExtraPing,
   pingTargetsOnRing,
   planEvidencePoll,
-} from './probing.ts'
+} from './pings-and-polls.ts'
 import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
 import { DetectorClock } from './detector-clock.ts'
 import { StallRecovery } from './stall-recovery.ts'
@@ -121,13 +121,17 @@ export class FailureDetector implements VerdictContext {
   }
 
   isAccusedLocally({ status, health }: Member): boolean {
-    return status === 'suspect' && health.probe?.accusers.has(this.memberlist.self.peer) === true
+    return (
+      status === 'suspect' && health.challenge?.accusers.has(this.memberlist.self.peer) === true
+    )
   }
 
   /** Returns whether the heartbeat of a member that is not a neighbour is overdue. */
   isHeartbeatLate({ health }: Member): boolean {
     if (health.isConnected) return false
-    return this.#detectorClock.now() >= health.lastEvidenceAt + this.timeoutsOf(health).probeAfterMs
+    return (
+      this.#detectorClock.now() >= health.lastEvidenceAt + this.timeoutsOf(health).overdueAfterMs
+    )
   }
 
   /**
@@ -145,12 +149,12 @@ export class FailureDetector implements VerdictContext {
    * Returns how long the connection to a member has been silent, excluding any time for which this
    * process was stalled.
    */
-  silenceMsOf(link: Link): number {
-    return this.#detectorClock.now() - link.lastDataAt
+  silenceMsOf(timing: ConnectionTiming): number {
+    return this.#detectorClock.now() - timing.lastDataAt
   }
 
-  isSilent(link: Link): boolean {
-    return link.isSilent(this.#detectorClock.now())
+  isSilent(timing: ConnectionTiming): boolean {
+    return timing.isSilent(this.#detectorClock.now())
   }
 
   /**
@@ -161,7 +165,7 @@ export class FailureDetector implements VerdictContext {
     const now = this.#detectorClock.advance()
     const { ackTimeoutMs, refuteTimeoutMs } = this.timeoutsOf(health)
     const hasStalled = this.#detectorClock.recentStallMs(now) > refuteTimeoutMs
-    return !hasStalled && health.link?.isAckLate(now, ackTimeoutMs) === false
+    return !hasStalled && health.timing?.isAckLate(now, ackTimeoutMs) === false
   }
 
   onHeartbeat(member: Member, head: Head, { from, aliveAt }: HeartbeatSource): void {
@@ -201,7 +205,7 @@ export class FailureDetector implements VerdictContext {
     const accuser = this.memberlist.find(author)?.health
     if (accuser === undefined) return
     accuser.lastGossipedHeartbeat = Math.max(accuser.lastGossipedHeartbeat, heartbeat)
-    if (accuser.link !== undefined) accuser.link.lastGossipAt = this.#detectorClock.advance()
+    if (accuser.timing !== undefined) accuser.timing.lastGossipAt = this.#detectorClock.advance()
 
     for (const suspicion of suspects) {
       const member = this.memberlist.find(suspicion.peer)
@@ -234,25 +238,25 @@ export class FailureDetector implements VerdictContext {
     if (path.kind !== 'connected') return
 
     const now = this.#detectorClock.advance()
-    if (path.link.isNear) path.link.pingDueAt = now + pingRing.lateFactor * this.heartbeatMs
+    if (path.timing.isNear) path.timing.pingDueAt = now + pingRing.lateFactor * this.heartbeatMs
     this.#recordTraffic(member, now)
-    this.#detectorClock.wakeBy(path.link.pingDueAt)
+    this.#detectorClock.wakeBy(path.timing.pingDueAt)
   }
 
   onAck(member: Member, roundTripMs: number): void {
     const { health } = member
     if (health.path.kind !== 'connected') return
-    const { link } = health.path
+    const { timing } = health.path
 
     const now = this.#detectorClock.advance()
-    link.onAck(roundTripMs, now)
+    timing.onAck(roundTripMs, now)
     this.#recordTraffic(member, now)
-    this.#detectorClock.wakeBy(link.pingDueAt)
+    this.#detectorClock.wakeBy(timing.pingDueAt)
 
     // Detect a broken gossip stream on a working connection. The peer has acknowledged a ping, so
     // the heartbeats that it sent before should have arrived too. If they are overdue anyway, the
     // connection must be replaced.
-    const isStreamLost = now - roundTripMs > gossipDueAt(health, link, this.timeoutsOf(health))
+    const isStreamLost = now - roundTripMs > gossipDueAt(health, timing, this.timeoutsOf(health))
     if (isLive(health) && isStreamLost) {
       this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
     }
@@ -264,7 +268,7 @@ export class FailureDetector implements VerdictContext {
     if (path.kind !== 'connected') return
 
     this.#recordTraffic(member, this.#detectorClock.advance())
-    this.#detectorClock.wakeBy(path.link.pingDueAt)
+    this.#detectorClock.wakeBy(path.timing.pingDueAt)
   }
 
   /**
@@ -272,8 +276,8 @@ export class FailureDetector implements VerdictContext {
    * life only on a WAN link, where heartbeats can be stuck behind a long message.
    */
   onData(member: Member): void {
-    const { link } = member.health
-    if (link !== undefined && !link.isNear) {
+    const { timing } = member.health
+    if (timing !== undefined && !timing.isNear) {
       this.#recordTraffic(member, this.#detectorClock.advance())
     }
   }
@@ -298,11 +302,11 @@ export class FailureDetector implements VerdictContext {
    */
   onConnect(member: Member, handshakeMs = 0): void {
     const { health } = member
-    const link = health.link ?? new Link()
-    health.link = link
-    health.path = { kind: 'connected', link }
+    const timing = health.timing ?? new ConnectionTiming()
+    health.timing = timing
+    health.path = { kind: 'connected', timing }
 
-    link.onOpen(this.network.greet === undefined ? 0 : handshakeMs, this.#detectorClock.advance())
+    timing.onOpen(this.network.greet === undefined ? 0 : handshakeMs, this.#detectorClock.advance())
     this.onData(member)
     this.#detectorClock.wakeBy(0)
   }
@@ -314,10 +318,10 @@ export class FailureDetector implements VerdictContext {
     if (!isLive(health)) return
 
     // If this process has just stalled, the stall probably caused the disconnect. Discard the
-    // member's `Probe`, so that the member gets a full timeout to reconnect. This cannot keep a
+    // member's `Challenge`, so that the member gets a full timeout to reconnect. This cannot keep a
     // dead member listed as live forever, because a connection closes only once.
     const { reconnectGraceEndsAt } = this.#detectorClock
-    if (now < reconnectGraceEndsAt) health.probe = undefined
+    if (now < reconnectGraceEndsAt) health.challenge = undefined
 
     const accuser = this.memberlist.self.peer
     this.#accuse(member, { accuser, now, suspectAt: Math.max(now, reconnectGraceEndsAt) })
@@ -328,10 +332,10 @@ export class FailureDetector implements VerdictContext {
    * has crashed.
    */
   onRefused(member: Member): void {
-    const { probe } = member.health
-    if (probe === undefined || !isLive(member)) return
+    const { challenge } = member.health
+    if (challenge === undefined || !isLive(member)) return
 
-    probe.isRefused = true
+    challenge.isRefused = true
     this.#updateVerdict(member, this.#detectorClock.advance())
   }
 
@@ -373,7 +377,7 @@ export class FailureDetector implements VerdictContext {
 
   #recordTraffic(member: Member, now: number): void {
     const { health } = member
-    if (health.path.kind === 'connected') health.path.link.onData(now)
+    if (health.path.kind === 'connected') health.path.timing.onData(now)
     if (!isLive(health) || health.restartDeadline !== undefined) return
 
     this.#recordEvidence(health, now)
@@ -382,7 +386,7 @@ export class FailureDetector implements VerdictContext {
 
   /**
    * Records that a member was alive at `aliveAt` (on the machine's monotonic clock), or now if
-   * `aliveAt` is omitted. Clears the member's `Probe`, unless it was opened after that time.
+   * `aliveAt` is omitted. Clears the member's `Challenge`, unless it was opened after that time.
    */
   #recordEvidence(health: Health, now: number, aliveAt?: number): void {
     const evidenceAt =
@@ -393,27 +397,28 @@ export class FailureDetector implements VerdictContext {
       aliveAt ?? this.#detectorClock.earliestArrivalAt(now),
     )
 
-    const isProbeAnswered = health.probe !== undefined && health.lastSeenAt >= health.probe.openedAt
-    if (isProbeAnswered) health.probe = undefined
+    const isChallengeAnswered =
+      health.challenge !== undefined && health.lastSeenAt >= health.challenge.openedAt
+    if (isChallengeAnswered) health.challenge = undefined
   }
 
-  #openProbe(health: Health, now: number, suspectAt: number): Probe {
-    health.probe ??= {
+  #openChallenge(health: Health, now: number, suspectAt: number): Challenge {
+    health.challenge ??= {
       openedAt: this.#detectorClock.earliestArrivalAt(now),
       suspectAt,
       accusers: new Set(),
       isRefused: false,
       reconnectGraceEndsAt: undefined,
     }
-    health.probe.suspectAt = Math.min(health.probe.suspectAt, suspectAt)
-    return health.probe
+    health.challenge.suspectAt = Math.min(health.challenge.suspectAt, suspectAt)
+    return health.challenge
   }
 
   #accuse(member: Member, { accuser, now, suspectAt }: Accusation): void {
     const { health, status: previousStatus } = member
     if (health.restartDeadline !== undefined) return
 
-    this.#openProbe(health, now, suspectAt).accusers.add(accuser)
+    this.#openChallenge(health, now, suspectAt).accusers.add(accuser)
     this.#updateVerdict(member, now)
     if (accuser === this.memberlist.self.peer && member.status === previousStatus) {
       this.events.emit({ type: 'accused', member })
@@ -427,8 +432,8 @@ export class FailureDetector implements VerdictContext {
   #updateVerdict(member: Member, now: number): void {
     const { health } = member
     const { reconnectGraceEndsAt } = this.#detectorClock
-    if (health.probe !== undefined && now < reconnectGraceEndsAt) {
-      health.probe.reconnectGraceEndsAt ??= reconnectGraceEndsAt
+    if (health.challenge !== undefined && now < reconnectGraceEndsAt) {
+      health.challenge.reconnectGraceEndsAt ??= reconnectGraceEndsAt
     }
 
     const verdict = verdictOf(health, this, now)
@@ -489,24 +494,25 @@ export class FailureDetector implements VerdictContext {
   #watchConnection(member: Member, now: number, { isPingRound, isOnRing }: PingRound): void {
     const { health, peer } = member
     if (health.path.kind !== 'connected') return
-    const { link } = health.path
+    const { timing } = health.path
     const timeouts = this.timeoutsOf(health)
 
-    const closeAt = closeDeadlineOf(link, timeouts)
+    const closeAt = closeDeadlineOf(timing, timeouts)
     if (now >= closeAt) {
       this.events.emit({ type: 'connection-dead', peer, cause: 'silence' })
       return
     }
 
-    if (link.isSilent(now)) this.events.emit({ type: 'link-silent' })
+    if (timing.isSilent(now)) this.events.emit({ type: 'connection-silent' })
 
-    const isPingedInRound = isOnRing || (isPingRound && needsExtraPing(health, link, timeouts, now))
-    if (this.network.greet !== undefined && (isPingedInRound || now >= link.pingDueAt)) {
-      link.onPingSent(now)
-      if (isLive(health)) this.#openProbe(health, now, now + timeouts.ackTimeoutMs)
+    const isPingedInRound =
+      isOnRing || (isPingRound && needsExtraPing(health, timing, timeouts, now))
+    if (this.network.greet !== undefined && (isPingedInRound || now >= timing.pingDueAt)) {
+      timing.onPingSent(now)
+      if (isLive(health)) this.#openChallenge(health, now, now + timeouts.ackTimeoutMs)
       this.network.greet(peer)
     }
-    this.#detectorClock.wakeBy(Math.min(link.pingDueAt, closeAt, this.#nextPingRoundAt))
+    this.#detectorClock.wakeBy(Math.min(timing.pingDueAt, closeAt, this.#nextPingRoundAt))
   }
 
   #accuseIfSilent(member: Member, now: number): void {

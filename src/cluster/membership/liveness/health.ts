@@ -2,11 +2,11 @@
  * The state that the failure detector keeps for each member, from which it decides whether the
  * member is alive, suspect or dead.
  */
-import type { Link } from './link.ts'
+import type { ConnectionTiming } from './connection-timing.ts'
 
 /** The route by which evidence that a member is alive reaches this node. */
 export type EvidencePath =
-  | { readonly kind: 'connected'; readonly link: Link }
+  | { readonly kind: 'connected'; readonly timing: ConnectionTiming }
   /** The latest evidence came over a direct connection to the member, which has since closed. */
   | { readonly kind: 'disconnected' }
   /** `relay` delivered the member's latest heartbeat, or else the first suspicion of the member. */
@@ -18,8 +18,8 @@ export type EvidencePath =
  * member, or when this node or another one starts to suspect the member. Any sign of life from
  * `openedAt` or later ends the check.
  */
-export interface Probe {
-  /** When the probe began, on the machine's monotonic clock. */
+export interface Challenge {
+  /** When the challenge began, on the machine's monotonic clock. */
   readonly openedAt: number
   suspectAt: number
   /**
@@ -30,7 +30,7 @@ export interface Probe {
   /** Whether the member's host refuses connections to its port. */
   isRefused: boolean
   /**
-   * If this process stalled during the probe, the end of the grace period that peers get to
+   * If this process stalled during the challenge, the end of the grace period that peers get to
    * reconnect. The member is not declared dead for silence before then, because this process may
    * have missed its return. Later stalls do not extend the period.
    */
@@ -104,8 +104,8 @@ export class Health {
    * Measurements from the current or last connection to the member. Undefined if it was never
    * connected.
    */
-  link: Link | undefined
-  probe: Probe | undefined
+  timing: ConnectionTiming | undefined
+  challenge: Challenge | undefined
   /** When the member is due back. Set only after it has announced a planned restart. */
   restartDeadline: number | undefined
   /** When this node started the last sync that the member responded to. */
@@ -133,7 +133,7 @@ export class Health {
   }
 
   get isAccused(): boolean {
-    return this.probe !== undefined && this.probe.accusers.size > 0
+    return this.challenge !== undefined && this.challenge.accusers.size > 0
   }
 }
 

@@ -1,7 +1,7 @@
 /**
  * Computes how long a member may be silent before it is pinged, suspected or declared dead. These
  * timeouts depend on whether the member is near or far, and on whether it is a neighbour.
- * `verdict.ts` and `probing.ts` apply them, and the detection times in the manual are derived from
+ * `verdict.ts` and `pings-and-polls.ts` apply them, and the detection times in the manual are derived from
  * them.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
@@ -44,7 +44,7 @@ export interface Timeouts {
    * How long a member may be silent before this node checks on it. A neighbour is pinged. For any
    * other member, this node requests a newer heartbeat from the relay.
    */
-  readonly probeAfterMs: number
+  readonly overdueAfterMs: number
   /**
    * How often this node polls its neighbours while an unconnected member's heartbeat is overdue.
    */
@@ -118,7 +118,7 @@ function nearTimeouts(
   const ackTimeoutMs = 0.8 * heartbeatMs
   const refuteTimeoutMs = 1.65 * heartbeatMs
   return {
-    probeAfterMs: (isConnected ? 1.8 : 1.2) * heartbeatIntervalMs,
+    overdueAfterMs: (isConnected ? 1.8 : 1.2) * heartbeatIntervalMs,
     pollIntervalMs: 0.2 * heartbeatMs,
     suspectAfterMs: (isConnected ? 3.9 : 2.5) * heartbeatIntervalMs,
     ackTimeoutMs,
@@ -148,7 +148,7 @@ function farTimeouts(member: TimeoutInputs, heartbeatMs: number, linkTimeoutMs: 
     halfTimeoutMs + member.heartbeatIntervalMs - heartbeatMs,
   )
   return {
-    probeAfterMs: near.probeAfterMs + linkTimeoutMs / 10,
+    overdueAfterMs: near.overdueAfterMs + linkTimeoutMs / 10,
     pollIntervalMs: linkTimeoutMs / 30,
     suspectAfterMs: member.isConnected ? halfTimeoutMs : relayedSuspectAfterMs,
     ackTimeoutMs: halfTimeoutMs,

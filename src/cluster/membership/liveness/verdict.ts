@@ -53,7 +53,7 @@ export function verdictOf(member: Health, context: VerdictContext, now: number):
 
 /** Returns when a member becomes suspect and when it becomes dead, unless new evidence arrives. */
 export function deadlinesOf(member: Health, context: VerdictContext): Deadlines {
-  const { lastEvidenceAt, probe, restartDeadline } = member
+  const { lastEvidenceAt, challenge, restartDeadline } = member
   const timeouts = timeoutsOf(member, context.distanceOf(member), context.heartbeatMs)
   if (restartDeadline !== undefined) {
     return {
@@ -63,10 +63,10 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
   }
 
   const silenceDeadline = lastEvidenceAt + timeouts.suspectAfterMs
-  const suspectAt = Math.min(silenceDeadline, probe?.suspectAt ?? silenceDeadline)
+  const suspectAt = Math.min(silenceDeadline, challenge?.suspectAt ?? silenceDeadline)
   const earliestDeadAt = Math.max(
     lastEvidenceAt + timeouts.minDeadAfterMs,
-    probe?.reconnectGraceEndsAt ?? 0,
+    challenge?.reconnectGraceEndsAt ?? 0,
   )
   return { suspectAt, deadAt: Math.max(suspectAt + timeouts.refuteTimeoutMs, earliestDeadAt) }
 }
@@ -75,10 +75,10 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
  * Applies rule 2. A refused connection alone proves no crash, because a firewall or a planned
  * restart can cause one too.
  */
-function hasCrashed({ probe, isConnected }: Health, context: VerdictContext): boolean {
-  if (probe?.isRefused !== true || isConnected) return false
+function hasCrashed({ challenge, isConnected }: Health, context: VerdictContext): boolean {
+  if (challenge?.isRefused !== true || isConnected) return false
 
-  const hasSecondAccuser = probe.accusers.size > 1
+  const hasSecondAccuser = challenge.accusers.size > 1
   return hasSecondAccuser || !context.others().some((other) => other.isConnected && isLive(other))
 }
 
@@ -109,7 +109,7 @@ function findDeferral(
   // the relay to respond to a recent sync. Do so even if the relay is suspect, because it may be
   // reconnecting. For a far member, the sync may have started shortly before the deadline, because
   // the timeout includes time for it (rule 6).
-  const syncMs = handshakeRoundTrips * (relay.link?.roundTripMs ?? 0)
+  const syncMs = handshakeRoundTrips * (relay.timing?.roundTripMs ?? 0)
   const hasResponded =
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
   const canRespond = relay.isDirect || relay.status === 'suspect'
@@ -132,11 +132,11 @@ function findDeferral(
  * restart does not explain the silence.
  */
 function wasSilentBeforeRelayRestart(
-  { isAccused, probe }: Health,
+  { isAccused, challenge }: Health,
   relay: Health,
   suspectAt: number,
 ): boolean {
-  const wasAccused = isAccused && probe !== undefined && probe.openedAt < relay.lastSeenAt
+  const wasAccused = isAccused && challenge !== undefined && challenge.openedAt < relay.lastSeenAt
   const relayHadNoNewerHeartbeat = relay.lastSyncStartedAt >= suspectAt
   return wasAccused || relayHadNoNewerHeartbeat
 }

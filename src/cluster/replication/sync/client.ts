@@ -255,7 +255,7 @@ export class SyncClient {
       // pings have shown the neighbour to be near. At the first sync, they may not have shown that
       // yet. Periodic syncs are compressed even on a LAN, because their response repeats any
       // updates that are still queued on a busy link.
-      deflate: responder?.health.link?.isNear === false || trigger === 'periodic',
+      deflate: responder?.health.timing?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
       sums: lastingExchange.sums(),

@@ -126,7 +126,7 @@ export class Drain {
   }
 
   async #waitFor(member: Member, signal: AbortSignal): Promise<void> {
-    if (member.health.link?.isNear === true) await this.#waitForNear(member, signal)
+    if (member.health.timing?.isNear === true) await this.#waitForNear(member, signal)
     else await allSettledOrAborted([this.#waitForFar(member, signal)], signal)
 
     if (signal.aborted) this.#exemptUntil.set(member, this.deps.clock.now() + exemptionMs)

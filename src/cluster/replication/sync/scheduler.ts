@@ -173,25 +173,25 @@ export class SyncScheduler {
 
     return [...this.#runningSince].some(([otherPeer, startedAt]) => {
       const member = memberlist.find(otherPeer)
-      const link = member?.health.link
+      const timing = member?.health.timing
       const progressAt = Math.max(startedAt, member?.sync.lastResponsePartAt ?? startedAt)
       // A queued sync waits until the running sync ends or has stalled, meaning that its response
       // has stopped arriving. Unless both syncs are with far peers, use the short LAN timeout to
       // detect that. A sync with a near peer must not be held up for long by a WAN sync, which can
       // take minutes.
-      if (link === undefined || link.isNear || !this.#isFar(peer)) {
+      if (timing === undefined || timing.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearStallTimeoutMs
       }
 
       // On a slow link, one part of a response takes a long time, so any received bytes count as
       // progress.
-      const silentMs = Math.min(now - progressAt, detector.silenceMsOf(link))
-      return silentMs < limits.syncStallTimeoutMs(link.roundTripMs)
+      const silentMs = Math.min(now - progressAt, detector.silenceMsOf(timing))
+      return silentMs < limits.syncStallTimeoutMs(timing.roundTripMs)
     })
   }
 
   #isFar(peer: string): boolean {
-    return this.deps.memberlist.find(peer)?.health.link?.isNear === false
+    return this.deps.memberlist.find(peer)?.health.timing?.isNear === false
   }
 
   #startSync(peer: string, trigger: SyncTrigger): void {

@@ -1,24 +1,24 @@
 /** Checks each row of the failure detector's table of verdicts in `src/README.md`. */
 import { describe, expect, test } from 'vitest'
-import { Health, type Probe } from '../../../../src/cluster/membership/liveness/health.ts'
-import { Link } from '../../../../src/cluster/membership/liveness/link.ts'
+import { Health, type Challenge } from '../../../../src/cluster/membership/liveness/health.ts'
+import { ConnectionTiming } from '../../../../src/cluster/membership/liveness/connection-timing.ts'
 import { verdictOf } from '../../../../src/cluster/membership/liveness/verdict.ts'
 
 /** Creates a directly connected member whose last evidence of life dates from time 0. */
 function member(overrides: Partial<Health> = {}): Health {
-  const link = new Link()
-  link.onOpen(0, 0)
+  const timing = new ConnectionTiming()
+  timing.onOpen(0, 0)
   const aliveVerdict = { status: 'alive', reason: 'heard', until: Infinity }
-  const defaults = { verdict: aliveVerdict, heartbeatIntervalMs: 1000, lastEvidenceAt: 0, link }
+  const defaults = { verdict: aliveVerdict, heartbeatIntervalMs: 1000, lastEvidenceAt: 0, timing }
   return Object.assign(
     new Health('peer', 0),
     defaults,
-    { path: { kind: 'connected', link } },
+    { path: { kind: 'connected', timing } },
     overrides,
   )
 }
 
-const probe = (accusers: string[], overrides: Partial<Probe> = {}): Probe => ({
+const challenge = (accusers: string[], overrides: Partial<Challenge> = {}): Challenge => ({
   openedAt: 100,
   suspectAt: 100,
   accusers: new Set(accusers),
@@ -30,7 +30,7 @@ const probe = (accusers: string[], overrides: Partial<Probe> = {}): Probe => ({
 const relayedMember = (relay: Health): Health => member({ path: { kind: 'relayed', relay } })
 
 const refusingMember = (...accusers: string[]): Health =>
-  member({ path: { kind: 'disconnected' }, probe: probe(accusers, { isRefused: true }) })
+  member({ path: { kind: 'disconnected' }, challenge: challenge(accusers, { isRefused: true }) })
 
 function verdict(subject: Health, now: number, others: Health[] = [], far: Health[] = []) {
   const distanceOf = (health: Health) =>
@@ -71,11 +71,13 @@ describe('the verdict on a member', () => {
 
   test('row 4: a silent or accused member has time to refute', () => {
     expect(verdict(member(), 3900)).toEqual(suspect('may-refute', 5550))
-    expect(verdict(member({ probe: probe(['other']) }), 100)).toEqual(suspect('may-refute', 1750))
+    expect(verdict(member({ challenge: challenge(['other']) }), 100)).toEqual(
+      suspect('may-refute', 1750),
+    )
   })
 
   test('row 4: the time to refute lasts until this node has recovered from a stall', () => {
-    const accused = member({ probe: probe(['self'], { reconnectGraceEndsAt: 4000 }) })
+    const accused = member({ challenge: challenge(['self'], { reconnectGraceEndsAt: 4000 }) })
     expect(verdict(accused, 2000)).toEqual(suspect('may-refute', 4000))
   })
 
@@ -87,7 +89,7 @@ describe('the verdict on a member', () => {
   test('row 5: a near member is dead if it was accused before its relay announced the restart', () => {
     const relay = member({ lastSeenAt: 1000, restartDeadline: 60_000 })
     const accusedAt = (openedAt: number): Health =>
-      member({ path: { kind: 'relayed', relay }, probe: probe(['other'], { openedAt }) })
+      member({ path: { kind: 'relayed', relay }, challenge: challenge(['other'], { openedAt }) })
     const heldVerdict = suspect('relay-restarts', 60_000)
 
     expect(verdict(accusedAt(999), 4150, [relay])).toEqual(dead('silent'))
@@ -112,7 +114,10 @@ describe('the verdict on a member', () => {
   test('row 7: a relayed member stays suspect while a WAN link beyond its relay is down', () => {
     const relay = member({ lastSyncStartedAt: 20_000 })
     const subject = relayedMember(relay)
-    const linkEnd = member({ verdict: suspect('may-refute', 0) as never, probe: probe(['relay']) })
+    const linkEnd = member({
+      verdict: suspect('may-refute', 0) as never,
+      challenge: challenge(['relay']),
+    })
     const heldVerdict = verdict(subject, 15_000, [relay, linkEnd], [subject, linkEnd])
     expect(heldVerdict).toEqual(suspect('outage-beyond-relay', 17_000))
   })

@@ -4,7 +4,7 @@
  * unconnected member is overdue.
  */
 import type { Health } from './health.ts'
-import type { Link } from './link.ts'
+import type { ConnectionTiming } from './connection-timing.ts'
 import { pingRing, type Timeouts } from './timeouts.ts'
 
 /**
@@ -13,7 +13,7 @@ import { pingRing, type Timeouts } from './timeouts.ts'
 export function pingTargetsOnRing(self: string, others: readonly Health[]): Health[] {
   const nearMembers = others
     .filter(
-      ({ path, status }) => path.kind === 'connected' && path.link.isNear && status === 'alive',
+      ({ path, status }) => path.kind === 'connected' && path.timing.isNear && status === 'alive',
     )
     .sort((a, b) => (a.peer < b.peer ? -1 : 1))
 
@@ -26,8 +26,8 @@ export function pingTargetsOnRing(self: string, others: readonly Health[]): Heal
  * Returns the time at which a silent connection should be closed and redialled. After an outage,
  * opening a new connection can be faster than waiting for TCP's next retransmission.
  */
-export function closeDeadlineOf(link: Link, { reconnectAfterMs }: Timeouts): number {
-  return (link.isNear ? link.oldestUnackedPingAt : link.lastDataAt) + reconnectAfterMs
+export function closeDeadlineOf(timing: ConnectionTiming, { reconnectAfterMs }: Timeouts): number {
+  return (timing.isNear ? timing.oldestUnackedPingAt : timing.lastDataAt) + reconnectAfterMs
 }
 
 /**
@@ -36,10 +36,10 @@ export function closeDeadlineOf(link: Link, { reconnectAfterMs }: Timeouts): num
  */
 export function gossipDueAt(
   { heartbeatIntervalMs }: Health,
-  link: Link,
+  timing: ConnectionTiming,
   { suspectAfterMs }: Timeouts,
 ): number {
-  return link.lastGossipAt + Math.max(suspectAfterMs, 3 * heartbeatIntervalMs)
+  return timing.lastGossipAt + Math.max(suspectAfterMs, 3 * heartbeatIntervalMs)
 }
 
 /**
@@ -48,15 +48,15 @@ export function gossipDueAt(
  */
 export function needsExtraPing(
   member: Health,
-  link: Link,
+  timing: ConnectionTiming,
   timeouts: Timeouts,
   now: number,
 ): boolean {
   const dueAt = Math.min(
-    link.lastDataAt + timeouts.probeAfterMs,
-    gossipDueAt(member, link, timeouts),
+    timing.lastDataAt + timeouts.overdueAfterMs,
+    gossipDueAt(member, timing, timeouts),
   )
-  return link.isNear && (member.status === 'suspect' || now >= dueAt)
+  return timing.isNear && (member.status === 'suspect' || now >= dueAt)
 }
 
 /** A plan for fetching newer heartbeats of a member that is not a neighbour. */
@@ -87,7 +87,7 @@ export function planEvidencePoll(
 ): EvidencePoll {
   const { now, lastPolledAt, deadAt } = times
   const isSuspect = member.status === 'suspect'
-  const lateAt = isSuspect ? 0 : member.lastEvidenceAt + timeouts.probeAfterMs
+  const lateAt = isSuspect ? 0 : member.lastEvidenceAt + timeouts.overdueAfterMs
   const dueAt = Math.max(lastPolledAt + timeouts.pollIntervalMs, lateAt)
   const nextAt = now < dueAt ? dueAt : now + timeouts.pollIntervalMs
 

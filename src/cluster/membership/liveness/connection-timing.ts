@@ -27,7 +27,7 @@ const wanLinkThreshold = { roundTripMs: 500, durationMs: 3000 }
 /** The link's round-trip time is the maximum of this many recent measurements. */
 const maxSamples = 3
 
-export class Link {
+export class ConnectionTiming {
   isNear = false
   /**
    * When data last arrived from the member. On a WAN link, any bytes count. On a LAN link, only the
