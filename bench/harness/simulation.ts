@@ -50,6 +50,10 @@ interface Traffic {
   readonly messages: number
 }
 
+/** The simulators of releases up to 1.0 lack the switch. */
+export const supportsFaithful = ({ hub }: VirtualCluster): boolean =>
+  Object.hasOwn(hub, 'isFaithful')
+
 export class Simulation {
   /** The most recently written value of each key, which all nodes must converge to. */
   readonly #writtenValues = new Map<string, string>()
@@ -58,6 +62,7 @@ export class Simulation {
     const { nodes, lossPercent, canConnect = () => true } = scenario
     const library = (await import(bench.lampfield)) as BuiltLibrary
     const cluster = new library.VirtualCluster({ seed: bench.sizes.seed })
+    if (supportsFaithful(cluster)) cluster.hub.isFaithful = true
 
     const servers = await cluster.add(nodes)
     for (const [a, server] of servers.entries()) {

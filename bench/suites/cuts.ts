@@ -1,5 +1,5 @@
 /** Measures in simulation whether a longer network partition takes longer to heal. */
-import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
+import { describeNetwork, scenarioOf, Simulation, supportsFaithful } from '../harness/simulation.ts'
 import { formatCount, MeasurementError, type Sizes, type Suite } from '../harness/suite.ts'
 
 const writeIntervalSeconds = 10
@@ -25,10 +25,11 @@ export const cuts: Suite = {
 
       await row.attempt(async () => {
         const { hub } = simulation.cluster
-        if (!('hasSilentPartitions' in hub)) {
+        // The simulator of release 1.0 has this switch instead of `isFaithful`.
+        if ('hasSilentPartitions' in hub) hub.hasSilentPartitions = true
+        else if (!supportsFaithful(simulation.cluster)) {
           throw new MeasurementError('its simulator tells the nodes when a partition ends')
         }
-        hub.hasSilentPartitions = true
 
         for (const round of simulation.rounds(bench.sizes.isQuick ? 3 : 5)) {
           if (round > 0) await simulation.pause(10_000)

@@ -2,30 +2,39 @@
  * The simulated network that all servers of a `VirtualCluster` share. Tests use it to inject
  * partitions and packet loss, to suspend hosts, and to place hosts behind WAN links.
  */
-import type { NetworkHandlers } from '../cluster/network/network.ts'
+import { hostOf, portOf } from '../cluster/network/address.ts'
 import { invalidArgument } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
-import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
+import { VirtualHost } from './virtual-host.ts'
+import { VirtualLine, type FirewallAction, type LineOptions, type Route } from './virtual-line.ts'
 
 /**
- * The longest time that a node takes to notice that a partition has broken one of its LAN
- * connections. Each end of the connection picks its own random delay up to this limit.
+ * Unless the network is faithful, a partition closes a LAN connection within this time. Each end of
+ * the connection picks its own random delay.
  */
 const maxPartitionDetectionMs = 4000
-const partitionRetryIntervalMs = 400
-/** The delay before simulated TCP retransmits a lost packet. */
-const retransmitDelayMs = 200
-/** The interval between the periodic mDNS announcements of a real node. */
-const announcementIntervalMs = 5000
+/** This delay is fixed, so that nodes are discovered in the order in which they start. */
+const multicastDelayMs = 1
+const defaultPort = 4001
+const firstEphemeralPort = 32_768
 
-/** @internal The interface through which the simulated network accesses an attached node. */
+/** @internal The interface through which the simulated network accesses a listening node. */
 export interface NetworkEndpoint {
-  readonly name: string
-  readonly peer: string
-  readonly handlers: NetworkHandlers | undefined
-  addresses(): string[]
-  isConnected(to: NetworkEndpoint): boolean
-  dropConnection(to: NetworkEndpoint): void
+  readonly host: VirtualHost
+  /** Reports another node as discovered. */
+  discover(other: NetworkEndpoint): void
+  /** Closes this node's connections to a host, without notifying the other ends. */
+  dropConnectionsTo(host: VirtualHost): void
+  /** Cuts short the retransmission backoff of this node's LAN connections. */
+  retransmitNow(): void
+}
+
+/** @internal Where a new connection to an address leads. */
+export interface Destination {
+  /** The host that gets the packets, or whose site gets them. Undefined if there is none. */
+  readonly host: VirtualHost | undefined
+  /** What a firewall or NAT on the way does with the connection, if it does not let it pass. */
+  readonly firewall: FirewallAction | undefined
 }
 
 /**
@@ -35,12 +44,16 @@ export interface NetworkEndpoint {
  */
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
+  readonly #hostsByIp = new Map<string, VirtualHost>()
+  /** The listening nodes, by multiaddress. */
+  readonly #endpoints = new Map<string, NetworkEndpoint>()
   /** The directed paths (`from>to`) on which all packets are dropped. */
   readonly #partitionedPaths = new Set<string>()
   /** The directed paths (`from>to`) on which no new connection can be opened. */
   readonly #firewalledPaths = new Set<string>()
-  readonly #lastDeliveryAtByPath = new Map<string, number>()
   readonly #wanLinksByHost = new Map<string, VirtualLine>()
+  readonly #wanLinksByIp = new Map<string, VirtualLine>()
+  #nextEphemeralPort = firstEphemeralPort
   #packetLossRate = 0
   #messageCount = 0
   /** The virtual time of the last change to `loss` or to the partitions. */
@@ -57,11 +70,18 @@ export class VirtualLan {
    */
   meshSize = 6
   /**
-   * @internal Whether partitions are as silent as on a real network. A dial across one then waits
-   * for its timeout, and `heal` tells no node that it has ended. By default the dial fails at once
-   * and the nodes rediscover each other at once, which keeps tests short.
+   * @internal Whether the network behaves as the contract suite demands. Set this before a node
+   * starts. By default, the network takes shortcuts that keep users' tests short:
+   *
+   * - Nodes of a site discover each other at once, when they start and when a partition heals.
+   * - On a LAN, a handshake takes no time, and a dial fails at once where it would time out.
+   * - On a LAN, a partition closes a connection, and `heal` ends the backoff of one that is left.
+   * - On a LAN, `loss` also makes every packet slower.
+   * - A new connection replaces one that the other end has closed.
+   * - A one-way partition does not hold up the opposite direction.
+   * - A node that stops does not wait for its neighbours.
    */
-  hasSilentPartitions = false
+  isFaithful = false
   /** @internal Whether multicast works within a site. */
   hasMulticast = true
 
@@ -77,6 +97,8 @@ export class VirtualLan {
    */
   line(hosts: readonly string[], options: LineOptions = {}): VirtualLine {
     const wanLink = new VirtualLine(options)
+    wanLink.publicIp = nthIp('198.18', this.#wanLinksByIp.size)
+    this.#wanLinksByIp.set(wanLink.publicIp, wanLink)
     for (const host of hosts) this.#wanLinksByHost.set(host, wanLink)
     return wanLink
   }
@@ -104,17 +126,21 @@ export class VirtualLan {
     this.changedAt = this.clock.now()
     this.#partitionedPaths.add(pathKeyOf(a, b))
     if (!oneWay) this.#partitionedPaths.add(pathKeyOf(b, a))
-    const endpointA = this.host(a).network
-    const endpointB = this.host(b).network
-    if (endpointA === undefined || endpointB === undefined || this.route(a, b).length > 0) return
-    this.clock.after(
-      this.random() * maxPartitionDetectionMs,
-      () => this.isCut(a, b) && this.host(a).run(() => endpointA.dropConnection(endpointB)),
-    )
-    this.clock.after(
-      this.random() * maxPartitionDetectionMs,
-      () => this.isCut(a, b) && this.host(b).run(() => endpointB.dropConnection(endpointA)),
-    )
+
+    const hostA = this.host(a)
+    const hostB = this.host(b)
+    if (this.isFaithful || this.route(a, b).length > 0) return
+    this.#dropConnectionsSoon(hostA, hostB)
+    this.#dropConnectionsSoon(hostB, hostA)
+  }
+
+  #dropConnectionsSoon(host: VirtualHost, remoteHost: VirtualHost): void {
+    for (const endpoint of this.endpointsOn(host)) {
+      this.clock.after(this.random() * maxPartitionDetectionMs, () => {
+        if (!this.isCut(host.name, remoteHost.name)) return
+        host.run(() => endpoint.dropConnectionsTo(remoteHost))
+      })
+    }
   }
 
   /**
@@ -139,29 +165,12 @@ export class VirtualLan {
   heal(): void {
     this.changedAt = this.clock.now()
     this.#partitionedPaths.clear()
-    for (const { network } of this.#hosts.values()) {
-      if (network === undefined) continue
-      if (this.hasSilentPartitions) this.#announceInTurn(network)
-      else this.announce(network)
-    }
-  }
+    if (this.isFaithful) return
 
-  /**
-   * Simulates the next periodic announcement, through which nodes that started during a partition
-   * first meet. On a real network, a node makes it only if it has no neighbour in its site with a
-   * smaller peer ID.
-   */
-  #announceInTurn(network: NetworkEndpoint): void {
-    const host = this.host(network.name)
-    const announceIfDesignated = (): void => {
-      const hasSmallerNeighbour = this.#othersInSiteOf(network).some(
-        (other) => other.peer < network.peer && network.isConnected(other),
-      )
-      if (host.network !== network || hasSmallerNeighbour || !this.hasMulticast) return
-
-      for (const other of this.#othersInSiteOf(network)) this.#reportDiscovery(network, other)
+    for (const endpoint of this.#endpoints.values()) {
+      endpoint.retransmitNow()
+      this.announce(endpoint)
     }
-    this.clock.after(this.random() * announcementIntervalMs, () => host.run(announceIfDesignated))
   }
 
   /** Returns whether packets between two hosts are dropped in at least one direction. */
@@ -213,70 +222,124 @@ export class VirtualLan {
     this.host(name).resume()
   }
 
-  /** @internal */
+  /** @internal Returns the host with this name. The first call creates it, without a node. */
   host(name: string): VirtualHost {
-    const host = this.#hosts.get(name) ?? new VirtualHost(this.clock)
+    const existing = this.#hosts.get(name)
+    if (existing !== undefined) return existing
+
+    const host = new VirtualHost(name, nthIp('10.0', this.#hosts.size))
     this.#hosts.set(name, host)
+    this.#hostsByIp.set(host.ip, host)
     return host
   }
 
   /**
-   * @internal Simulates multicast DNS: the node and all reachable nodes in its site discover each
-   * other.
+   * @internal Makes a node listen, and returns its multiaddress. Like a real node, it gets a new
+   * port each time if another node on its host has the default one.
    */
-  announce(network: NetworkEndpoint): void {
-    if (!this.hasMulticast) return
-
-    for (const other of this.#othersInSiteOf(network)) {
-      this.#reportDiscovery(network, other)
-      this.#reportDiscovery(other, network)
+  listen(endpoint: NetworkEndpoint): string {
+    let address = addressOf(endpoint.host, defaultPort)
+    if (this.#endpoints.has(address)) {
+      address = addressOf(endpoint.host, this.#nextEphemeralPort)
+      this.#nextEphemeralPort += 1
     }
+    this.#endpoints.set(address, endpoint)
+    return address
   }
 
-  /** Returns the other nodes in a node's site that no partition separates from it. */
-  #othersInSiteOf(network: NetworkEndpoint): NetworkEndpoint[] {
-    return [...this.#hosts.values()]
-      .flatMap((host) => host.network ?? [])
-      .filter((other) => other !== network && !this.isCut(network.name, other.name))
-      .filter((other) => this.route(network.name, other.name).length === 0)
+  /** @internal */
+  stopListening(address: string): void {
+    this.#endpoints.delete(address)
   }
 
-  #reportDiscovery(announcer: NetworkEndpoint, listener: NetworkEndpoint): void {
-    this.deliver(announcer, listener, () =>
-      listener.handlers?.onDiscover(announcer.peer, announcer.addresses()),
-    )
+  /** @internal Returns the node that listens on a host, at the port of the dialled address. */
+  endpointAt(host: VirtualHost, dialledAddress: string): NetworkEndpoint | undefined {
+    return this.#endpoints.get(addressOf(host, portOf(dialledAddress)))
+  }
+
+  /** @internal */
+  endpointsOn(host: VirtualHost): NetworkEndpoint[] {
+    return [...this.#endpoints.values()].filter((endpoint) => endpoint.host === host)
+  }
+
+  /** @internal Returns the IP address of `host` as `observer` sees it, which NAT changes. */
+  ipSeenBy(observer: VirtualHost, host: VirtualHost): string {
+    const wanLink = this.#wanLinksByHost.get(host.name)
+    const isTranslated =
+      wanLink?.nat === true && wanLink !== this.#wanLinksByHost.get(observer.name)
+    return isTranslated ? wanLink.publicIp : host.ip
   }
 
   /**
-   * @internal Delivers a message between two nodes on the same LAN, in order and after a small
-   * random delay. Passing `onLost` makes delivery reliable, as with TCP: the message is
-   * retransmitted despite packet loss and partitions. `onLost` is called if the connection closes
-   * while a partition is blocking the message.
+   * @internal Returns the IP address that `observer` finds for a host name. From outside, a host
+   * behind NAT has the router's address if the port is forwarded to it.
    */
-  deliver(
-    from: NetworkEndpoint,
-    to: NetworkEndpoint,
-    onArrival: () => void,
-    onLost?: () => void,
-  ): void {
-    const path = pathKeyOf(from.name, to.name)
-    const lossDelayMs =
-      onLost !== undefined && this.#packetLossRate > 0 && this.random() < this.#packetLossRate
-        ? retransmitDelayMs
-        : 0
-    const deliverAt = Math.max(
-      this.#lastDeliveryAtByPath.get(path) ?? 0,
-      this.clock.now() + lossDelayMs + 0.2 + this.random() * (this.#packetLossRate > 0 ? 20 : 2),
+  resolve(observer: VirtualHost, name: string): string {
+    const host = this.host(name)
+    const isForwarded = this.#wanLinksByHost.get(name)?.forwardsTo === name
+    return isForwarded ? this.ipSeenBy(observer, host) : host.ip
+  }
+
+  /** @internal Finds out where a connection from a host to a multiaddress leads. */
+  locate(from: VirtualHost, address: string): Destination {
+    const ip = hostOf(address)
+    const router = this.#wanLinksByIp.get(ip)
+    const host = router === undefined ? this.#hostsByIp.get(ip) : this.#hostBehind(router)
+    if (host === undefined) return { host, firewall: 'drop' }
+
+    const site = this.#wanLinksByHost.get(host.name)
+    const isFromOutside = site !== this.#wanLinksByHost.get(from.name)
+    // NAT does not forward connections from its own site back into it.
+    const isForwarded = router?.forwardsTo !== undefined && isFromOutside
+    const isUpToRouter = !isForwarded && (isFromOutside || router !== undefined)
+    const routerAction = site?.firewall ?? (site?.nat === true ? 'drop' : undefined)
+
+    if (this.hasFirewall(from.name, host.name)) return { host, firewall: 'drop' }
+    if (isUpToRouter && routerAction !== undefined) return { host, firewall: routerAction }
+    if (host.isPoweredOff) return { host, firewall: 'drop' }
+    return { host, firewall: host === from ? undefined : host.firewall }
+  }
+
+  /** Returns the host to which a router forwards connections, or else any host of its site. */
+  #hostBehind(router: VirtualLine): VirtualHost | undefined {
+    const name =
+      router.forwardsTo ?? [...this.#wanLinksByHost].find(([, line]) => line === router)?.[0]
+    return name === undefined || !router.nat ? undefined : this.host(name)
+  }
+
+  /** @internal Returns the time that a packet takes within a site. */
+  localDelayMs(): number {
+    const isCongested = this.#packetLossRate > 0 && !this.isFaithful
+    return 0.2 + this.random() * (isCongested ? 20 : 2)
+  }
+
+  /** @internal Delivers a multicast packet to all other nodes in a node's site that it can reach. */
+  deliver(from: NetworkEndpoint, onArrival: (to: NetworkEndpoint) => void): void {
+    if (!this.hasMulticast) return
+
+    const { name } = from.host
+    const site = this.#wanLinksByHost.get(name)
+    const receivers = [...this.#endpoints.values()].filter(
+      (to) =>
+        to !== from &&
+        this.#wanLinksByHost.get(to.host.name) === site &&
+        !this.drops(name, to.host.name),
     )
-    this.#lastDeliveryAtByPath.set(path, deliverAt)
-    const send = (): void => {
-      if (!this.drops(from.name, to.name)) return this.host(to.name).run(onArrival)
-      if (onLost === undefined) return
-      if (from.isConnected(to) && to.isConnected(from)) {
-        this.clock.after(partitionRetryIntervalMs, send)
-      } else onLost()
-    }
-    this.clock.after(deliverAt - this.clock.now(), send)
+    this.clock.after(multicastDelayMs, () => {
+      for (const to of receivers) onArrival(to)
+    })
+  }
+
+  /**
+   * @internal The shortcut for multicast DNS: a node and all reachable nodes in its site discover
+   * each other at once.
+   */
+  announce(endpoint: NetworkEndpoint): void {
+    this.deliver(endpoint, (other) => {
+      if (this.isCut(endpoint.host.name, other.host.name)) return
+      other.host.run(() => other.discover(endpoint))
+      endpoint.host.run(() => endpoint.discover(other))
+    })
   }
 
   /** @internal */
@@ -288,34 +351,7 @@ export class VirtualLan {
 
 const pathKeyOf = (from: string, to: string): string => `${from}>${to}`
 
-/** A simulated machine, which runs at most one node at a time. */
-class VirtualHost {
-  network: NetworkEndpoint | undefined
-  /**
-   * Whether the host has had a power failure. A host without power responds to no packets from
-   * across a WAN link, not even with a TCP reset.
-   */
-  isPoweredOff = false
-  #deferredTasks: (() => void)[] | undefined
+const addressOf = ({ ip }: VirtualHost, port: number): string => `/ip4/${ip}/tcp/${port}`
 
-  constructor(readonly clock: VirtualClock) {}
-
-  get isPaused(): boolean {
-    return this.#deferredTasks !== undefined
-  }
-
-  pause(): void {
-    this.#deferredTasks ??= []
-  }
-
-  resume(): void {
-    const deferredTasks = this.#deferredTasks ?? []
-    this.#deferredTasks = undefined
-    for (const task of deferredTasks) task()
-  }
-
-  run(task: () => void): void {
-    if (this.#deferredTasks === undefined) task()
-    else this.#deferredTasks.push(task)
-  }
-}
+const nthIp = (prefix: string, index: number): string =>
+  `${prefix}.${Math.floor(index / 250)}.${(index % 250) + 1}`

@@ -1,9 +1,7 @@
 /**
- * Simulates, for tests with a `VirtualCluster`, a site's WAN link and the TCP connections that
- * cross it: latency, limited bandwidth with a buffer, and outages that cause retransmission with
- * exponential backoff.
+ * Simulates, for tests with a `VirtualCluster`, a site's WAN link and its router: latency, limited
+ * bandwidth with a buffer, outages, NAT and a firewall.
  */
-import type { VirtualClock } from './virtual-clock.ts'
 
 /** Options for a simulated WAN link. See `VirtualLan.line`. */
 export interface LineOptions {
@@ -23,12 +21,12 @@ export interface LineOptions {
   readonly nat?: boolean
 }
 
-const packetSize = { payloadBytes: 1400, headerBytes: 100 }
 /**
- * Simulated TCP retransmits a lost packet after one round trip plus this delay, and doubles the
- * wait after each further loss.
+ * @internal What a firewall does with a packet. `reject` answers with the ICMP error "port
+ * unreachable", which refuses a new connection but is ignored by an open one. `reset` answers with a
+ * TCP reset, which also closes an open connection.
  */
-const retransmitDelayMs = 200
+export type FirewallAction = 'drop' | 'reject' | 'reset'
 
 /**
  * A simulated WAN link that connects the servers of one site to all other servers. Create one with
@@ -60,6 +58,20 @@ export class VirtualLine {
   delayMs = 0
   /** The total bytes that the link has carried in both directions, including packet headers. */
   bytes = 0
+  /** @internal What happens to packets in both directions while `isOut` is true. */
+  outage: FirewallAction = 'drop'
+  /**
+   * @internal What the router does with new connections from other sites, if it filters them. NAT
+   * drops them by default. A forwarded port is exempt.
+   */
+  firewall: FirewallAction | undefined
+  /**
+   * @internal The host to which NAT forwards connections to `publicIp`. A site with NAT whose only
+   * host is named here is a cloud server behind 1:1 NAT.
+   */
+  forwardsTo: string | undefined
+  /** @internal The address at which other sites see the hosts of this site, if it has NAT. */
+  publicIp = ''
   readonly roundTripMs: number
   readonly nat: boolean
   readonly #bytesPerMs: number
@@ -103,107 +115,3 @@ export class VirtualLine {
 type Direction = 'up' | 'down'
 /** The WAN links that a packet crosses between two hosts, each with the direction of travel. */
 export type Route = readonly (readonly [VirtualLine, Direction])[]
-
-interface Packet {
-  readonly bytes: number
-  readonly onArrival: () => void
-}
-
-/**
- * @internal One direction of a simulated TCP connection across WAN links. All data is delivered in
- * order, until the pipe is closed.
- */
-export class TcpPipe {
-  /** The packets that have not arrived yet. The first `#inFlightCount` of them are in flight. */
-  #packets: Packet[] = []
-  #inFlightCount = 0
-  #lastArrivalAt = 0
-  #isTransmitScheduled = false
-  /**
-   * Incremented when the packets in flight are lost or the pipe is closed. Each packet's arrival
-   * timer remembers the generation, and does nothing if the generation has changed.
-   */
-  #generation = 0
-  #consecutiveLosses = 0
-
-  constructor(
-    readonly clock: VirtualClock,
-    readonly route: Route,
-    readonly isPartitioned: () => boolean,
-    /** Called for each packet that arrives. */
-    readonly onData: () => void,
-  ) {}
-
-  send(bytes: number, onArrival: () => void): void {
-    for (
-      let remainingBytes = bytes;
-      remainingBytes > packetSize.payloadBytes;
-      remainingBytes -= packetSize.payloadBytes
-    ) {
-      this.#packets.push({ bytes: packetSize.payloadBytes, onArrival() {} })
-    }
-    this.#packets.push({ bytes: bytes % packetSize.payloadBytes, onArrival })
-    this.#transmit()
-  }
-
-  close(): void {
-    this.#packets = []
-    this.#inFlightCount = 0
-    this.#generation += 1
-  }
-
-  #transmit(): void {
-    while (!this.#isTransmitScheduled && this.#inFlightCount < this.#packets.length) {
-      const now = this.clock.now()
-      const bufferFreeAt = Math.max(
-        ...this.route.map(([wanLink, direction]) => wanLink.bufferFreeAt(direction)),
-      )
-      if (bufferFreeAt > now + 0.001) return this.#transmitAfter(bufferFreeAt - now)
-      const bytes = this.#packets[this.#inFlightCount]!.bytes + packetSize.headerBytes
-      this.#inFlightCount += 1
-      this.#lastArrivalAt = Math.max(
-        this.#lastArrivalAt,
-        now +
-          this.route.reduce(
-            (ms, [wanLink, direction]) => ms + wanLink.transmitPacket(direction, bytes, now),
-            0,
-          ),
-      )
-      const generation = this.#generation
-      this.clock.after(
-        this.#lastArrivalAt - now,
-        () => generation === this.#generation && this.#onPacketArrival(),
-      )
-    }
-  }
-
-  #onPacketArrival(): void {
-    if (this.isPartitioned() || this.route.some(([wanLink]) => wanLink.isOut)) {
-      const roundTripMs = this.route.reduce(
-        (ms, [wanLink]) => ms + wanLink.roundTripMs + wanLink.delayMs,
-        0,
-      )
-      this.#inFlightCount = 0
-      this.#lastArrivalAt = 0
-      this.#generation += 1
-      this.#consecutiveLosses += 1
-      return this.#transmitAfter(
-        (roundTripMs + retransmitDelayMs) * 2 ** (this.#consecutiveLosses - 1),
-      )
-    }
-    const { onArrival } = this.#packets.shift()!
-    this.#inFlightCount -= 1
-    this.#consecutiveLosses = 0
-    this.onData()
-    onArrival()
-  }
-
-  #transmitAfter(ms: number): void {
-    if (this.#isTransmitScheduled) return
-    this.#isTransmitScheduled = true
-    this.clock.after(ms, () => {
-      this.#isTransmitScheduled = false
-      this.#transmit()
-    })
-  }
-}

@@ -19,7 +19,7 @@ export class TwoSides {
   #round = 0
 
   private constructor() {
-    this.cluster.hub.hasSilentPartitions = true
+    this.cluster.hub.isFaithful = true
   }
 
   static async start(

@@ -80,7 +80,7 @@ export class ScenarioRun {
     this.#createNode = release
 
     const { hub } = this.cluster
-    hub.hasSilentPartitions = true
+    hub.isFaithful = true
     const peersByServer = Object.entries(networks[conditions.network](hub))
     const absentPeerNames = conditions.absence === 'complete' ? [] : ['absentee']
     this.servers = peersByServer.map(([name, peers], index) =>
@@ -90,9 +90,7 @@ export class ScenarioRun {
       }),
     )
 
-    // Put the absent peer behind a link, because only there does a frozen virtual host still accept
-    // TCP connections, as a real one does.
-    hub.line(['absentee'], { roundTripMs: conditions.network === 'lan' ? 1 : 60 })
+    if (conditions.network !== 'lan') hub.line(['absentee'], { roundTripMs: 60 })
     this.#absentPeer = this.createServer('absentee', { entityId: entityIdOf(99) })
     if (conditions.load === 'busy') this.#generateLoad(0)
   }

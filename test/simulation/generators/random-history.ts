@@ -23,7 +23,7 @@ export class RandomHistory extends VirtualCluster {
     readonly options: HistoryOptions = {},
   ) {
     super({ seed })
-    this.hub.hasSilentPartitions = true
+    this.hub.isFaithful = true
     this.drawSettings = settingsOf(seed, options)
   }
 

@@ -19,7 +19,7 @@ const scenarios = [
 export async function simulateRareScenarios(seed: number): Promise<void> {
   for (const scenario of scenarios) {
     const cluster = new VirtualCluster({ seed })
-    cluster.hub.hasSilentPartitions = true
+    cluster.hub.isFaithful = true
     await scenario(cluster)
   }
 }

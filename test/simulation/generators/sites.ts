@@ -335,4 +335,4 @@ class SitesHistory extends RandomHistory {
 const lampOn = (viewer: VirtualServer, { name }: VirtualServer): unknown =>
   viewer.node.get('device_state', name)
 
-const isConnected: PairPredicate = (a, b) => a.network.connections.has(b.network.peer)
+const isConnected: PairPredicate = (a, b) => a.network.neighbours.has(b.network.peer)

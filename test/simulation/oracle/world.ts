@@ -114,8 +114,8 @@ export class World {
     if (!isReachable || Math.max(since, this.lastPacketLossAt(loss)) > before) return false
     if (this.#networkChangedAt < this.now - indirectSettleMs) return true
     const [forwardConnection, reverseConnection] = [
-      a.virtual.network.connections.get(b.virtual.network.peer),
-      b.virtual.network.connections.get(a.virtual.network.peer),
+      a.virtual.network.neighbours.get(b.virtual.network.peer),
+      b.virtual.network.neighbours.get(a.virtual.network.peer),
     ]
     return (
       Math.max(

@@ -69,8 +69,10 @@ describe('the dialler', () => {
     onTestFinished,
   }) => {
     let isArriving = true
-    Object.assign(VirtualNetwork.prototype, { isArriving: () => isArriving })
-    onTestFinished(() => void Reflect.deleteProperty(VirtualNetwork.prototype, 'isArriving'))
+    const spy = vi
+      .spyOn(VirtualNetwork.prototype, 'isArriving')
+      .mockImplementation(() => isArriving)
+    onTestFinished(() => spy.mockRestore())
     const cluster = new VirtualCluster({ seed: 1 })
     await cluster.add(2)
     expect(await cluster.settle(5000)).toBeUndefined()

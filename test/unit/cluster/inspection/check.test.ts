@@ -93,7 +93,10 @@ describe('check() reports', () => {
 
     line.isOut = true
     await cluster.waitFor(() => branch.node.hasJoined(), 41_000)
-    expect(await runFailingCheck(branch), 'while disconnected').toEqual(findings)
+    expect(await cluster.letRun(branch.node.check()), 'while disconnected').toMatchObject({
+      agreed: false,
+      alarms: [expect.stringContaining('No server answers at the peer address 10.0.0.1:4001')],
+    })
 
     line.isOut = false
     await cluster.pass(5000)
@@ -106,7 +109,7 @@ describe('check() reports', () => {
     const [server] = await addServers(cluster, 1)
     await cluster.pass(5000)
     const [script] = await addServers(cluster, 1, { peers: ['server1'] })
-    await cluster.until(() => server.network.connections.size > 0, 5000, 1)
+    await cluster.until(() => server.network.neighbours.size > 0, 5000, 1)
 
     script.kill()
     await cluster.pass(10_000)

@@ -326,7 +326,9 @@ describe('a planned restart', () => {
     vi.spyOn(survivor.network, 'isRefused').mockResolvedValue(true)
     // Delay closing the connections by 500 ms, as happens on a busy machine.
     const close = restarting.network.stop.bind(restarting.network)
-    vi.spyOn(restarting.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
+    vi.spyOn(restarting.network, 'stop').mockImplementation(() =>
+      cluster.pass(500).then(() => close()),
+    )
     await restarting.stop({ returnMs: 10_000 })
     await cluster.pass(5000)
     expect(lostStates).toEqual([])

@@ -353,15 +353,9 @@ describe.each([
 
   it('detects the closed port of a process that has exited', async () => {
     const [address] = b.network.addresses()
-    expect(await a.network.isRefused(address!)).toBe(false)
+    expect(await advanceUntilSettled(a.network.isRefused(address!))).toBe(false)
     await b.network.stop()
-    // Retry, because the virtual network decides at random whether the host is down too, in which
-    // case nothing refuses the connection.
-    let isRefused = false
-    for (let attempt = 0; attempt < 50 && !isRefused; attempt += 1) {
-      isRefused = await a.network.isRefused(address!)
-    }
-    expect(isRefused).toBe(true)
+    expect(await advanceUntilSettled(a.network.isRefused(address!))).toBe(true)
   })
 })
 
