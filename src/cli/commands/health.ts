@@ -64,13 +64,14 @@ export const healthCommands: readonly Command[] = [
       const { readAsteriskStatus } = await import('./on-demand.ts')
       return readAsteriskStatus(client, options, terminal.env)
     },
-    show: ({ problems, ...status }, output) =>
+    show: ({ problems, unchecked = [], ...status }, output) =>
       [
         ...Object.entries(status).map(
           ([name, value]) =>
             `${name.replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)}: ${value ?? 'unknown'}`,
         ),
         ...problems.map((problem) => colourize(output, `problem: ${problem}`, 'red')),
+        ...unchecked.map((message) => colourize(output, `note: ${message}`, 'yellow')),
       ].join('\n'),
     isSuccess: ({ problems }) => problems.length === 0,
   }),

@@ -119,7 +119,7 @@ async function disconnect(
   }
 
   try {
-    await storeSwitchesInAsterisk(plan.pbx, switches)
+    printWarnings(stdout, await storeSwitchesInAsterisk(plan.pbx, switches))
   } finally {
     printWarnings(stdout, await deleteOwnMailboxes(client, mailboxes))
   }

@@ -14,6 +14,7 @@ import { checkLoopback } from './check/loopback.ts'
 import { corosyncMessage } from './check/old-mechanisms.ts'
 import { isCorosyncActive } from './inspect/corosync.ts'
 import { readHints } from './inspect/dialplan.ts'
+import { IncompleteListingError } from './inspect/listing.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { planSetup, type SetupPlan } from './plan/plan.ts'
@@ -30,28 +31,41 @@ const consoleTimeoutMs = 5000
  */
 const logLookbackBytes = 50_000
 
+export interface AsteriskStatus extends BridgeStatus {
+  /** One message for each inspection that had no result. Absent if there is none. */
+  readonly unchecked?: readonly string[]
+}
+
+interface Inspection {
+  readonly problems: readonly string[]
+  readonly unchecked: readonly string[]
+}
+
 export async function readAsteriskStatus(
   client: ApiClient,
   flags: Flags,
   env: NodeJS.ProcessEnv,
-): Promise<BridgeStatus> {
+): Promise<AsteriskStatus> {
   if (flags['node'] !== undefined) return client.asterisk()
   const status = await client.asterisk<BridgeStatus>().catch(async (error: unknown) => {
     if (!(error instanceof LampfieldError)) throw error
-    const causes = await diagnose(undefined, flags, env)
+    const { problems, unchecked } = await diagnose(undefined, flags, env)
+    const causes = [...problems, ...unchecked]
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
 
   // Look for connection problems and misspelled hints concurrently. If Asterisk hangs, the user
   // then waits for one console timeout instead of two.
-  const [causes, hintProblems] = await Promise.all([
+  const [connection, hints] = await Promise.all([
     diagnose(status, flags, env),
     tryInspect(async () => {
       const { settings } = new NodeConf(flags, env)
       return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
     }),
   ])
-  return { ...status, problems: [...causes, ...hintProblems, ...status.problems] }
+  const problems = [...connection.problems, ...hints.problems, ...status.problems]
+  const unchecked = [...connection.unchecked, ...hints.unchecked]
+  return { ...status, problems, ...(unchecked.length > 0 && { unchecked }) }
 }
 
 /**
@@ -70,8 +84,8 @@ export async function findSetupAdvice(
     diagnoseCorosync(status),
   ])
   return [
-    ...setup.map((message): Symptom => ({ kind: 'setup', message, remedy: '' })),
-    ...corosync.map((message): Symptom => ({ kind: 'corosync', message })),
+    ...setup.problems.map((message): Symptom => ({ kind: 'setup', message, remedy: '' })),
+    ...corosync.problems.map((message): Symptom => ({ kind: 'corosync', message })),
   ]
 }
 
@@ -80,7 +94,7 @@ export async function findSetupAdvice(
  * stops, the module deletes the states that the node has sent to Asterisk. There is no warning in
  * `observe` mode, because the node then sends no states.
  */
-function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
+function diagnoseCorosync({ mode }: BridgeStatus): Promise<Inspection> {
   return tryInspect(async () => {
     const isHarmful = mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
     return isHarmful ? [corosyncMessage] : []
@@ -91,20 +105,24 @@ function diagnose(
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
-): Promise<string[]> {
+): Promise<Inspection> {
   return tryInspect(() => diagnoseConnection(status, new NodeConf(flags, env)))
 }
 
 /**
- * Runs a function that looks for problems in the local Asterisk. Returns an empty list if Asterisk
+ * Runs a function that looks for problems in the local Asterisk. Reports nothing if Asterisk
  * or the configuration cannot be inspected, which is normal without root.
  */
-async function tryInspect(inspect: () => Promise<string[]>): Promise<string[]> {
+async function tryInspect(inspect: () => Promise<string[]>): Promise<Inspection> {
   try {
-    return await inspect()
+    return { problems: await inspect(), unchecked: [] }
   } catch (error) {
+    if (error instanceof IncompleteListingError) return { problems: [], unchecked: [error.message] }
+
     const isExpected = error instanceof LampfieldError || error instanceof CommandError
-    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') return []
+    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') {
+      return { problems: [], unchecked: [] }
+    }
     throw error
   }
 }

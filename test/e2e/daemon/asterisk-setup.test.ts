@@ -25,18 +25,30 @@ const pickupListing = `  '_**.' =>  1. Macro(user-callerid)
  *
  * The `systemctl` stub writes its verb to the file `asked`, and blocks until the test has emptied
  * that file. A file in `console/` adds its content to the output of the Asterisk console command of
- * the same name.
+ * the same name, and a script in `replies/` replaces that command.
  */
 function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
   const directory = mkdtempSync(join(sitesDirectory, 'site-'))
   const pathTo = (name: string): string => join(directory, name)
-  for (const name of ['bin', 'etc', 'data', 'console']) mkdirSync(pathTo(name))
-  const asterisk = `echo "  Configuration directory:     ${pathTo('etc')}"
+  for (const name of ['bin', 'etc', 'data', 'console', 'replies']) mkdirSync(pathTo(name))
+  const asterisk = `[ ! -e "${pathTo('replies')}/$2" ] || exec bash "${pathTo('replies')}/$2"
+rows() {
+echo "  Configuration directory:     ${pathTo('etc')}"
 echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${asteriskPort}"
 printf '%s.so  Module  0  Running  core\\n' ${modules}
 [ "$2" != "dialplan show app-pickup" ] || echo "${pickupListing}"
 [ ! -e "${pathTo('console')}/$2" ] || cat "${pathTo('console')}/$2"
-[ ! -e ${pathTo('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
+[ ! -e ${pathTo('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"
+}
+rows "$@"
+count() { rows "$1" "$2" | grep -cE "$3"; }
+case "$2" in
+  'module show') echo "$(count "$@" ' Running') modules loaded" ;;
+  'pjsip show transports') echo "Objects found: $(count "$@" '^Transport:')" ;;
+  'pjsip list endpoints') echo "Objects found: $(count "$@" '^ Endpoint:')" ;;
+  'pjsip show identifies') echo "Objects found: $(count "$@" '^ Identify:')" ;;
+  'dialplan show'*) echo "-= 1 extension ($(count "$@" ' [0-9]+\\. ') priorities) in 1 context. =-" ;;
+esac`
   writeFileSync(pathTo('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
   writeFileSync(
     pathTo('bin/systemctl'),
@@ -300,6 +312,48 @@ describe('status while res_corosync is loaded', () => {
 
     writeFileSync(pathTo('console/corosync show config'), 'No such command\n')
     await expect.poll(status).toMatchObject({ healthy: true })
+  })
+})
+
+describe('a listing from which a busy Asterisk drops rows', () => {
+  const partialListing = `printf ' Endpoint:  %s\\n' {1..900}; echo 'Objects found: 1000'`
+
+  test.for([
+    ['in every attempt', partialListing],
+    [
+      'and then all rows',
+      `[ -e "$0.seen" ] && echo ' Endpoint:  <Endpoint/CID>' && exit; touch "$0.seen"; ${partialListing}`,
+    ],
+    ['and everything else', 'true'],
+  ] as const)('%s stops the setup before it changes a file', async ([, script]) => {
+    const { pathTo, setup, files } = makeSite('[local]\ntype=transport\n')
+    writeFileSync(pathTo('replies/pjsip list endpoints'), script)
+    const before = files()
+
+    const { code, err } = await setup([], 'n\n')
+    expect(err).toContain('could not check "pjsip list endpoints"')
+    expect(code).toBe(1)
+    expect(files()).toEqual(before)
+  })
+
+  test('is a note of asterisk status, and no problem', async () => {
+    const sipPort = await freePort()
+    const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
+    asterisk.ownStates.set('PJSIP/100', 'INUSE')
+    await asterisk.start()
+    onTestFinished(() => asterisk.kill())
+    const { pathTo } = makeSite('[local]\ntype=transport\n', asterisk.port)
+    writeFileSync(
+      pathTo('etc/lampfield.conf'),
+      `[asterisk]\nmode = bridge\nsip_listen = ${sipPort}\nasterisk = 127.0.0.1:${asterisk.port}\n`,
+    )
+    writeFileSync(pathTo('replies/dialplan show'), `echo "${pickupListing}"`)
+    const node = await startNode(pathTo('data'), ['--config', pathTo('etc/lampfield.conf')])
+    onTestFinished(async () => void (await node.stop()))
+
+    const status = () => cli(['asterisk', 'status', '--data-dir', pathTo('data')])
+    await expect.poll(async () => (await status()).code).toBe(0)
+    expect((await status()).out).toMatch(/^note: could not check "dialplan show"/m)
   })
 })
 

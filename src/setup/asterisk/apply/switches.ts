@@ -37,19 +37,30 @@ export async function readSharedSwitches(
 /**
  * Makes Asterisk persist the states of switches, by running `devstate change` for each switch. Call
  * this only after Asterisk is disconnected from the node, or Asterisk would publish the states to
- * the cluster as new changes.
+ * the cluster as new changes. Returns warnings for the administrator.
  */
 export async function storeSwitchesInAsterisk(
   pbx: Pbx,
   sharedSwitches: readonly DeviceState[],
-): Promise<void> {
-  const switches = pbx.isFreepbx
-    ? [
-        ...sharedSwitches.filter(({ name }) => !freepbxLampPattern.test(name)),
-        ...(await readNightSwitches()),
-      ]
-    : sharedSwitches
+): Promise<string[]> {
+  if (!pbx.isFreepbx) {
+    await changeDeviceStates(sharedSwitches)
+    return []
+  }
 
+  const command = 'database show DAYNIGHT'
+  const { text, isComplete } = await readListing(command, databaseFormat)
+  await changeDeviceStates([
+    ...sharedSwitches.filter(({ name }) => !freepbxLampPattern.test(name)),
+    ...parseNightSwitches(text),
+  ])
+  if (isComplete) return []
+  return [
+    `The setup could not check all day/night switches, because Asterisk's console dropped a part of "${command}". If a lamp is wrong, toggle its switch twice.`,
+  ]
+}
+
+async function changeDeviceStates(switches: readonly DeviceState[]): Promise<void> {
   for (const { name, state } of switches) {
     await runAsteriskCommand(`devstate change "${name.replaceAll(/["\\]/g, '\\$&')}" ${state}`)
   }
@@ -59,9 +70,8 @@ export async function storeSwitchesInAsterisk(
  * Returns the state that the lamp of each FreePBX day/night switch should show. The state is
  * derived from the switch's AstDB key, which decides how calls are actually routed.
  */
-async function readNightSwitches(): Promise<DeviceState[]> {
+function parseNightSwitches(listing: string): DeviceState[] {
   const { keyPrefix, lampPrefix, modes } = dayNightSwitchFormat
-  const listing = await readListing('database show DAYNIGHT', databaseFormat)
 
   return [...modes].flatMap(([state, mode]) => {
     const rows = listing.matchAll(new RegExp(`^/${keyPrefix}(\\d+) *: ${mode} *$`, 'gm'))

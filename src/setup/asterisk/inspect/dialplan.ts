@@ -2,7 +2,7 @@
  * Reads extensions, hints and FreePBX feature codes from the dialplan that the running Asterisk has
  * loaded, by parsing the output of `dialplan show`.
  */
-import { readListing, type ListingFormat } from './listing.ts'
+import { readCompleteListing, type ListingFormat } from './listing.ts'
 
 /** Asterisk prints one line for each priority, and counts a hint as a priority. */
 const dialplanFormat: ListingFormat = {
@@ -35,7 +35,7 @@ export interface FeatureCode {
 
 /** Returns the extensions defined directly in a context, ignoring included contexts. */
 export async function readExtensions(context: string): Promise<Extension[]> {
-  return parseExtensions(await readListing(`dialplan show ${context}`, dialplanFormat))
+  return parseExtensions(await readCompleteListing(`dialplan show ${context}`, dialplanFormat))
 }
 
 /**
@@ -44,7 +44,7 @@ export async function readExtensions(context: string): Promise<Extension[]> {
  * this function from commands that monitoring runs regularly.
  */
 export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
-  const listing = await readListing('dialplan show', dialplanFormat, timeoutMs)
+  const listing = await readCompleteListing('dialplan show', dialplanFormat, timeoutMs)
   return listing.split(/^\[ Context '/m).flatMap((contextListing) => {
     const context = contextListing.slice(0, contextListing.indexOf("'"))
     return parseExtensions(contextListing).flatMap(({ name: extension, hint }) =>

@@ -6,7 +6,7 @@
 import { standardDevicesOf } from '../../../asterisk/state/user-devices.ts'
 import { parseHint } from '../../../model/hint.ts'
 import { findFeatureCode, readExtensions, type Extension } from './dialplan.ts'
-import { databaseFormat, readListing } from './listing.ts'
+import { databaseFormat, readCompleteListing } from './listing.ts'
 
 export interface FreepbxInfo {
   /** FreePBX's directed call pickup feature, or undefined if the dialplan does not have it. */
@@ -64,7 +64,7 @@ function findHangupPriority({ applications }: Extension): number | undefined {
 async function readNonStandardPhones(): Promise<Map<string, string[]>> {
   // Find FreePBX's ad hoc (hot-desking) devices, in order to leave them out below. Such a device
   // has no fixed user, because anyone can log in to it at any time.
-  const deviceTypeListing = await readListing('database showkey type', databaseFormat)
+  const deviceTypeListing = await readCompleteListing('database showkey type', databaseFormat)
   const adhocDevices = new Set(
     deviceTypeListing.match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm),
   )

@@ -15,35 +15,63 @@ export const databaseFormat: ListingFormat = { row: /^\//gm, total: /^(\d+) resu
 
 const maxAttempts = 3
 
+export interface Listing {
+  /** The complete listing, or else the attempt with the most rows. */
+  readonly text: string
+  readonly isComplete: boolean
+}
+
+/** Thrown instead of drawing a conclusion from a listing that lacks rows. */
+export class IncompleteListingError extends CommandError {
+  constructor(command: string) {
+    super(
+      `could not check "${command}", because Asterisk's console dropped a part of the output: try again when the server is less busy`,
+    )
+  }
+}
+
 /**
  * Runs a console command that prints a listing, and repeats it if rows are missing.
  *
  * Workaround: Asterisk silently discards output that the console has not accepted within 100 ms,
- * which happens on a busy server. If no attempt looks complete, the longest one is returned, because
- * another version of Asterisk may only format the listing differently.
+ * which happens on a busy server.
  */
 export async function readListing(
   command: string,
   format: ListingFormat,
   timeoutMs?: number,
-): Promise<string> {
-  let longest = await runAsteriskCommand(command, timeoutMs)
-  for (let attempt = 2; attempt <= maxAttempts && !isComplete(longest, format); attempt += 1) {
+): Promise<Listing> {
+  let longest = { text: '', rowCount: 0 }
+
+  for (let attempt = 1; attempt <= maxAttempts; attempt += 1) {
+    let text: string
     try {
-      const listing = await runAsteriskCommand(command, timeoutMs)
-      if (isComplete(listing, format) || listing.length > longest.length) longest = listing
+      text = await runAsteriskCommand(command, timeoutMs)
     } catch (error) {
       // A repetition that fails or times out must not cost the rows that have arrived.
-      if (error instanceof CommandError) break
+      if (attempt > 1 && error instanceof CommandError) break
       throw error
     }
+
+    const rowCount = text.match(format.row)?.length ?? 0
+    if (rowCount > longest.rowCount) longest = { text, rowCount }
+
+    // A response such as "No objects found" has no total. It is believed unless rows have arrived.
+    const [, total] = format.total.exec(text) ?? []
+    const isEmptyListing = longest.rowCount === 0 && text.trim() !== ''
+    const isComplete = total === undefined ? isEmptyListing : rowCount >= Number(total)
+    if (isComplete) return { text, isComplete }
   }
-  return longest
+  return { text: longest.text, isComplete: false }
 }
 
-function isComplete(listing: string, format: ListingFormat): boolean {
-  const rowCount = listing.match(format.row)?.length ?? 0
-  const [, total] = format.total.exec(listing) ?? []
-  // A response without rows, such as "No objects found", has no total either.
-  return total === undefined ? rowCount === 0 : rowCount >= Number(total)
+/** Like `readListing`, but throws an `IncompleteListingError` if rows are missing. */
+export async function readCompleteListing(
+  command: string,
+  format: ListingFormat,
+  timeoutMs?: number,
+): Promise<string> {
+  const { text, isComplete } = await readListing(command, format, timeoutMs)
+  if (!isComplete) throw new IncompleteListingError(command)
+  return text
 }

@@ -2,7 +2,7 @@
 import { lstatSync, statSync } from 'node:fs'
 import type { Address } from '../../../asterisk/settings.ts'
 import { runAsteriskCommand } from '../../subprocess.ts'
-import { readListing, type ListingFormat } from './listing.ts'
+import { readCompleteListing, type ListingFormat } from './listing.ts'
 
 /** Asterisk's console truncates endpoint names to this length in its listings. */
 const truncatedEndpointNameLength = 51
@@ -128,7 +128,7 @@ async function readTable(
   rowPattern: RegExp,
   format: ListingFormat,
 ): Promise<string[][]> {
-  const output = await readListing(command, format)
+  const output = await readCompleteListing(command, format)
   return Array.from(output.matchAll(rowPattern), ([, ...cells]) => cells)
 }
 
