@@ -97,6 +97,7 @@ const writtenAt = {
   '0.7': 1798656427596,
   '0.8': 1798693163115,
   '0.9': 1798715362098,
+  '1.0': 1798750058461,
 }
 
 /** Starts a node on the given data directory, with its wall clock set to `hours` after `time`. */
@@ -308,7 +309,28 @@ describe('stored data', () => {
     }
   })
 
-  test.for(['0.4', '0.5', '0.6', '0.7', '0.8', '0.9'] as const)(
+  test('of 1.0 is read, with the lasting values and expiry times of other servers', async () => {
+    const [own, absent] = ['02:11:22:33:44:a1', '02:11:22:33:44:a2']
+    const data = dataOf('1.0')
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['1.0'], hours, data)
+      expect(node.entity).toBe(own)
+      expect(entriesOf(node)).toEqual({
+        'Custom:night': ['INUSE', 1798750055268, absent],
+        'Custom:door': ['RINGING', 1798750055157, own],
+        'Custom:job': ['INUSE', 1798750055189, own],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798750055276, absent],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798750055204, own],
+        'desk/2': ['retained', 1798750055286, absent],
+        'visitor/2': ['garage', 1798750055294, absent],
+        'desk/1': ['own ü', 1798750055233, own],
+        'visitor/1': ['lobby', 1798750055242, own],
+      })
+      expect(node.explain('shared_db', 'visitor/2').expiresAt).toBe(1798778855294)
+    }
+  })
+
+  test.for(['0.4', '0.5', '0.6', '0.7', '0.8', '0.9', '1.0'] as const)(
     'of %s keeps its expiry times',
     async (release) => {
       const data = dataOf(release)
@@ -327,6 +349,7 @@ describe('stored data', () => {
     ['0.7', ['visitor/1', 'visitor/2']],
     ['0.8', ['visitor/1', 'visitor/2']],
     ['0.9', ['visitor/1', 'visitor/2']],
+    ['1.0', ['visitor/1', 'visitor/2']],
   ] as const)(
     'of %s keeps its deletions when a server returns that missed them',
     async ([release, visitors]) => {

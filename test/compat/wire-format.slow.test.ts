@@ -12,6 +12,7 @@ const releases: [Release, codecs: any, unknownFields: string[]][] = [
   ['0.7', await codecsOf('0.7'), []],
   ['0.8', await codecsOf('0.8'), []],
   ['0.9', await codecsOf('0.9'), []],
+  ['1.0', await codecsOf('1.0'), []],
 ]
 
 const message = today.Message.decode(new Uint8Array(32))
