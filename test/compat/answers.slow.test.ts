@@ -33,7 +33,7 @@ function reword(answer: string): string {
  */
 const commandLines = `nothing; stop; restart now; db set a b c; db; mwi; config; help nothing; stats
   get; get a b; get --nothing a; get Custom:a; set Custom:a; set Custom:a WRONG; set Custom:a inuse
-  set night BUSY; set Custom:b BUSY --for; set Custom:b BUSY --for 1x; set Custom:b BUSY --for 99d
+  set night BUSY; set Custom:b BUSY --for; set Custom:b BUSY --for 1x; set Custom:b BUSY --for 999d
   get Custom:a --json; devices; devices Custom:*; devices x --json; devices --server pbx1
   devices --server none; where Custom:a; where x --json; explain Custom:a; explain x --channel y
   explain Custom:a --since never; explain 100@default; unset Custom:a; unset Custom:a; hints
