@@ -29,10 +29,11 @@ export function addHealthRoutes(app: App, { node }: RouteDependencies): void {
       if (node.status !== 'running') {
         throw new LampfieldError('not-running', `the node is ${node.status}`)
       }
-      if (node.keyRefusingHost !== undefined) {
+      const { keyLockout } = node
+      if (keyLockout !== undefined) {
         throw new LampfieldError(
           'not-running',
-          `the node lacks the values of the cluster, because its peer ${node.keyRefusingHost} refuses its cluster key: give both the same key`,
+          `the node lacks the values of the cluster, because ${keyLockout}`,
         )
       }
       assertHasValues(node)

@@ -564,6 +564,7 @@ export class Engine {
     if (readiness.hasJoined) this.#events.run(lasting.pruneTombstones(settings.deletionsMax))
     this.#events.run(localWriter.cleanUp())
     readiness.tick()
+    this.components.keyRefusals.tick()
     scheduler.tick()
     this.#events.flush()
   }

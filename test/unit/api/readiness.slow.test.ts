@@ -1,9 +1,11 @@
 /** Tests `/readyz` on real nodes whose cluster keys differ, as after a rollout with a new secret. */
+import { once } from 'node:events'
+import { createServer, type AddressInfo } from 'node:net'
 import { describe, expect, test } from 'vitest'
 import type { NodeOptions } from '../../../src/index.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
-import { until } from '../../support/wait.ts'
+import { sleep, until } from '../../support/wait.ts'
 
 const oldKey = '1'.repeat(64)
 const newKey = '2'.repeat(64)
@@ -21,17 +23,21 @@ const statusOf = async ({ url }: NodeWithApi): Promise<number> =>
 const hasKeyAlarm = ({ node }: NodeWithApi): boolean =>
   node.conditions().some(({ subject }) => subject.startsWith('cluster-key'))
 
+async function statusesUntilKeyAlarm(served: NodeWithApi): Promise<number[]> {
+  const statuses = new Set<number>()
+  await until(async () => {
+    statuses.add(await statusOf(served))
+    return hasKeyAlarm(served)
+  })
+  return [...statuses]
+}
+
 describe.concurrent('/readyz', () => {
   test('fails with the reason while a peer refuses the key, until the node has synced', async () => {
     await using old = await start('old', { clusterKey: oldKey })
     await using added = await start('new', { clusterKey: newKey, peers: addressesOf(old) })
 
-    const statuses = new Set<number>()
-    await until(async () => {
-      statuses.add(await statusOf(added))
-      return hasKeyAlarm(added)
-    })
-    expect([...statuses]).toEqual([503])
+    expect(await statusesUntilKeyAlarm(added)).toEqual([503])
     expect(await (await fetch(`${added.url}/readyz`)).text()).toContain(
       'its peer 127.0.0.1 refuses its cluster key',
     )
@@ -39,6 +45,20 @@ describe.concurrent('/readyz', () => {
     await using rotated = await start('rotated', { clusterKey: [oldKey, newKey] })
     added.node.usePeers([...addressesOf(old), ...addressesOf(rotated)])
     await until(async () => (await statusOf(added)) === 200)
+  })
+
+  test('does not succeed before a slow peer has been diagnosed', async (t) => {
+    // Like a node with another key on a busy machine: it waits for the first bytes, and hangs up.
+    const slowPeer = createServer((socket) => {
+      socket.on('error', () => {})
+      socket.once('data', () => setTimeout(() => socket.destroy(), 2000))
+    }).listen(0, '127.0.0.1')
+    t.onTestFinished(() => void slowPeer.close())
+    await once(slowPeer, 'listening')
+    const peers = [`127.0.0.1:${(slowPeer.address() as AddressInfo).port}`]
+    await using added = await start('new', { clusterKey: newKey, peers })
+
+    expect(await statusesUntilKeyAlarm(added)).toEqual([503])
   })
 
   test('succeeds on a first node, whose peers do not answer', async () => {
@@ -51,9 +71,21 @@ describe.concurrent('/readyz', () => {
     expect(await statusOf(first)).toBe(200)
   })
 
+  test('succeeds on a first node, whose peer is a port forward to nothing', async (t) => {
+    const forward = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1')
+    t.onTestFinished(() => void forward.close())
+    await once(forward, 'listening')
+    const peers = [`127.0.0.1:${(forward.address() as AddressInfo).port}`]
+
+    await using first = await start('first', { clusterKey: newKey, peers })
+    await until(async () => (await statusOf(first)) === 200)
+  })
+
   test('keeps succeeding on a single node when one with another key appears', async () => {
     await using old = await start('old', { clusterKey: oldKey })
     await until(() => old.node.hasJoined())
+    // The node records at its next heartbeat that it was ready.
+    await sleep(1500)
 
     await using added = await start('new', { clusterKey: newKey })
     old.node.usePeers(addressesOf(added))
