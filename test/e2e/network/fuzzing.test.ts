@@ -11,7 +11,8 @@ import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { httpPort } from '../../support/fuzzer/http.ts'
 import { portRewrittenToZero } from '../../support/fuzzer/sip.ts'
-import { createHosts } from '../../support/lan.ts'
+import { tcpSourceHost } from '../../support/fuzzer/tcp.ts'
+import { createHosts, ip } from '../../support/lan.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { revisions } from '../../support/releases.ts'
@@ -31,6 +32,7 @@ type Port = 'mdns' | 'tcp' | 'sip' | 'http'
 /** Starts a daemon on the first of three hosts. The others are for the fuzzer and a real server. */
 async function startDaemon(t: TestContext, program: string, clusterKey?: string) {
   const [daemonHost, fuzzerHost, serverHost] = createHosts(t, 3)
+  ip(`-n ${fuzzerHost} address add ${tcpSourceHost}/24 dev eth0`)
   const rule = `udp sport ${portRewrittenToZero} udp sport set 0`
   const table = `table ip fuzzer { chain output { type filter hook output priority -300; ${rule}; }; }`
   execFileSync('ip', ['netns', 'exec', daemonHost, 'nft', table])

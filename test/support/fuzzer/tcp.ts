@@ -3,11 +3,20 @@ import { connect, type Socket } from 'node:net'
 import { createEncoder, toUint8Array, writeVarUint } from 'lib0/encoding'
 import { ignoreError, type Choices, type PortFuzzer } from './choices.ts'
 
+/**
+ * A second address of the fuzzer's host. The daemon postpones its dials to a host that is connecting
+ * to it, so these connections must not come from the address that the fuzzer announces.
+ */
+export const tcpSourceHost = '10.77.0.102'
+
 export function fuzzTcp(choices: Choices, daemonHost: string): PortFuzzer {
   const fuzzer = {
     reactionCount: 0,
     send(): void {
-      const socket = connect(4001, daemonHost, () => (fuzzer.reactionCount += 1))
+      const socket = connect(
+        { port: 4001, host: daemonHost, localAddress: tcpSourceHost },
+        () => (fuzzer.reactionCount += 1),
+      )
       sendOddHandshake(choices, socket)
     },
   }
