@@ -2,6 +2,7 @@
  * The simulated network that all servers of a `VirtualCluster` share. Tests use it to inject
  * partitions and packet loss, to suspend hosts, and to place hosts behind WAN links.
  */
+import { hash } from 'node:crypto'
 import { hostOf, portOf } from '../cluster/network/address.ts'
 import { invalidArgument } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
@@ -15,6 +16,8 @@ import { VirtualLine, type FirewallAction, type LineOptions, type Route } from '
 const maxPartitionDetectionMs = 4000
 /** This delay is fixed, so that nodes are discovered in the order in which they start. */
 const multicastDelayMs = 1
+/** For this long, gossipsub ignores a message whose content it has already seen. */
+const duplicateWindowMs = 30_000
 const defaultPort = 4001
 const firstEphemeralPort = 32_768
 
@@ -27,6 +30,12 @@ export interface NetworkEndpoint {
   dropConnectionsTo(host: VirtualHost): void
   /** Cuts short the retransmission backoff of this node's LAN connections. */
   retransmitNow(): void
+}
+
+/** @internal */
+export interface GossipMessage {
+  readonly data: Uint8Array
+  readonly seenBy: WeakSet<NetworkEndpoint>
 }
 
 /** @internal Where a new connection to an address leads. */
@@ -53,9 +62,10 @@ export class VirtualLan {
   readonly #firewalledPaths = new Set<string>()
   readonly #wanLinksByHost = new Map<string, VirtualLine>()
   readonly #wanLinksByIp = new Map<string, VirtualLine>()
+  /** The recently published messages by their hash, oldest first. */
+  readonly #messages = new Map<string, { seenBy: WeakSet<NetworkEndpoint>; expiresAt: number }>()
   #nextEphemeralPort = firstEphemeralPort
   #packetLossRate = 0
-  #messageCount = 0
   /** The virtual time of the last change to `loss` or to the partitions. */
   changedAt = 0
   /**
@@ -290,7 +300,8 @@ export class VirtualLan {
     const site = this.#wanLinksByHost.get(host.name)
     const isFromOutside = site !== this.#wanLinksByHost.get(from.name)
     // NAT does not forward connections from its own site back into it.
-    const isForwarded = router?.forwardsTo !== undefined && isFromOutside
+    const isForwarded =
+      router?.forwardsTo !== undefined && isFromOutside && portOf(address) === defaultPort
     const isUpToRouter = !isForwarded && (isFromOutside || router !== undefined)
     const routerAction = site?.firewall ?? (site?.nat === true ? 'drop' : undefined)
 
@@ -342,10 +353,21 @@ export class VirtualLan {
     })
   }
 
-  /** @internal */
-  nextMessage(): number {
-    this.#messageCount += 1
-    return this.#messageCount
+  /** @internal Registers a published message. A duplicate has been seen where the original has. */
+  nextMessage(data: Uint8Array): GossipMessage {
+    const now = this.clock.now()
+    for (const [id, { expiresAt }] of this.#messages) {
+      if (expiresAt > now) break
+      this.#messages.delete(id)
+    }
+
+    const id = hash('sha1', data)
+    const entry = this.#messages.get(id) ?? {
+      seenBy: new WeakSet(),
+      expiresAt: now + duplicateWindowMs,
+    }
+    this.#messages.set(id, entry)
+    return { data, seenBy: entry.seenBy }
   }
 }
 

@@ -66,7 +66,7 @@ export class VirtualLine {
    */
   firewall: FirewallAction | undefined
   /**
-   * @internal The host to which NAT forwards connections to `publicIp`. A site with NAT whose only
+   * @internal The host to which NAT forwards port 4001 of `publicIp`. A site with NAT whose only
    * host is named here is a cloud server behind 1:1 NAT.
    */
   forwardsTo: string | undefined

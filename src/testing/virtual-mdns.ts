@@ -4,8 +4,8 @@
  */
 import { every, type Clock } from '../cluster/environment.ts'
 
-/** The time that a starting node needs to open its sockets. */
-const startDelayMs = { min: 10, max: 50 }
+/** The time from the start of a node until its first packets. */
+const startDelayMs = { min: 50, max: 200 }
 /** A node announces itself, and answers a query, at most once in this time. */
 const minIntervalMs = 1000
 const announcementIntervalMs = 5000
