@@ -11,6 +11,7 @@ import { cost } from './suites/cost.ts'
 import { cuts } from './suites/cuts.ts'
 import { death } from './suites/death.ts'
 import { discovery } from './suites/discovery.ts'
+import { footprint } from './suites/footprint.ts'
 import { growth } from './suites/growth.ts'
 import { headline } from './suites/headline.ts'
 import { healing } from './suites/healing.ts'
@@ -67,6 +68,7 @@ export const slowSuites: Suites = {
   outages,
   'tcp-loss': tcpLoss,
   cost,
+  footprint,
   scale,
   asterisk,
   recovery,

@@ -3,8 +3,9 @@
  * process starts quickly.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { build, type BuildOptions } from 'esbuild'
 import { gossipsubBundle } from '../products/gossipsub/product.ts'
 
@@ -92,16 +93,43 @@ export async function buildLampfield(source: string, name: string): Promise<stri
       stdin: { contents, resolveDir: resolve(checkout) },
       outfile: library,
     }),
-    // Split the CLI into chunks as `npm run build:program` does, so that the daemon loads the same
-    // code as an installed one.
     build({
       ...options,
+      ...(await shippedBuildOptionsOf(checkout)),
+      // The Debian package is built for the Node.js that it includes.
+      target: `node${process.versions.node}`,
       entryPoints: [`${checkout}/src/cli/main.ts`],
-      splitting: true,
       outdir: dirname(executableOf(library)),
     }),
   ])
+
+  // Generate the unit once, so that starting a daemon does not include that time.
+  const unit = execFileSync(process.execPath, [executableOf(library), 'systemd'], { stdio: 'pipe' })
+  writeFileSync(unitFileOf(library), unit)
   return library
+}
+
+/** Returns the options with which a checkout bundles its CLI for a release. */
+async function shippedBuildOptionsOf(checkout: string): Promise<BuildOptions> {
+  const file = resolve(checkout, 'src/packaging/bundle.ts')
+  // Releases up to 1.0 lack the file, and differ from a plain bundle only in their chunks.
+  if (!existsSync(file)) return { splitting: true }
+
+  const bundle = (await import(
+    pathToFileURL(file).href
+  )) as typeof import('../../src/packaging/bundle.ts')
+  return bundle.programBuildOptions()
+}
+
+const unitFileOf = (library: string): string =>
+  resolve(executableOf(library), '../lampfield.service')
+
+/** Returns the variables that the systemd unit of a build sets for the daemon. */
+export function daemonEnvironmentOf(library: string): Record<string, string> {
+  const assignments = readFileSync(unitFileOf(library), 'utf8').matchAll(
+    /^Environment=(\w+)=(.*)/gm,
+  )
+  return Object.fromEntries(Array.from(assignments, ([, name, value]) => [name, value]))
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Starts and drives a cluster of real processes for a benchmark. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ParticipantOptions } from '../products/product.ts'
-import { executableOf } from './build.ts'
+import { daemonEnvironmentOf, executableOf } from './build.ts'
 import type { Host, CommandResult } from './host.ts'
 import { NamespaceHost, serverAddress, tls } from './namespace-host.ts'
 import { sum } from './numbers.ts'
@@ -191,6 +191,7 @@ export class Cluster implements AsyncDisposable {
       tls,
       lampfield: this.#lampfield,
       executable: executableOf(this.#lampfield),
+      daemonEnvironment: daemonEnvironmentOf(this.#lampfield),
     }
   }
 }

@@ -8,7 +8,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { request, type IncomingMessage } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { promisify } from 'node:util'
-import { executableOf } from './build.ts'
+import { daemonEnvironmentOf, executableOf } from './build.ts'
 import type { NamespaceHost } from './namespace-host.ts'
 import { cpuMsOf, killGroup, memoryOf, type Memory } from './processes.ts'
 import { MeasurementError, type Bench } from './suite.ts'
@@ -18,10 +18,12 @@ const timeoutMs = 120_000
 
 /**
  * A script that Node.js preloads into the daemon. On each IPC message it forces a garbage
- * collection and replies with the heap size.
+ * collection and replies with the heap size. It sets the flag only then, because a flag on the
+ * command line would change how Node.js starts.
  */
 const heapProbe = `process.on('message', () => {
-  gc()
+  process.getBuiltinModule('node:v8').setFlagsFromString('--expose-gc')
+  process.getBuiltinModule('node:vm').runInNewContext('gc()')
   process.send(process.memoryUsage().heapUsed)
 })`
 
@@ -31,18 +33,14 @@ export class Daemon implements AsyncDisposable {
   readonly #env: NodeJS.ProcessEnv
   readonly #process: ChildProcess
 
-  /**
-   * Starts a daemon. Resolves once it responds to requests and, if `peer` is given, has joined that
-   * daemon.
-   */
-  static async start(bench: Bench, host: NamespaceHost, peer?: Daemon): Promise<Daemon> {
-    const daemon = new Daemon(bench, host, peer)
-    const members = peer === undefined ? 1 : 2
+  /** Starts a daemon. Resolves once it responds to requests and has joined its `peers`. */
+  static async start(bench: Bench, host: NamespaceHost, ...peers: Daemon[]): Promise<Daemon> {
+    const daemon = new Daemon(bench, host, peers)
 
     await daemon.#until('the start of a daemon', async () => {
       if (!existsSync(daemon.#socketPath)) return false
       const stats = await daemon.#get<{ members_alive: number }>('stats')
-      return stats.members_alive === members
+      return stats.members_alive === peers.length + 1
     })
     return daemon
   }
@@ -50,7 +48,7 @@ export class Daemon implements AsyncDisposable {
   private constructor(
     bench: Bench,
     readonly host: NamespaceHost,
-    peer?: Daemon,
+    peers: readonly Daemon[],
   ) {
     const { directory, address } = host
     this.#executable = executableOf(bench.lampfield)
@@ -59,13 +57,16 @@ export class Daemon implements AsyncDisposable {
 
     const configuration = `${directory}/lampfield.conf`
     const settings = ['[general]', `name = ${address}`, 'key_file = key', 'log_level = error']
-    if (peer !== undefined) settings.push(`peer = ${peer.host.address}`)
+    for (const peer of peers) settings.push(`peer = ${peer.host.address}`)
     writeFileSync(configuration, `${settings.join('\n')}\n`)
     writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 
-    const probe = ['--expose-gc', `--import=data:text/javascript,${encodeURIComponent(heapProbe)}`]
+    const probe = `--import=data:text/javascript,${encodeURIComponent(heapProbe)}`
     const command = [this.#executable, 'start', '--config', configuration]
-    this.#process = host.spawnNode([...probe, ...command], this.#env)
+    this.#process = host.spawnNode([probe, ...command], {
+      ...this.#env,
+      ...daemonEnvironmentOf(bench.lampfield),
+    })
   }
 
   /** Runs a `lampfield` CLI command against this daemon. */

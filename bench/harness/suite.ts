@@ -58,6 +58,8 @@ export interface Suite {
    * as, for example, "over 30 s".
    */
   readonly limitMs?: number
+  /** Whether a run with `--against` also prints the ratio of each median to the baseline's. */
+  readonly printsRatios?: boolean
   /**
    * If set, the rows are plotted as a curve along this x axis. Each row's name must then start with
    * its x value, as in "8 nodes".

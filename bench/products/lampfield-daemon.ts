@@ -38,6 +38,7 @@ async function startDaemon({
   addresses,
   directory,
   executable,
+  daemonEnvironment,
   mdns,
 }: ParticipantOptions): Promise<string> {
   const configuration = `${directory}/lampfield.conf`
@@ -53,7 +54,7 @@ async function startDaemon({
   rmSync(socketPath, { force: true })
 
   const daemon = spawn(process.execPath, [executable, 'start', '--config', configuration], {
-    env: { PATH: process.env['PATH'], LAMPFIELD_DATA_DIR: directory },
+    env: { ...daemonEnvironment, PATH: process.env['PATH'], LAMPFIELD_DATA_DIR: directory },
     stdio: ['ignore', 'ignore', 'inherit'],
   })
   while (!existsSync(socketPath)) {

@@ -29,6 +29,8 @@ export interface ParticipantOptions {
   readonly lampfield: string
   /** The path of the built `lampfield` command. */
   readonly executable: string
+  /** The variables with which systemd would start that command. */
+  readonly daemonEnvironment: Readonly<Record<string, string>>
   readonly group?: NodeGroup
   /**
    * Whether Lampfield discovers its peers by mDNS instead of being given their addresses. By

@@ -2,6 +2,7 @@
  * Collects the samples and footnotes of a suite, from which its table, plot and JSON are produced.
  */
 import type { NetworkKind, Sizes, Suite, Timeline } from '../harness/suite.ts'
+import { summarise } from './statistics.ts'
 
 const networkTitles: Readonly<Record<NetworkKind, string>> = {
   simulated: 'Simulated clock and network',
@@ -62,14 +63,31 @@ export class SuiteResult {
   }
 
   /**
-   * The notes to print below the table: the suite's remarks, and an explanation for each skipped
+   * The notes to print below the table: ratios, the suite's remarks, and an explanation for each skipped
    * measurement.
    */
   get footnotes(): string[] {
     const omissions = [...this.leftOut].map(
       ([what, reason]) => `Left out: ${what}, because ${reason}.`,
     )
-    return [...this.remarks, ...omissions]
+    const ratios = this.suite.printsRatios === true ? this.#formatRatios() : []
+    return [...ratios, ...this.remarks, ...omissions]
+  }
+
+  #formatRatios(): string[] {
+    const lines: string[] = []
+    for (const { name, baseline, samples } of this.rows) {
+      if (baseline === undefined) continue
+
+      for (const [measure, baselineSamples] of samples) {
+        const ownSamples = this.find({ name })?.samples.get(measure)
+        if (ownSamples === undefined) continue
+
+        const ratio = summarise(ownSamples).median / summarise(baselineSamples).median
+        lines.push(`Ratio to ${baseline} for ${name}, ${measure}: ${ratio.toFixed(2)}`)
+      }
+    }
+    return lines
   }
 
   find(id: RowId): ResultRow | undefined {

@@ -3,7 +3,7 @@
  * description, error handling and the static files of the web UI.
  */
 import { readFile } from 'node:fs/promises'
-import { STATUS_CODES, type IncomingMessage } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import swagger from '@fastify/swagger'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
@@ -12,6 +12,7 @@ import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { apiRoot, apiVersion } from './client/client.ts'
+import { http } from './client/request.ts'
 import { addMetricsRoute } from './metrics/metrics.ts'
 import { addBodyParsers } from './routes/request-body.ts'
 import { addChannelRoutes } from './routes/channels.ts'
@@ -95,7 +96,7 @@ export function createProblem(
   detail: string,
   status: number = httpStatusByErrorCode[code],
 ): Problem {
-  return { type: 'about:blank', title: STATUS_CODES[status] ?? 'Error', status, detail, code }
+  return { type: 'about:blank', title: http.STATUS_CODES[status] ?? 'Error', status, detail, code }
 }
 
 /**
@@ -108,6 +109,9 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
   const app: App = fastify({
     bodyLimit: maxRequestBytes,
     routerOptions: { maxParamLength: maxEncodedNameLength },
+    // The schemas are constants that TypeBox has built. Checking them would first compile the
+    // schema of JSON Schema, which costs time and memory at each start.
+    ajv: { customOptions: { validateSchema: false, meta: false } },
     // Serialise responses with plain `JSON.stringify`. Providing a serialiser here stops Fastify
     // from loading its default, schema-based one.
     schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },

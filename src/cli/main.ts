@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 /**
  * Entry point of the `lampfield` command. The Debian package, which has its own Node.js, runs the
  * bundle of this file directly. The npm package loads the bundle through `launcher.cjs`.

@@ -148,6 +148,9 @@ StartLimitIntervalSec=0
 [Service]
 ${systemdLosesNotifications() ? 'Type=simple' : 'Type=notify\nWatchdogSec=30'}
 NotifyAccess=all
+# These keep the peak of memory in an import low. Hooks do not inherit them.
+Environment=NODE_OPTIONS=--max-semi-space-size=8
+Environment=MALLOC_ARENA_MAX=1
 ExecStart=${startCommand}
 # Not every system has a program named kill.
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'

@@ -19,8 +19,9 @@ import {
 } from 'node:fs'
 import { join, parse, relative } from 'node:path'
 import { promisify } from 'node:util'
-import { build, type Plugin } from 'esbuild'
+import { build, type BuildOptions, type Plugin } from 'esbuild'
 import { version } from '../../src/cluster/version.ts'
+import { programBuildOptions } from '../../src/packaging/bundle.ts'
 
 const root = join(import.meta.dirname, '../..')
 const cacheDirectory = join(root, 'node_modules', '.cache')
@@ -35,7 +36,7 @@ const cacheDirectory = join(root, 'node_modules', '.cache')
 async function buildForNode(
   source: string,
   outfile: string,
-  plugins: Plugin[] = [],
+  options: BuildOptions = {},
 ): Promise<string> {
   const startedAt = new Date()
   const { dir, name, ext } = parse(outfile)
@@ -44,8 +45,6 @@ async function buildForNode(
     outdir: dir,
     outExtension: { '.js': ext },
     chunkNames: `${name}-[hash]`,
-    plugins,
-    write: false,
     bundle: true,
     splitting: true,
     external: ['classic-level'],
@@ -54,6 +53,8 @@ async function buildForNode(
     banner: {
       js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
     },
+    ...options,
+    write: false,
   })
   mkdirSync(dir, { recursive: true })
   const previousChunks = readdirSync(dir).flatMap((file) =>
@@ -93,13 +94,14 @@ function lastChangeMs(...folders: readonly string[]): number {
 
 /**
  * Bundles a source file with its dependencies, and returns the path of the result. A bundle starts
- * in a third of the time that the sources need.
+ * in a third of the time that the sources need. The CLI is bundled exactly as for a release.
  */
 export async function bundle(source: string): Promise<string> {
   // Write below node_modules, from where the bundle can resolve this package and classic-level.
   const outfile = join(cacheDirectory, `lampfield-${source.replaceAll('/', '-')}.mjs`)
   const isUpToDate = existsSync(outfile) && statSync(outfile).mtimeMs > lastChangeMs('src', 'test')
-  return isUpToDate ? outfile : buildForNode(join(root, source), outfile)
+  const options = source === 'src/cli/main.ts' ? programBuildOptions() : {}
+  return isUpToDate ? outfile : buildForNode(join(root, source), outfile, options)
 }
 
 /**
@@ -108,7 +110,7 @@ export async function bundle(source: string): Promise<string> {
  */
 export function bundleVariant(source: string, name: string, plugins: Plugin[]): Promise<string> {
   const outfile = join(cacheDirectory, `lampfield-${name}-${source.replaceAll('/', '-')}.mjs`)
-  return buildForNode(join(root, source), outfile, plugins)
+  return buildForNode(join(root, source), outfile, { plugins })
 }
 
 /** The paths of the Debian package, relative to the repository root. */

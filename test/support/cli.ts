@@ -48,6 +48,7 @@ export async function startNode(
   flags: readonly string[] = [],
   output?: string,
   host?: string,
+  env: NodeJS.ProcessEnv = {},
 ): Promise<DaemonProcess> {
   const args = [
     await bundle('src/cli/main.ts'),
@@ -62,7 +63,7 @@ export async function startNode(
   const inHost = host === undefined ? [] : ['ip', 'netns', 'exec', host]
   const [program, ...commandArgs] = [...inHost, process.execPath, ...args]
   const child = spawn(program!, commandArgs, {
-    env: { PATH: process.env['PATH'] },
+    env: { PATH: process.env['PATH'], ...env },
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
   })
   let log = ''

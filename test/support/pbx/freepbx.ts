@@ -61,8 +61,9 @@ begin() {
   user=$(value User)
   export STATE_DIRECTORY=/var/lib/$(value StateDirectory)
   install -d -o "$user" -g "$user" -m "$(value StateDirectoryMode)" "$STATE_DIRECTORY"
+  export $(value Environment) HOME=$STATE_DIRECTORY
   cd /
-  HOME=$STATE_DIRECTORY setsid setpriv --reuid="$user" --regid="$user" --init-groups --bounding-set=-all --no-new-privs \\
+  setsid setpriv --reuid="$user" --regid="$user" --init-groups --bounding-set=-all --no-new-privs \\
     $(value ExecStart) </dev/null >>/var/log/lampfield 2>&1 &
   echo $! >/run/lampfield.pid
 }

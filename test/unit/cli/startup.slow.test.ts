@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test } from 'vitest'
-import { bundle } from '../../support/bundle.ts'
+import { bundleVariant } from '../../support/bundle.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
@@ -12,7 +12,7 @@ async function runWithCoverage(args: readonly string[]): Promise<{ out: string; 
   const directory = makeTempDirectory()
   const { stdout } = await promisify(execFile)(
     process.execPath,
-    [await bundle('src/cli/main.ts'), ...args],
+    [await bundleVariant('src/cli/main.ts', 'with-comments', []), ...args],
     { env: { NODE_V8_COVERAGE: directory } },
   )
 
