@@ -85,7 +85,7 @@ module.exports = {
     ...layerRules(
       'src/api',
       ['client', 'inspection', 'events', 'routes', 'metrics'],
-      ['schemas', 'token'],
+      ['route-table', 'schemas', 'token'],
     ),
     ...layerRules('src/daemon', ['configuration'], []),
     ...layerRules('src/setup', ['files', 'asterisk', 'join'], ['subprocess', 'systemctl', 'wait']),
@@ -95,7 +95,7 @@ module.exports = {
     error(
       'api-of-web-ui',
       { path: '^src/web-ui/' },
-      { path: '^src/api/', pathNot: '^src/api/(client/|inspection/|schemas)' },
+      { path: '^src/api/', pathNot: '^src/api/(inspection/|route-table|schemas)' },
     ),
     ...Object.entries(owners).map(([folder, packages]) =>
       error(

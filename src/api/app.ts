@@ -6,26 +6,26 @@ import { readFile } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import swagger from '@fastify/swagger'
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import fastify, { type FastifyError, type FastifySchema } from 'fastify'
+import fastify, { type FastifyError, type FastifyInstance, type FastifySchema } from 'fastify'
 import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
-import { apiRoot, apiVersion } from './client/client.ts'
+import { apiVersion } from './client/client.ts'
 import { http } from './client/request.ts'
 import { addMetricsRoute } from './metrics/metrics.ts'
+import { apiRoot } from './route-table.ts'
 import { addBodyParsers } from './routes/request-body.ts'
-import { addChannelRoutes } from './routes/channels.ts'
-import { addBulkRoutes, addDatabaseRoutes } from './routes/database.ts'
-import { addDeviceStateRoutes } from './routes/device-states.ts'
-import { addEventRoute } from './routes/events.ts'
-import { addHealthRoutes } from './routes/health.ts'
-import { addHintRoutes } from './routes/hints.ts'
-import { addMailboxRoutes } from './routes/mailboxes.ts'
-import { addMemberRoutes } from './routes/members.ts'
-import { addNodeRoutes } from './routes/node.ts'
-import { notFoundError, type App, type RouteDependencies } from './routes/route.ts'
-import { addWhereRoutes } from './routes/where.ts'
+import { channelHandlers } from './routes/channels.ts'
+import { bulkHandlers, databaseHandlers } from './routes/database.ts'
+import { deviceStateHandlers } from './routes/device-states.ts'
+import { eventHandlers } from './routes/events.ts'
+import { healthHandlers } from './routes/health.ts'
+import { hintHandlers } from './routes/hints.ts'
+import { mailboxHandlers } from './routes/mailboxes.ts'
+import { memberHandlers } from './routes/members.ts'
+import { nodeHandlers } from './routes/node.ts'
+import { addRoutes, notFoundError, type RouteDependencies } from './routes/route.ts'
+import { whereHandlers } from './routes/where.ts'
 import type { Problem } from './schemas.ts'
 
 /**
@@ -104,9 +104,9 @@ export function createProblem(
  * handling and the OpenAPI description. The application opens no port itself: `ApiServer` passes
  * requests to it.
  */
-export async function createApp(deps: RouteDependencies, log: Log): Promise<App> {
+export async function createApp(deps: RouteDependencies, log: Log): Promise<FastifyInstance> {
   const { version } = deps.daemon
-  const app: App = fastify({
+  const app: FastifyInstance = fastify({
     bodyLimit: maxRequestBytes,
     routerOptions: { maxParamLength: maxEncodedNameLength },
     // The schemas are constants that TypeBox has built. Checking them would first compile the
@@ -118,7 +118,7 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
     // Send routing errors, such as a malformed percent-escape in the path, through our error
     // handler as well.
     frameworkErrors: (error, request, reply) => app.errorHandler(error, request, reply),
-  }).withTypeProvider<TypeBoxTypeProvider>()
+  })
   const description =
     'The shared state of a cluster of PBX servers, as one of them sees it. Names and shapes follow the REST interface of Asterisk.'
   await app.register(swagger, {
@@ -158,22 +158,19 @@ export async function createApp(deps: RouteDependencies, log: Log): Promise<App>
     return isDialplanRequest(request) ? reply.send() : reply.type(problemContentType).send(problem)
   })
 
-  const routeGroups = [
-    addNodeRoutes,
-    addHintRoutes,
-    addMemberRoutes,
-    addChannelRoutes,
-    addDeviceStateRoutes,
-    addMailboxRoutes,
-    addEventRoute,
-  ]
-  for (const addRoutes of routeGroups) {
-    await app.register(async (api: App) => addRoutes(api, deps), { prefix: apiRoot })
-  }
-  addWhereRoutes(app, deps)
-  addDatabaseRoutes(app, deps)
-  addBulkRoutes(app, deps)
-  addHealthRoutes(app, deps)
+  addRoutes(app, {
+    ...nodeHandlers(deps),
+    ...hintHandlers(deps),
+    ...memberHandlers(deps),
+    ...channelHandlers(deps),
+    ...deviceStateHandlers(deps),
+    ...mailboxHandlers(deps),
+    ...eventHandlers(deps),
+    ...whereHandlers(deps),
+    ...databaseHandlers(deps),
+    ...bulkHandlers(deps),
+    ...healthHandlers(deps),
+  })
   addMetricsRoute(app, deps)
   app.get(`${apiRoot}/openapi.json`, { schema: { hide: true } }, async (_request, reply) => {
     // Mark request bodies as optional, because their parameters can also be sent in the query

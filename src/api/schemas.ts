@@ -5,7 +5,7 @@
  * Fields that also exist in Asterisk's REST interface use its spelling (`old_messages`). A required
  * field whose value is unknown is sent as null.
  */
-import { Type, type Static, type TProperties, type TSchema } from 'typebox'
+import { Type, type Static, type TOptional, type TProperties, type TSchema } from 'typebox'
 import { logLevels } from '../cluster/environment.ts'
 import {
   conditionKinds,
@@ -16,7 +16,8 @@ import {
 import { deviceStates } from '../model/device-state.ts'
 import { maxMessageCount } from '../model/mailbox.ts'
 
-const text = Type.String()
+export const nothing = Type.Null()
+export const text = Type.String()
 const flag = Type.Boolean()
 const count = Type.Integer({ minimum: 0 })
 const milliseconds = Type.Number({ minimum: 0 })
@@ -136,13 +137,6 @@ export const Progress = titledObject('Progress', {
   ),
 })
 export type Progress = Static<typeof Progress>
-
-export const ttlMs = Type.Optional(
-  Type.Integer({
-    minimum: 1,
-    description: 'The value expires after this many milliseconds, unless it is set again.',
-  }),
-)
 
 const MemberStatus = Type.Enum(['self', 'alive', 'suspect', 'dead', 'left'])
 const reason = Type.Optional(
@@ -305,6 +299,8 @@ export type RoundTrips = Static<typeof RoundTrips>
 export const LogLevelView = titledObject('LogLevelView', { level: Type.Enum([...logLevels]) })
 export type LogLevelView = Static<typeof LogLevelView>
 
+export const Health = Type.Object({ status: text })
+
 /** Counters and gauges by name. */
 export const Stats = Type.Record(text, Type.Number())
 export type Stats = Static<typeof Stats>
@@ -366,7 +362,8 @@ export const AlarmEvent = titledObject('AlarmEvent', {
 })
 export type AlarmEvent = Static<typeof AlarmEvent>
 
-export type StreamedEvent = ChangeEvent | EntryEvent | MemberEvent | AlarmEvent
+export const StreamedEvent = Type.Union([ChangeEvent, EntryEvent, MemberEvent, AlarmEvent])
+export type StreamedEvent = Static<typeof StreamedEvent>
 export type EventType = StreamedEvent['type']
 export const eventTypes: readonly EventType[] = ['change', 'entry', 'member', 'alarm']
 
@@ -428,3 +425,97 @@ export const Problem = titledObject('Problem', {
   code: text,
 })
 export type Problem = Static<typeof Problem>
+
+// The schemas below describe the parameters and bodies of requests.
+
+/** The schema of a parameter that a client need not send. */
+export type Omissible = TOptional | { readonly default: unknown }
+
+/** Unlike TypeBox's option `default`, this also records in the type that there is a default. */
+const withDefault = <Schema extends TSchema>(value: Static<Schema>, schema: Schema) =>
+  Object.assign(schema, { default: value })
+const optionalText = (description: string) => Type.Optional(Type.String({ description }))
+
+const channel = withDefault('device_state', Type.String())
+const patternHelp = '`*` matches any string.'
+const ttlMs = Type.Optional(
+  Type.Integer({
+    minimum: 1,
+    description: 'The value expires after this many milliseconds, unless it is set again.',
+  }),
+)
+
+export const RoundTripsQuery = Type.Object({ changes: withDefault(20, Type.Integer()) })
+export const EntriesQuery = Type.Object({
+  channel,
+  pattern: withDefault('*', Type.String({ description: patternHelp })),
+  server: optionalText(
+    'The name or entity ID of a server. For a dead server, its last known states are returned.',
+  ),
+})
+export const ExplainQuery = Type.Object({ channel })
+export const HistoryQuery = Type.Object({
+  channel,
+  since: Type.Optional(Type.String({ format: 'date-time' })),
+})
+export const DeviceStatesQuery = Type.Object({ pattern: optionalText(patternHelp) })
+export const SetDeviceStateQuery = Type.Object({
+  deviceState: Type.String({ description: 'A device state such as INUSE. Case-insensitive.' }),
+  ttlMs,
+})
+export const SetMailboxQuery = Type.Object({ oldMessages: messageCount, newMessages: messageCount })
+export const WhereQuery = Type.Object({
+  ringing: Type.Optional(
+    Type.Boolean({ description: 'Only servers where it rings, to pick up the call.' }),
+  ),
+})
+
+export const EventsQuery = Type.Object({
+  types: withDefault(
+    'change,member,alarm',
+    Type.String({ description: `Any of ${eventTypes.join(', ')}, separated by commas.` }),
+  ),
+  channel: optionalText('Default: all channels.'),
+  pattern: withDefault('*', Type.String({ description: `Only keys that match. ${patternHelp}` })),
+  snapshot: withDefault(
+    false,
+    Type.Boolean({
+      description: 'Whether the stream starts with a snapshot of the cluster state.',
+    }),
+  ),
+  gatherMs: withDefault(
+    8,
+    Type.Integer({
+      minimum: 0,
+      maximum: 1000,
+      description: 'Events within this many milliseconds are sent as one batch.',
+    }),
+  ),
+  lastEventId: Type.Optional(
+    Type.String({ maxLength: 64, description: 'The same as the Last-Event-ID header.' }),
+  ),
+  past: withDefault(
+    0,
+    Type.Integer({ minimum: 0, maximum: 1000, description: 'Begin with this many past events.' }),
+  ),
+  reader: Type.Optional(
+    Type.String({
+      maxLength: 64,
+      description: 'Identifies the client. Only the newest 4 streams of a client stay open.',
+    }),
+  ),
+})
+
+export const ValuesQuery = Type.Object({
+  family: optionalText('Default: all families.'),
+  expiring: withDefault(false, Type.Boolean({ description: 'Only values that expire.' })),
+})
+export const PutValueQuery = Type.Object({
+  value: Type.String({ description: 'Up to 1,000 characters on one line.' }),
+  ttlMs,
+})
+export const FamilyQuery = Type.Object({
+  family: Type.String({ description: 'Such as `desk` or `AMPUSER/100`.' }),
+})
+export const valuesBody = (maxItems: number) =>
+  Type.Object({ values: Type.Immutable(Type.Array(DatabaseValue, { maxItems })) })

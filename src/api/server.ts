@@ -10,10 +10,11 @@ import type { Node } from '../cluster/node.ts'
 import type { Symptom } from '../model/condition.ts'
 import { authorise } from './access.ts'
 import { createApp, isDialplanRequest, problemContentType } from './app.ts'
-import { apiRoot, controlSocketPath } from './client/client.ts'
+import { controlSocketPath } from './client/client.ts'
 import { EventStreams } from './events/streams.ts'
 import { EventHistory } from './events/history.ts'
 import { HttpListener, minUploadRate } from './http-listener.ts'
+import { routes } from './route-table.ts'
 import type { DaemonContext } from './routes/route.ts'
 import type { Problem } from './schemas.ts'
 import { readTokens, type HttpOptions, type Tokens } from './token.ts'
@@ -234,4 +235,5 @@ function sendRefusal(request: IncomingMessage, response: ServerResponse, problem
 
 const pathOf = ({ url = '' }: IncomingMessage): string => url.replace(/\?.*/, '')
 
-const isEventStream = (request: IncomingMessage): boolean => pathOf(request) === `${apiRoot}/events`
+const isEventStream = (request: IncomingMessage): boolean =>
+  pathOf(request) === routes.getEvents.path

@@ -5,7 +5,6 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { formatConditions, type Condition } from '../model/condition.ts'
-import { clusterRequestTimeoutMs } from '../api/client/timeouts.ts'
 import type { Check } from '../api/schemas.ts'
 import { useQuery, type QueryResult } from './api.ts'
 import { CheckDialog } from './dialogs/check.tsx'
@@ -28,11 +27,14 @@ export function AgreementButton({ live }: { readonly live: LiveCluster }): JSX.E
     subject,
     severity,
   ])
-  const result = useQuery<Check>('/check', {
-    resetKey: JSON.stringify([members, conditions, clickCount]),
-    refreshOn: [Math.floor(live.lastSeenAt / checkIntervalMs)],
-    timeoutMs: clusterRequestTimeoutMs,
-  })
+  const result = useQuery(
+    'check',
+    {},
+    {
+      resetKey: JSON.stringify([members, conditions, clickCount]),
+      refreshOn: [Math.floor(live.lastSeenAt / checkIntervalMs)],
+    },
+  )
 
   const { tone, text } = summarizeAgreement(live, result)
   const openDialog = (): void => {

@@ -1,14 +1,24 @@
 /** HTTP requests from the web UI to the daemon that serves it. */
 import { useEffect, useState } from 'preact/hooks'
+import {
+  buildRequest,
+  type HttpRequest,
+  type JsonRoute,
+  type RequestOf,
+  type ResponseOf,
+} from '../api/route-table.ts'
 import type { Problem } from '../api/schemas.ts'
 
-const responseTimeoutMs = 4000
-
 /**
- * Base URL of the daemon's API. It is derived from the current location, so that it works behind a
- * proxy that adds a path prefix. Credentials in the URL are omitted, because `fetch` rejects them.
+ * Base URL of the daemon. It is derived from the current location, so that it works behind a proxy
+ * that adds a path prefix. Credentials in the URL are omitted, because `fetch` rejects them.
  */
-export const apiBaseUrl = `${location.origin}${location.pathname.replace(/[^/]*$/, '')}api/v1`
+const baseUrl = location.origin + location.pathname.replace(/\/[^/]*$/, '')
+
+export function urlOf({ path, parameters }: HttpRequest): string {
+  const query = parameters.toString()
+  return query === '' ? baseUrl + path : `${baseUrl}${path}?${query}`
+}
 
 /**
  * Thrown when the daemon responds with 401. The token has changed since the web UI was loaded, so
@@ -16,30 +26,24 @@ export const apiBaseUrl = `${location.origin}${location.pathname.replace(/[^/]*$
  */
 export class UnauthorizedError extends Error {}
 
-interface RequestOptions {
-  readonly method?: 'GET' | 'PUT' | 'DELETE'
-  /**
-   * Parameters to send as a form body rather than in the query string, because proxies limit the
-   * length of a URL.
-   */
-  readonly form?: Readonly<Record<string, string>>
-  readonly timeoutMs?: number
-}
-
 /**
  * Sends a request to the daemon's API. Rejects with an error whose message can be shown to the
  * user.
  */
-export async function sendRequest(
-  path: string,
-  { method = 'GET', form, timeoutMs = responseTimeoutMs }: RequestOptions = {},
+export async function sendRequest<Id extends JsonRoute>(
+  id: Id,
+  request: RequestOf<Id>,
 ): Promise<Response> {
-  const response = await fetch(apiBaseUrl + path, {
+  const httpRequest = buildRequest(id, request)
+  const { method, path, parameters, timeoutMs } = httpRequest
+  // Send the parameters of a write as a form, because proxies limit the length of a URL.
+  const isForm = method === 'PUT'
+  const response = await fetch(isForm ? baseUrl + path : urlOf(httpRequest), {
     method,
     // This header gets the request past the daemon's cross-origin check. The header also prevents a
     // 401 response from opening the browser's password dialog while the user is working.
     headers: { 'x-requested-with': 'lampfield' },
-    body: form === undefined ? null : new URLSearchParams(form),
+    body: isForm ? parameters : null,
     signal: AbortSignal.timeout(timeoutMs),
   })
   if (response.ok) return response
@@ -49,9 +53,13 @@ export async function sendRequest(
   throw response.status === 401 ? new UnauthorizedError(detail) : new Error(detail)
 }
 
-export async function fetchJson<TData>(path: string, options?: RequestOptions): Promise<TData> {
-  const response = await sendRequest(path, options)
-  return (await response.json()) as TData
+/** Like `sendRequest`, and also reads the response. */
+export async function fetchJson<Id extends JsonRoute>(
+  id: Id,
+  request: RequestOf<Id>,
+): Promise<{ readonly data: ResponseOf<Id>; readonly headers: Headers }> {
+  const response = await sendRequest(id, request)
+  return { data: (await response.json()) as ResponseOf<Id>, headers: response.headers }
 }
 
 /** The result of a request. Both fields are absent while there is no result to show yet. */
@@ -71,25 +79,27 @@ interface QueryOptions {
    * repeated.
    */
   readonly resetKey?: string
-  readonly timeoutMs?: number
 }
 
 /**
- * A hook that fetches JSON from the daemon's API, and fetches it again when `path`, `refreshOn` or
- * `resetKey` changes. Responses to outdated requests are ignored.
+ * A hook that fetches JSON from the daemon's API, and fetches it again when `request`, `refreshOn`
+ * or `resetKey` changes. Responses to outdated requests are ignored.
  */
-export function useQuery<TData>(
-  path: string,
-  { refreshOn, resetKey = '', timeoutMs = responseTimeoutMs }: QueryOptions,
-): QueryResult<TData> {
-  const [result, setResult] = useState<QueryResult<TData> & { readonly resetKey?: string }>({})
+export function useQuery<Id extends JsonRoute>(
+  id: Id,
+  request: RequestOf<Id>,
+  { refreshOn, resetKey = '' }: QueryOptions,
+): QueryResult<ResponseOf<Id>> {
+  const [result, setResult] = useState<
+    QueryResult<ResponseOf<Id>> & { readonly resetKey?: string }
+  >({})
   useEffect(() => {
     let isStale = false
-    fetchJson<TData>(path, { timeoutMs }).then(
-      (data) => isStale || setResult({ data, resetKey }),
+    fetchJson(id, request).then(
+      ({ data }) => isStale || setResult({ data, resetKey }),
       (error: Error) => isStale || setResult({ error: error.message, resetKey }),
     )
     return () => void (isStale = true)
-  }, [path, resetKey, ...refreshOn])
+  }, [id, JSON.stringify(request), resetKey, ...refreshOn])
   return result.resetKey === resetKey ? result : {}
 }

@@ -2,15 +2,8 @@
  * Keeps the web UI up to date with the daemon that serves it. State changes arrive as server-sent
  * events, while other data, such as the node's status and the member list, is polled.
  */
-import type {
-  DatabaseValue,
-  EntryView,
-  Hint,
-  Member,
-  NodeInfo,
-  StreamedEvent,
-} from '../api/schemas.ts'
-import { fetchJson, UnauthorizedError, sendRequest } from './api.ts'
+import type { Hint, Member, NodeInfo, StreamedEvent } from '../api/schemas.ts'
+import { fetchJson, UnauthorizedError } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
 import { isDeparture, addRecentEvent } from './recent-events.ts'
@@ -21,6 +14,11 @@ import type { LampStates, StateStore } from './state-store.ts'
  * has died silently.
  */
 const pollIntervalMs = 2000
+/**
+ * A poll does not wait as long as its route allows, because the next poll would need another of the
+ * few connections that a browser opens.
+ */
+const timeoutMs = 4000
 const hintsPollIntervalMs = 30_000
 /**
  * The web UI polls for the expiry times of shared values, because extending a value's lifetime
@@ -115,16 +113,16 @@ export class DaemonConnection {
    */
   async refresh(): Promise<void> {
     const { recentlyRemovedLamps } = this.states
-    const [response, members] = await Promise.all([
-      sendRequest('/node'),
-      fetchJson<Member[]>('/members'),
+    const [{ data: node, headers }, { data: members }] = await Promise.all([
+      fetchJson('getNode', { timeoutMs }),
+      fetchJson('listMembers', { timeoutMs }),
     ])
-    const node = (await response.json()) as NodeInfo
-    const canWrite = response.headers.get('lampfield-access') !== 'read'
+    const canWrite = headers.get('lampfield-access') !== 'read'
     this.#updateOverview({ node, members, canWrite, lastSeenAt: Date.now() })
 
     if (performance.now() - this.#lastFetchedAt.hints > hintsPollIntervalMs) {
-      this.#updateOverview({ hints: await fetchJson<Hint[]>('/hints') })
+      const { data: hints } = await fetchJson('listHints', { timeoutMs })
+      this.#updateOverview({ hints })
       this.#lastFetchedAt.hints = performance.now()
     }
 
@@ -187,22 +185,23 @@ export class DaemonConnection {
       return
     }
     this.#lastFetchedAt.expiries = performance.now()
-    const values = await fetchJson<DatabaseValue[]>('/db?expiring=true').catch((error: unknown) =>
-      logFailure('the expiry times were not loaded', error),
+    const response = await fetchJson('listValues', { query: { expiring: true }, timeoutMs }).catch(
+      (error: unknown) => logFailure('the expiry times were not loaded', error),
     )
-    if (values === undefined) return
-    this.states.expiries = new Map(values.map(({ key, expiresAt }) => [key, expiresAt]))
+    if (response === undefined) return
+    this.states.expiries = new Map(response.data.map(({ key, expiresAt }) => [key, expiresAt]))
     this.#updateOverview({})
   }
 }
 
 async function fetchLastKnownLamps({ entity, heardAgoMs }: Member): Promise<LampStates> {
   const lastKnownAt = Date.now() - heardAgoMs
-  const entries = await fetchJson<EntryView[]>(
-    `/entries?server=${entity}&channel=device_state`,
-  ).catch((error: unknown) => {
-    logFailure('the last known states were not loaded', error)
-    return []
-  })
+  const query = { server: entity, channel: 'device_state' }
+  const { data: entries } = await fetchJson('listEntries', { query, timeoutMs }).catch(
+    (error: unknown) => {
+      logFailure('the last known states were not loaded', error)
+      return { data: [] }
+    },
+  )
   return new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastKnownAt }]))
 }

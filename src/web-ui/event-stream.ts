@@ -3,7 +3,8 @@
  * snapshot of the cluster state, and a reconnect normally resumes after the last event received.
  */
 import type { EndEvent, ResetEvent, SnapshotEvent, StreamedEvent } from '../api/schemas.ts'
-import { apiBaseUrl } from './api.ts'
+import { buildRequest } from '../api/route-table.ts'
+import { urlOf } from './api.ts'
 import { readLocalStorage, writeLocalStorage } from './browser.ts'
 
 /**
@@ -47,13 +48,12 @@ export class EventStream {
   open({ withPastEvents }: { readonly withPastEvents: boolean }): void {
     const isFresh = this.#lastEventId === '' || this.needsSnapshot
     const startQuery = isFresh
-      ? `snapshot=true&past=${withPastEvents ? pastEventCount : 0}`
-      : `lastEventId=${this.#lastEventId}`
+      ? { snapshot: true, past: withPastEvents ? pastEventCount : 0 }
+      : { lastEventId: this.#lastEventId }
     this.close()
     this.needsSnapshot = false
-    this.#source = new EventSource(
-      `${apiBaseUrl}/events?gatherMs=${gatherMs}&reader=${ensureBrowserId()}&${startQuery}`,
-    )
+    const query = { gatherMs, reader: ensureBrowserId(), ...startQuery }
+    this.#source = new EventSource(urlOf(buildRequest('getEvents', { query })))
 
     this.#watchStatus(this.#source)
     this.#dispatchEvents(this.#source, { isPast: isFresh })

@@ -14,7 +14,6 @@ import { invalidArgument, LampfieldError, messageOf, type ErrorCode } from '../.
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { maxNameBytes } from '../../model/name.ts'
 import { ifNotFound } from './fallbacks.ts'
-import { encodeKeyForPath } from './path.ts'
 import { requestLocal } from './request.ts'
 import {
   remoteStatusError,
@@ -22,7 +21,15 @@ import {
   remoteUnreachableError,
   type RemoteNode,
 } from './remote.ts'
-import { clusterRequestTimeoutMs } from './timeouts.ts'
+import {
+  buildRequest,
+  routes,
+  timeoutMsOf,
+  type JsonRoute,
+  type RequestOf,
+  type ResponseOf,
+  type RouteId,
+} from '../route-table.ts'
 import type {
   Channel,
   Check,
@@ -50,30 +57,17 @@ import type {
 } from '../schemas.ts'
 
 /**
- * Path prefix of the JSON API. Health checks, metrics, the web UI and the plain-text routes for
- * Asterisk's dialplan don't use this prefix.
- */
-export const apiRoot = '/api/v1'
-
-/**
  * Version of the API, which the routes send in the `lampfield-api` response header. Increment it
  * when a change would make an older CLI misread a response.
  */
 export const apiVersion = '2'
 
-/** Timeout for ordinary requests, to which a local daemon responds within milliseconds. */
-const responseTimeoutMs = 5000
 /**
  * `roundTrips` measures latency by making a series of test changes, and its timeout grows by this
  * much per change. For each change, the daemon first times a sync with the other servers, and then
  * waits up to two seconds for them to acknowledge the change.
  */
 const timeoutPerTestChangeMs = 5000
-/**
- * Timeout for importing or deleting many shared values. Each of these operations takes seconds, and
- * may be queued behind others.
- */
-const bulkTimeoutMs = 600_000
 
 /**
  * The daemon delays some requests until its node has joined the cluster. If such a request takes
@@ -119,19 +113,6 @@ export interface EventSubscription {
  */
 type ReceivedEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
 
-type Query = Readonly<Record<string, string | number | undefined>>
-
-interface ApiRequestOptions {
-  readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
-  readonly query?: Query
-  readonly body?: object
-  /**
-   * Inactivity timeout: the request fails after this long without any data. A slow but steady
-   * transfer may take longer in total.
-   */
-  readonly timeoutMs?: number
-}
-
 /**
  * Client for the HTTP API of a running daemon. Methods reject with a `LampfieldError`, whose code
  * is `not-running` if no daemon responds.
@@ -148,91 +129,81 @@ export class ApiClient {
     readonly onWait?: (waitingFor: string) => void,
   ) {}
 
-  node = (): Promise<NodeInfo> => this.#request('/node')
-  settings = (): Promise<Setting[]> => this.#request('/settings')
-  stats = (): Promise<Stats> => this.#request('/stats')
-  members = (): Promise<Member[]> => this.#request('/members')
-  channels = (): Promise<Channel[]> => this.#request('/channels')
-  hints = (): Promise<Hint[]> => this.#request('/hints')
-  check = (): Promise<Check> => this.#requestWithLongTimeout('/check')
+  node = (): Promise<NodeInfo> => this.#request('getNode', {})
+  settings = (): Promise<readonly Setting[]> => this.#request('listSettings', {})
+  stats = (): Promise<Stats> => this.#request('getStats', {})
+  members = (): Promise<readonly Member[]> => this.#request('listMembers', {})
+  channels = (): Promise<readonly Channel[]> => this.#request('listChannels', {})
+  hints = (): Promise<readonly Hint[]> => this.#request('listHints', {})
+  check = (): Promise<Check> => this.#request('check', {})
   /** Returns the status of the bridge. Rejects with `not-found` if the daemon runs without one. */
-  asterisk = <Status>(): Promise<Status> => this.#request('/asterisk')
+  asterisk = <Status>(): Promise<Status> => this.#request('getAsterisk', {}) as Promise<Status>
 
-  logLevel = (): Promise<LogLevelView> => this.#request('/logLevel')
+  logLevel = (): Promise<LogLevelView> => this.#request('getLogLevel', {})
   /** Changes the log level until the daemon restarts or reloads its configuration. */
   setLogLevel = (level: LogLevel): Promise<void> =>
-    this.#request('/logLevel', { method: 'PUT', query: { level } })
+    this.#request('setLogLevel', { query: { level } })
 
   /** Returns the servers on which a device is currently reachable, best candidate first. */
-  locateDevice = (device: string): Promise<DeviceLocation[]> =>
-    this.#request(`/where/${encodeKeyForPath(device)}`)
+  locateDevice = (device: string): Promise<readonly DeviceLocation[]> =>
+    this.#request('whereIsDevice', { key: device, query: {} })
 
   /**
    * Returns the device states that one server reports. For a dead server, returns the last known
    * states. `server` is the server's name or its entity ID.
    */
-  entries = (server: string, pattern?: string): Promise<EntryView[]> =>
-    this.#request('/entries', { query: { server, pattern } })
+  entries = (server: string, pattern?: string): Promise<readonly EntryView[]> =>
+    this.#request('listEntries', { query: { server, pattern } })
   /**
    * Makes all nodes remove a server from their member lists, and deletes the mailboxes that only it
    * reported. The server must be dead or have left the cluster. Returns false if there is no such
    * server.
    */
   forget = (server: string): Promise<boolean> =>
-    this.#requestWithLongTimeout(`/members/${encodeKeyForPath(server)}`, { method: 'DELETE' }).then(
-      () => true,
-      ifNotFound(false),
-    )
+    wasFound(this.#request('forgetServer', { key: server }))
 
   /**
    * Makes the daemon change the state of a test device `changes` times, and returns how long each
    * connected member took to acknowledge each change.
    */
   roundTrips = (changes: number): Promise<RoundTrips> =>
-    this.#request('/roundTrips', {
-      method: 'POST',
+    this.#request('timeRoundTrips', {
       query: { changes },
-      timeoutMs: clusterRequestTimeoutMs + changes * timeoutPerTestChangeMs,
+      timeoutMs: timeoutMsOf('timeRoundTrips') + changes * timeoutPerTestChangeMs,
     })
 
   explain = (channel: string, key: string): Promise<Explanation> =>
-    this.#request(`/explain/${encodeKeyForPath(key)}`, { query: { channel } })
+    this.#request('explain', { key, query: { channel } })
 
   /**
    * Returns what the servers have reported for a key since the given time. Without `since`, returns
    * all the history that the daemon still has.
    */
   history = (channel: string, key: string, since?: Date): Promise<History> =>
-    this.#request(`/history/${encodeKeyForPath(key)}`, {
-      query: { channel, since: since?.toISOString() },
-    })
+    this.#request('getHistory', { key, query: { channel, since: since?.toISOString() } })
 
-  deviceStates = (pattern?: string): Promise<DeviceState[]> =>
-    this.#request('/deviceStates', { query: { pattern } })
+  deviceStates = (pattern?: string): Promise<readonly DeviceState[]> =>
+    this.#request('listDeviceStates', { query: { pattern } })
   deviceState = (name: string): Promise<DeviceState> =>
-    this.#request(`/deviceStates/${encodeKeyForPath(name)}`)
+    this.#request('getDeviceState', { key: name })
   setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
-    this.#request(`/deviceStates/${encodeKeyForPath(name)}`, {
-      method: 'PUT',
-      query: { deviceState, ttlMs },
-    })
+    this.#request('setDeviceState', { key: name, query: { deviceState, ttlMs } })
   /**
    * Removes the state that this server reports for a device. A device that matches the `latest`
    * setting loses its state on all servers. Returns false if there was no state to remove.
    */
   unsetDeviceState = (name: string): Promise<boolean> =>
-    this.#deleteIfExists(`/deviceStates/${encodeKeyForPath(name)}`)
+    wasFound(this.#request('unsetDeviceState', { key: name }))
 
-  values = (family?: string): Promise<DatabaseValue[]> =>
-    this.#requestWithLongTimeout('/db', { query: { family } })
+  values = (family?: string): Promise<readonly DatabaseValue[]> =>
+    this.#request('listValues', { query: { family } })
   /** Looks up a shared value. Returns undefined if the key does not exist. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
-    this.#request<DatabaseValue>(`/db/${encodeKeyForPath(key)}`).catch(ifNotFound(undefined))
+    this.#request('getValue', { key }).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
-    this.#request(`/db/${encodeKeyForPath(key)}`, { method: 'PUT', query: { value, ttlMs } })
+    this.#request('putValue', { key, query: { value, ttlMs } })
   /** Deletes a shared value on all servers. Returns false if the key did not exist. */
-  deleteValue = (key: string): Promise<boolean> =>
-    this.#deleteIfExists(`/db/${encodeKeyForPath(key)}`)
+  deleteValue = (key: string): Promise<boolean> => wasFound(this.#request('deleteValue', { key }))
   /**
    * Writes many shared values, and resolves with the final progress report. Nothing is written if
    * the daemon rejects any of the values.
@@ -240,29 +211,26 @@ export class ApiClient {
   importValues = (
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
-  ): Promise<Progress> => this.#requestBulk({ method: 'POST', body: { values } }, onProgress)
+  ): Promise<Progress> => this.#requestBulk('importValues', { body: { values } }, onProgress)
   /** Replaces the contents of a family with `values`, deleting the family's other keys. */
   replaceValues = (
     family: string,
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> =>
-    this.#requestBulk({ method: 'PUT', query: { family }, body: { values } }, onProgress)
+    this.#requestBulk('replaceValues', { query: { family }, body: { values } }, onProgress)
   deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
-    this.#requestBulk({ method: 'DELETE', query: { family } }, onProgress)
+    this.#requestBulk('deleteValues', { query: { family } }, onProgress)
 
-  mailboxes = (): Promise<Mailbox[]> => this.#request('/mailboxes')
+  mailboxes = (): Promise<readonly Mailbox[]> => this.#request('listMailboxes', {})
   /** Returns the message counts of a mailbox, or undefined if none are known. */
   mailbox = (name: string): Promise<Mailbox | undefined> =>
-    this.#request<Mailbox>(`/mailboxes/${encodeKeyForPath(name)}`).catch(ifNotFound(undefined))
+    this.#request('getMailbox', { key: name }).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
-    this.#request(`/mailboxes/${encodeKeyForPath(name)}`, {
-      method: 'PUT',
-      query: { newMessages, oldMessages },
-    })
+    this.#request('setMailbox', { key: name, query: { newMessages, oldMessages } })
   /** Deletes a mailbox on all servers. Returns false if no server had set it. */
   unsetMailbox = (name: string): Promise<boolean> =>
-    this.#deleteIfExists(`/mailboxes/${encodeKeyForPath(name)}`)
+    wasFound(this.#request('unsetMailbox', { key: name }))
 
   /**
    * Subscribes to the daemon's events. Every matching event that occurs after the promise resolves
@@ -314,27 +282,20 @@ export class ApiClient {
     lastEventId?: string,
     onEventId = (_id: string): void => {},
   ): Promise<AsyncIterable<ReceivedEvent>> {
-    const query = {
-      pattern,
-      channel,
-      types: types?.join(','),
-      snapshot: snapshot === true ? 'true' : undefined,
-      lastEventId,
-    }
-    const response = await this.#sendRequest('/events', { query }, signal)
+    const query = { pattern, channel, types: types?.join(','), snapshot, lastEventId }
+    const response = await this.#sendRequest('getEvents', { query }, signal)
     if (response.statusCode !== 200) {
       throw problemToError(JSON.parse(await readAll(response)) as Problem)
     }
     return readEvents(response, signal, onEventId)
   }
 
-  async #requestBulk(
-    options: ApiRequestOptions,
+  async #requestBulk<Id extends 'importValues' | 'replaceValues' | 'deleteValues'>(
+    id: Id,
+    request: RequestOf<Id>,
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> {
-    const response = await this.#sendWithJoinNotice(() =>
-      this.#sendRequest('/db', { ...options, timeoutMs: bulkTimeoutMs }),
-    )
+    const response = await this.#sendWithJoinNotice(id, request)
     let lastReport: Progress | Problem | undefined
     let cause: unknown
     try {
@@ -359,52 +320,40 @@ export class ApiClient {
     )
   }
 
-  #deleteIfExists(path: string): Promise<boolean> {
-    return this.#request(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
-  }
-
   /**
-   * Sends a request with a long timeout, for routes on which the daemon may wait for other members.
-   */
-  #requestWithLongTimeout<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
-    return this.#sendWithJoinNotice(() =>
-      this.#request(path, { ...options, timeoutMs: clusterRequestTimeoutMs }),
-    )
-  }
-
-  /**
-   * Calls `send` for a request that the daemon may delay until its node has joined the cluster, and
-   * calls `onWait` if the delay is noticeable. A quick status request is sent first, to learn what
+   * Sends a request. If the daemon may delay it until its node has joined the cluster, calls
+   * `onWait` once the delay is noticeable. A quick status request is then sent first, to learn what
    * the node is waiting for and to detect a hung daemon early.
    */
-  async #sendWithJoinNotice<Result>(send: () => Promise<Result>): Promise<Result> {
-    const { waitingFor } = await this.node()
-    if (waitingFor === undefined) return send()
+  async #sendWithJoinNotice<Id extends RouteId>(
+    id: Id,
+    request: RequestOf<Id>,
+  ): Promise<IncomingMessage> {
+    const waitingFor = routes[id].awaitsJoin === true ? (await this.node()).waitingFor : undefined
+    if (waitingFor === undefined) return this.#sendRequest(id, request)
 
     const noticeTimer = setTimeout(() => this.onWait?.(waitingFor), waitNoticeDelayMs)
-    return send().finally(() => clearTimeout(noticeTimer))
+    return this.#sendRequest(id, request).finally(() => clearTimeout(noticeTimer))
   }
 
-  async #request<Result>(path: string, options: ApiRequestOptions = {}): Promise<Result> {
-    const response = await this.#sendRequest(path, { timeoutMs: responseTimeoutMs, ...options })
+  async #request<Id extends JsonRoute>(id: Id, request: RequestOf<Id>): Promise<ResponseOf<Id>> {
+    const response = await this.#sendWithJoinNotice(id, request)
     const text = await readAll(response).catch((error: NodeJS.ErrnoException) => {
       throw this.#unreachableError(error)
     })
     const result: unknown = text === '' ? undefined : JSON.parse(text)
     if ((response.statusCode ?? 500) >= 400) throw problemToError(result as Problem)
-    return result as Result
+    return result as ResponseOf<Id>
   }
 
-  #sendRequest(
-    path: string,
-    { method = 'GET', query = {}, body, timeoutMs = 0 }: ApiRequestOptions,
+  /** The timeout limits inactivity, so a slow but steady transfer may take longer in total. */
+  #sendRequest<Id extends RouteId>(
+    id: Id,
+    request: RequestOf<Id>,
     signal?: AbortSignal,
   ): Promise<IncomingMessage> {
-    const searchParams = new URLSearchParams()
-    for (const [name, value] of Object.entries(query)) {
-      if (value !== undefined) searchParams.set(name, String(value))
-    }
-    const target = `${apiRoot}${path}?${searchParams.toString()}`
+    const { method, path, parameters, body, timeoutMs } = buildRequest(id, request)
+    const target = `${path}?${parameters.toString()}`
     const { dataDirectory, remote } = this
     return new Promise((resolve, reject) => {
       const options = { method, agent: false, signal, timeout: timeoutMs }
@@ -485,6 +434,9 @@ export class ApiClient {
     return new LampfieldError('not-running', `the node in ${directory} ${reason}`, { cause })
   }
 }
+
+const wasFound = (deletion: Promise<unknown>): Promise<boolean> =>
+  deletion.then(() => true, ifNotFound(false))
 
 const timeoutError = (ms: number): Error =>
   Object.assign(new Error(`timeout after ${ms / 1000} s without data`), { code: 'ETIMEDOUT' })

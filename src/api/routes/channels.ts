@@ -2,21 +2,12 @@
  * Read-only HTTP routes that work for any channel: `/channels`, `/entries`, `/explain` and
  * `/history`.
  */
-import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
-import * as schemas from '../schemas.ts'
-import { listOf } from '../schemas.ts'
-import {
-  createRouteOptions,
-  resolveKey,
-  notFoundError,
-  wildcardParams,
-  type App,
-  type RouteDependencies,
-} from './route.ts'
+import type * as schemas from '../schemas.ts'
+import { resolveKey, notFoundError, type Handlers, type RouteDependencies } from './route.ts'
 
 /**
  * Returns whether a channel should appear in the API's lists of channels. Only `shared_db`, which
@@ -28,47 +19,17 @@ export function isChannelListed(node: Node, channel: string): boolean {
   return !isAlwaysOpen || node.channels().some((view) => view.channel === channel && view.keys > 0)
 }
 
-export function addChannelRoutes(app: App, { node, history }: RouteDependencies): void {
-  const params = wildcardParams('The device, mailbox or other key')
-  const channel = Type.String({ default: 'device_state' })
-
-  app.get(
-    '/channels',
-    createRouteOptions(
-      'listChannels',
-      'The kinds of state that are shared',
-      listOf(schemas.Channel),
-    ),
+export function channelHandlers({ node, history }: RouteDependencies) {
+  return {
     // An empty `shared_db` is normally hidden, but list it if it still holds tombstones.
     // `lampfield join` looks for tombstones, to warn that the deletions would spread to the cluster
     // being joined.
-    () =>
+    listChannels: () =>
       node
         .channels()
         .filter(({ channel, deletions = 0 }) => deletions > 0 || isChannelListed(node, channel)),
-  )
 
-  const entriesRequest = {
-    querystring: Type.Object({
-      channel,
-      pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
-      server: Type.Optional(
-        Type.String({
-          description:
-            'The name or entity ID of a server. For a dead server, its last known states are returned.',
-        }),
-      ),
-    }),
-  }
-  app.get(
-    '/entries',
-    createRouteOptions(
-      'listEntries',
-      'What each server reports',
-      listOf(schemas.EntryView),
-      entriesRequest,
-    ),
-    ({ query: { channel, pattern, server } }) => {
+    listEntries({ query: { channel, pattern, server } }) {
       if (server !== undefined && !isMember(node, server)) {
         throw notFoundError(`there is no server ${server}`)
       }
@@ -76,37 +37,11 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
         a.key < b.key ? -1 : Number(a.key > b.key),
       )
     },
-  )
 
-  const explainRequest = { params, querystring: Type.Object({ channel }) }
-  app.get(
-    '/explain/*',
-    createRouteOptions(
-      'explain',
-      'What each server reports for a key, and which rule decided',
-      schemas.Explanation,
-      explainRequest,
-    ),
-    ({ params, query }) =>
+    explain: ({ params, query }) =>
       explainWithNotes(node, query.channel, resolveKey(node, query.channel, params['*'])),
-  )
 
-  const historyRequest = {
-    params,
-    querystring: Type.Object({
-      channel,
-      since: Type.Optional(Type.String({ format: 'date-time' })),
-    }),
-  }
-  app.get(
-    '/history/*',
-    createRouteOptions(
-      'getHistory',
-      'What each server reported for a key, and when',
-      schemas.History,
-      historyRequest,
-    ),
-    ({ params, query }) => {
+    getHistory({ params, query }) {
       const name = resolveKey(node, query.channel, params['*'])
       // Called only as a check: `get` throws if this node does not subscribe to the channel.
       node.get(query.channel, name)
@@ -116,7 +51,7 @@ export function addChannelRoutes(app: App, { node, history }: RouteDependencies)
         query.since === undefined ? 0 : Date.parse(query.since),
       )
     },
-  )
+  } satisfies Partial<Handlers>
 }
 
 function isMember(node: Node, server: string): boolean {

@@ -11,17 +11,17 @@ import { databaseValueErrorMessage } from '../../model/database.ts'
 import { isCallTargetKey } from '../../model/user-features.ts'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { maxTtlDays, maxTtlMs } from '../../model/crdt/version.ts'
+import { maxImportValues } from '../route-table.ts'
 import type { DatabaseValue, Progress } from '../schemas.ts'
 import { untilJoined } from './waits.ts'
 
 /**
- * Size limits for an import of shared values. `values` equals the default of the `entries_max`
- * setting. `megabytes` and `lines` limit the input file, and `requestBytes` limits the HTTP
- * request. `lines` and `requestBytes` allow for JSON, in which a value needs up to five lines, and
- * about 50 bytes more than in CSV.
+ * Size limits for an import of shared values. `megabytes` and `lines` limit the input file, and
+ * `requestBytes` limits the HTTP request. `lines` and `requestBytes` allow for JSON, in which a
+ * value needs up to five lines, and about 50 bytes more than in CSV.
  */
 export const importLimits = {
-  values: 250_000,
+  values: maxImportValues,
   megabytes: 50,
   lines: 1_500_000,
   requestBytes: 64e6,

@@ -4,35 +4,16 @@
  * values.
  */
 import { PassThrough, type Readable } from 'node:stream'
-import { Type } from 'typebox'
 import type { Node, SetOptions } from '../../cluster/node.ts'
 import { anObject } from '../../model/arguments.ts'
 import { invalidArgument, type LampfieldError } from '../../model/error.ts'
 import { isCallTargetKey } from '../../model/user-features.ts'
-import { apiRoot } from '../client/client.ts'
 import { parseValueFields, type RequestFields } from './request-body.ts'
 import { BulkWriter, importLimits, isInFamily, type ProgressReporter } from './database-bulk.ts'
-import {
-  createRouteOptions,
-  createNoContentRouteOptions,
-  notFoundError,
-  wildcardParams,
-  type App,
-  type RouteDependencies,
-} from './route.ts'
+import { notFoundError, type Handlers, type RouteDependencies } from './route.ts'
 import { createClientSignal, untilReadable } from './waits.ts'
-import { DatabaseValue, listOf, Progress, ttlMs } from '../schemas.ts'
 
 const channel = 'shared_db'
-const ndjsonContentType = 'application/x-ndjson'
-const params = wildcardParams('The family and the key, such as `desk/100`')
-const putValueRequest = {
-  params,
-  querystring: Type.Object({
-    value: Type.String({ description: 'Up to 1,000 characters on one line.' }),
-    ttlMs,
-  }),
-}
 
 /**
  * Sets a shared value, but throws if the key is for a user's call forwarding number (`CF/...`).
@@ -54,195 +35,91 @@ async function putValue(
   await node.set(channel, key, value, options)
 }
 
-export function addDatabaseRoutes(app: App, { node }: RouteDependencies): void {
-  const path = `${apiRoot}/db/*`
-  const listRequest = {
-    querystring: Type.Object({
-      family: Type.Optional(Type.String({ description: 'Default: all families.' })),
-      expiring: Type.Boolean({ default: false, description: 'Only values that expire.' }),
-    }),
-  }
-  app.get(
-    `${apiRoot}/db`,
-    createRouteOptions(
-      'listValues',
-      'The shared values of a family',
-      listOf(DatabaseValue),
-      listRequest,
-    ),
-    async ({ query: { family, expiring } }, reply) => {
+export function databaseHandlers({ node }: RouteDependencies) {
+  return {
+    async listValues({ query: { family, expiring } }, reply) {
       await untilReadable(node, createClientSignal(reply))
       const values = node.list(channel).filter(({ key }) => isInFamily(key, family))
       return expiring ? values.filter(({ expiresAt }) => expiresAt !== undefined) : values
     },
-  )
-  app.get(
-    path,
-    createRouteOptions('getValue', 'The shared value of a key', DatabaseValue, { params }),
-    ({ params: { '*': key } }) => {
+
+    getValue({ params: { '*': key } }) {
       const { value, expiresAt } = node.explain(channel, key)
       if (typeof value === 'string') {
         return { key, value, ...(expiresAt !== undefined && { expiresAt }) }
       }
       throw notFoundError(`there is no key ${key}`)
     },
-  )
-  app.put(
-    path,
-    {
-      ...createNoContentRouteOptions(
-        'putValue',
-        'Sets the shared value of a key on all servers',
-        putValueRequest,
-      ),
-      config: { parseFields: parseValueFields },
-    },
-    async ({ params, query }, reply) => {
-      await putValue(node, params['*'], query.value, { ttlMs: query.ttlMs })
-      return reply.code(204).send(null)
-    },
-  )
-  app.delete(
-    path,
-    createNoContentRouteOptions('deleteValue', 'Deletes a key on all servers', { params }),
-    async ({ params }, reply) => {
-      if (await node.unset(channel, params['*'])) return reply.code(204).send(null)
-      throw notFoundError(`there is no key ${params['*']}`)
-    },
-  )
 
-  const plainTextResponse = (description: string) => ({
-    200: { description, content: { 'text/plain': { schema: Type.String() } } },
-  })
-  const readSchema = createRouteOptions(
-    'getValueText',
-    'The shared value of a key, for a dialplan',
-    Type.String(),
-    {
-      params,
+    putValue: {
+      config: { parseFields: parseValueFields },
+      handler: ({ params, query }) =>
+        putValue(node, params['*'], query.value, { ttlMs: query.ttlMs }),
     },
-  ).schema
-  const valueResponse = plainTextResponse(
-    'The value as plain text. Empty if the key does not exist, as with Asterisk’s DB() function.',
-  )
-  app.get(
-    '/db/*',
-    { schema: { ...readSchema, response: { ...readSchema.response, ...valueResponse } } },
-    async ({ params }, reply) =>
-      reply.type('text/plain; charset=utf-8').send(node.get(channel, params['*']) ?? ''),
-  )
-  const writeSchema = createRouteOptions(
-    'putValueText',
-    'Sets the shared value of a key from a dialplan. An empty value deletes the key',
-    Type.String(),
-    putValueRequest,
-  ).schema
-  app.post(
-    '/db/*',
-    {
-      schema: {
-        ...writeSchema,
-        response: { ...writeSchema.response, ...plainTextResponse('`ok`') },
-      },
+
+    async deleteValue({ params: { '*': key } }) {
+      if (await node.unset(channel, key)) return
+      throw notFoundError(`there is no key ${key}`)
+    },
+
+    getValueText: ({ params }) => node.get(channel, params['*']) ?? '',
+
+    putValueText: {
       // On this route a null value deletes the key, just like an empty string.
       config: {
         parseFields: (fields: RequestFields) =>
           parseValueFields(fields['value'] === null ? { ...fields, value: '' } : fields),
       },
+      async handler({ params, query }) {
+        await (query.value === ''
+          ? node.unset(channel, params['*'])
+          : putValue(node, params['*'], query.value, { ttlMs: query.ttlMs }))
+        return 'ok'
+      },
     },
-    async ({ params, query }, reply) => {
-      await (query.value === ''
-        ? node.unset(channel, params['*'])
-        : putValue(node, params['*'], query.value, { ttlMs: query.ttlMs }))
-      return reply.type('text/plain; charset=utf-8').send('ok')
-    },
-  )
+  } satisfies Partial<Handlers>
 }
 
 /**
- * Adds the routes that import, replace or delete many shared values at once. These operations can
- * take seconds, so the responses stream progress reports.
+ * Returns the handlers that import, replace or delete many shared values at once. These operations
+ * can take seconds, so the responses stream progress reports.
  */
-export function addBulkRoutes(app: App, { node, daemon }: RouteDependencies): void {
+export function bulkHandlers({ node, daemon }: RouteDependencies) {
   const writer = new BulkWriter(node, daemon.entriesMax)
-  const description =
-    'One JSON object on each line. The last one has `done` equal to `total`, or a `code` and a `detail` if the work failed.'
-  const progressResponse = {
-    200: {
-      description,
-      content: { [ndjsonContentType]: { schema: Type.Unsafe<Readable>(Progress) } },
-    },
-  }
-
-  const body = Type.Object({ values: Type.Array(DatabaseValue, { maxItems: importLimits.values }) })
   const uploadOptions = {
     bodyLimit: importLimits.requestBytes,
     preValidation: async (request: { body: unknown }) => {
       request.body = parseImportBody(request.body)
     },
   }
-  const summary =
-    'Sets many shared values on all servers, or none if any is rejected. Skips expired values and the CF family'
-  const writeSchema = createRouteOptions('importValues', summary, Progress).schema
-  app.post(
-    `${apiRoot}/db`,
-    {
-      schema: { ...writeSchema, body, response: { ...writeSchema.response, ...progressResponse } },
-      ...uploadOptions,
-    },
-    async ({ body }, reply) => {
-      const progress = await streamProgress((reportProgress) =>
-        writer.importValues(body.values, reportProgress, createClientSignal(reply)),
-      )
-      return reply.type(ndjsonContentType).send(progress)
-    },
-  )
 
-  const querystring = Type.Object({
-    family: Type.String({ description: 'Such as `desk` or `AMPUSER/100`.' }),
-  })
-  const replaceSchema = createRouteOptions(
-    'replaceValues',
-    'Replaces the values of a family on all servers, and writes only the differences',
-    Progress,
-    { querystring },
-  ).schema
-  app.put(
-    `${apiRoot}/db`,
-    {
-      schema: {
-        ...replaceSchema,
-        body,
-        response: { ...replaceSchema.response, ...progressResponse },
-      },
+  return {
+    importValues: {
       ...uploadOptions,
+      handler: ({ body }, reply) =>
+        streamProgress((reportProgress) =>
+          writer.importValues(body.values, reportProgress, createClientSignal(reply)),
+        ),
     },
-    async ({ query, body }, reply) => {
-      const progress = await streamProgress((reportProgress) =>
-        writer.replaceFamily(query.family, body.values, reportProgress, createClientSignal(reply)),
-      )
-      return reply.type(ndjsonContentType).send(progress)
-    },
-  )
 
-  const deleteSchema = createRouteOptions(
-    'deleteValues',
-    'Deletes all keys of a family on all servers',
-    Progress,
-    {
-      querystring,
+    replaceValues: {
+      ...uploadOptions,
+      handler: ({ query, body }, reply) =>
+        streamProgress((reportProgress) =>
+          writer.replaceFamily(
+            query.family,
+            body.values,
+            reportProgress,
+            createClientSignal(reply),
+          ),
+        ),
     },
-  ).schema
-  app.delete(
-    `${apiRoot}/db`,
-    { schema: { ...deleteSchema, response: { ...deleteSchema.response, ...progressResponse } } },
-    async ({ query }, reply) => {
-      const progress = await streamProgress((reportProgress) =>
+
+    deleteValues: ({ query }, reply) =>
+      streamProgress((reportProgress) =>
         writer.deleteFamily(query.family, reportProgress, createClientSignal(reply)),
-      )
-      return reply.type(ndjsonContentType).send(progress)
-    },
-  )
+      ),
+  } satisfies Partial<Handlers>
 }
 
 /**

@@ -1,18 +1,10 @@
 /** The `/hints` route. */
 import { extensionStateOf } from '../../model/hint.ts'
-import * as schemas from '../schemas.ts'
-import { listOf } from '../schemas.ts'
-import { createRouteOptions, resolveKey, type App, type RouteDependencies } from './route.ts'
+import { resolveKey, type Handlers, type RouteDependencies } from './route.ts'
 
-export function addHintRoutes(app: App, { node, streams, daemon }: RouteDependencies): void {
-  app.get(
-    '/hints',
-    createRouteOptions(
-      'listHints',
-      'The hints, and the extension state that phones show for each',
-      listOf(schemas.Hint),
-    ),
-    () =>
+export function hintHandlers({ node, streams, daemon }: RouteDependencies) {
+  return {
+    listHints: () =>
       [...daemon.hints()].map(([extension, { devices }]) => {
         const names = devices.map((name) => resolveKey(node, 'device_state', name))
         const states = names.map((name) => ({
@@ -28,5 +20,5 @@ export function addHintRoutes(app: App, { node, streams, daemon }: RouteDependen
           watchers: streams.countWatchers(names),
         }
       }),
-  )
+  } satisfies Partial<Handlers>
 }

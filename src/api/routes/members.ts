@@ -3,22 +3,14 @@
  * decommissioned one, `/check` compares their states with this node's, and `/roundTrips` measures
  * how long they take to acknowledge a change.
  */
-import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import { isLibraryConditionKind, formatConditions, severities } from '../../model/condition.ts'
 import { connectedPeersOf } from '../inspection/connections.ts'
 import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
-import * as schemas from '../schemas.ts'
-import { listOf } from '../schemas.ts'
+import type * as schemas from '../schemas.ts'
 import { isChannelListed } from './channels.ts'
-import {
-  createRouteOptions,
-  notFoundError,
-  wildcardParams,
-  type App,
-  type RouteDependencies,
-} from './route.ts'
+import { notFoundError, type Handlers, type RouteDependencies } from './route.ts'
 import { createClientSignal, untilJoined } from './waits.ts'
 
 /**
@@ -27,44 +19,21 @@ import { createClientSignal, untilJoined } from './waits.ts'
  */
 const checkTimeoutMs = 10_000
 
-export function addMemberRoutes(app: App, { node }: RouteDependencies): void {
-  app.get(
-    '/members',
-    createRouteOptions('listMembers', 'All servers of the cluster', listOf(schemas.Member)),
-    () => listMembers(node),
-  )
+export function memberHandlers({ node }: RouteDependencies) {
+  return {
+    listMembers: () => listMembers(node),
 
-  const forgetOptions = createRouteOptions(
-    'forgetServer',
-    'Removes a decommissioned server from the member lists of all nodes, and deletes the mailboxes that only it reported',
-    Type.Null(),
-    { params: wildcardParams('The name or entity ID of a server that is dead or has left') },
-  )
+    async forgetServer({ params: { '*': server } }, reply) {
+      await untilJoined(node, createClientSignal(reply))
+      if (await node.forget(server)) return null
+      throw notFoundError(`there is no server ${server}`)
+    },
 
-  app.delete('/members/*', forgetOptions, async ({ params: { '*': server } }, reply) => {
-    await untilJoined(node, createClientSignal(reply))
-    if (await node.forget(server)) return null
-    throw notFoundError(`there is no server ${server}`)
-  })
+    check: () => runCheck(node),
 
-  app.get(
-    '/check',
-    createRouteOptions('check', 'Compares this node with all other servers', schemas.Check),
-    () => runCheck(node),
-  )
-
-  const roundTripsRequest = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
-  app.post(
-    '/roundTrips',
-    createRouteOptions(
-      'timeRoundTrips',
-      'Measures how long changes take to each server',
-      schemas.RoundTrips,
-      roundTripsRequest,
-    ),
-    ({ query }, reply) =>
+    timeRoundTrips: ({ query }, reply) =>
       node.roundTrips({ changes: query.changes, signal: createClientSignal(reply) }),
-  )
+  } satisfies Partial<Handlers>
 }
 
 function listMembers(node: Node): schemas.Member[] {

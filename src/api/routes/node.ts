@@ -2,26 +2,13 @@
  * HTTP routes for the local daemon itself: its status (`/node`), `/settings`, `/stats`,
  * `/logLevel`, and the status of its bridge (`/asterisk`).
  */
-import * as schemas from '../schemas.ts'
-import { listOf } from '../schemas.ts'
-import {
-  createRouteOptions,
-  createNoContentRouteOptions,
-  notFoundError,
-  type App,
-  type RouteDependencies,
-} from './route.ts'
+import { notFoundError, type Handlers, type RouteDependencies } from './route.ts'
 
-export function addNodeRoutes(
-  app: App,
-  { node, daemon, startedAt, stats, url }: RouteDependencies,
-): void {
+export function nodeHandlers({ node, daemon, startedAt, stats, url }: RouteDependencies) {
   const { dataDirectory, version, settings, logLevel, asterisk } = daemon
 
-  app.get(
-    '/node',
-    createRouteOptions('getNode', 'The status of this node', schemas.NodeInfo),
-    () => {
+  return {
+    getNode() {
       const { entity, peer, name, cluster, keyed, status } = node
       return {
         entity,
@@ -43,52 +30,20 @@ export function addNodeRoutes(
         problems: asterisk?.().problems ?? [],
       }
     },
-  )
 
-  app.get(
-    '/settings',
-    createRouteOptions(
-      'listSettings',
-      'All settings, and where each value comes from',
-      listOf(schemas.Setting),
-    ),
-    () => settings(),
-  )
+    listSettings: () => settings(),
+    getStats: () => stats(),
+    getLogLevel: () => ({ level: logLevel.level }),
 
-  app.get('/stats', createRouteOptions('getStats', 'All counters and gauges', schemas.Stats), () =>
-    stats(),
-  )
-
-  app.get(
-    '/logLevel',
-    createRouteOptions('getLogLevel', 'The log level', schemas.LogLevelView),
-    () => ({
-      level: logLevel.level,
-    }),
-  )
-
-  const logLevelRequest = { querystring: schemas.LogLevelView }
-  app.put(
-    '/logLevel',
-    createNoContentRouteOptions(
-      'setLogLevel',
-      'Changes the log level, until the configuration is reloaded',
-      logLevelRequest,
-    ),
-    async ({ query }, reply) => {
+    setLogLevel({ query }) {
       logLevel.level = query.level
-      return reply.code(204).send(null)
     },
-  )
 
-  app.get(
-    '/asterisk',
-    createRouteOptions('getAsterisk', 'The SIP bridge to the local Asterisk', schemas.Asterisk),
-    () => {
+    getAsterisk() {
       if (asterisk !== undefined) return { ...asterisk() }
       throw notFoundError(
         'this node has no bridge to an Asterisk: run "lampfield asterisk setup" on its server',
       )
     },
-  )
+  } satisfies Partial<Handlers>
 }

@@ -5,9 +5,8 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
-import type { FastifyRequest } from 'fastify'
+import type { FastifyInstance, FastifyRequest } from 'fastify'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
-import type { App } from './route.ts'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -25,7 +24,7 @@ export type RequestFields = Readonly<Record<string, unknown>>
  * Registers the parsers for JSON and form bodies. As in Asterisk's REST interface, parameters may
  * be sent in the query string or in the body, so both are merged into `request.query`.
  */
-export function addBodyParsers(app: App): void {
+export function addBodyParsers(app: FastifyInstance): void {
   const parseJson = app.getDefaultJsonParser('error', 'error')
 
   app.addContentTypeParser<Buffer>(

@@ -1,27 +1,32 @@
 /**
- * Types and helpers shared by the routes of the HTTP API: their dependencies, builders for their
- * OpenAPI schemas, and the handling of keys (such as device names) in URL paths. See `../server.ts`
- * for the control socket.
+ * Connects the handlers in this folder with their rows in `../route-table.ts`, and defines what the
+ * handlers share. See `../server.ts` for the control socket.
  */
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
-import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
-import type { FastifyBaseLogger, FastifyInstance } from 'fastify'
-import { Type, type TSchema } from 'typebox'
+import type { Readable } from 'node:stream'
+import type {
+  FastifyInstance,
+  FastifyReply,
+  FastifyRequest,
+  FastifySchema,
+  RouteShorthandOptions,
+} from 'fastify'
+import { Type } from 'typebox'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import type { Hint } from '../../model/hint.ts'
 import type { EventHistory } from '../events/history.ts'
 import type { EventStreams } from '../events/streams.ts'
+import {
+  routes,
+  type BodyOf,
+  type QueryOf,
+  type ResponseOf,
+  type Route,
+  type RouteId,
+  type RouteWith,
+} from '../route-table.ts'
 import * as schemas from '../schemas.ts'
-
-export type App = FastifyInstance<
-  Server,
-  IncomingMessage,
-  ServerResponse,
-  FastifyBaseLogger,
-  TypeBoxTypeProvider
->
 
 /** Information that the routes need from the daemon, because the node does not have it. */
 export interface DaemonContext {
@@ -71,58 +76,75 @@ export interface RouteDependencies {
   url(): string | undefined
 }
 
-interface RequestSchemas {
-  readonly params?: TSchema
-  readonly querystring?: TSchema
+type StreamRoute = RouteWith<{
+  format: { contentType: 'text/event-stream' | 'application/x-ndjson' }
+}>
+type ResultOf<Id extends RouteId> = Id extends StreamRoute ? Readable : ResponseOf<Id>
+
+type Handler<Id extends RouteId> = (
+  request: FastifyRequest<{ Params: { '*': string }; Querystring: QueryOf<Id>; Body: BodyOf<Id> }>,
+  reply: FastifyReply,
+) => ResultOf<Id> | Promise<ResultOf<Id>>
+
+/** A handler for each route, either alone or with further options for Fastify. */
+export type Handlers = {
+  readonly [Id in RouteId]:
+    | Handler<Id>
+    | (Omit<RouteShorthandOptions, 'handler'> & { handler: Handler<Id> })
 }
 
-export const errorResponse = {
+/** Registers every route of the table. Its row decides the status and type of a response. */
+export function addRoutes(app: FastifyInstance, handlers: Handlers): void {
+  for (const [id, route] of Object.entries(routes)) {
+    const entry = handlers[id as RouteId]
+    const { handler, ...options } = typeof entry === 'function' ? { handler: entry } : entry
+    const contentType = route.format?.contentType.replace(/^text\/.*/, '$&; charset=utf-8')
+
+    app.route({
+      ...options,
+      method: route.method,
+      url: route.path,
+      schema: { operationId: id, ...schemaOf(route) },
+      async handler(request, reply) {
+        // Fastify has validated the request with the schemas from which the handler has its types.
+        const result = await handler(request as never, reply)
+        if (route.response === undefined) return reply.code(204).send(null)
+        if (contentType !== undefined) reply.type(contentType)
+        return result
+      },
+    })
+  }
+}
+
+const errorResponse = {
   description:
     'The request failed. For /where and /db the body is empty, unless the Accept header asks for JSON.',
   content: { 'application/problem+json': { schema: schemas.Problem } },
 }
 
-/**
- * Builds the Fastify options for a route that returns JSON. The schemas are used both to validate
- * requests and to generate the OpenAPI description.
- */
-export const createRouteOptions = <TResponse extends TSchema, TRequest extends RequestSchemas>(
-  operationId: string,
-  summary: string,
-  responseSchema: TResponse,
-  requestSchemas?: TRequest,
-) => ({
-  schema: {
-    operationId,
+/** Returns the schemas with which Fastify validates requests and describes the route in OpenAPI. */
+function schemaOf(route: Route): FastifySchema {
+  const { summary, key, query, body } = route
+  const description = `${key}. A slash can be written as it is or as %2F.`
+  return {
     summary,
-    response: { 200: responseSchema, default: errorResponse },
-    ...(requestSchemas as TRequest),
-  },
-})
-/** Like `createRouteOptions`, for a route that responds with 204 No Content. */
-export const createNoContentRouteOptions = <TRequest extends RequestSchemas>(
-  operationId: string,
-  summary: string,
-  requestSchemas: TRequest,
-) => ({
-  schema: {
-    operationId,
-    summary,
-    response: { 204: Type.Null({ description: 'Done.' }), default: errorResponse },
-    ...requestSchemas,
-  },
-})
+    response: { ...successResponseOf(route), default: errorResponse },
+    ...(key !== undefined && { params: Type.Object({ '*': Type.String({ description }) }) }),
+    ...(query && { querystring: query(schemas) }),
+    ...(body && { body: body(schemas) }),
+  }
+}
+
+function successResponseOf({ response, format }: Route): object {
+  if (response === undefined) return { 204: Type.Null({ description: 'Done.' }) }
+
+  const schema = response(schemas)
+  if (format === undefined) return { 200: schema }
+  return { 200: { description: format.description, content: { [format.contentType]: { schema } } } }
+}
+
 export const notFoundError = (message: string): Error =>
   Object.assign(new Error(message), { statusCode: 404 })
-
-/**
- * Returns the schema for a key, such as `PJSIP/100`, at the end of a URL path. Routes use a
- * wildcard there, because keys contain slashes and not every client encodes slashes.
- */
-export const wildcardParams = (description: string) =>
-  Type.Object({
-    '*': Type.String({ description: `${description}. A slash can be written as it is or as %2F.` }),
-  })
 
 /**
  * Converts a key that a user typed to the form in which it is stored. For example, the mailbox

@@ -2,19 +2,11 @@
  * The `/where` routes. Asterisk's dialplan uses them to find the servers on which a phone is
  * reachable.
  */
-import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import { apiRoot } from '../client/client.ts'
-import {
-  createRouteOptions,
-  resolveKey,
-  wildcardParams,
-  type App,
-  type RouteDependencies,
-} from './route.ts'
+import { resolveKey, type Handlers, type RouteDependencies } from './route.ts'
 import { trunkEndpointOf } from '../inspection/duplicate-phones.ts'
-import { listOf, DeviceLocation } from '../schemas.ts'
+import type { DeviceLocation } from '../schemas.ts'
 
 /** The device states in which a phone can be called, in order of preference. */
 const reachableStates: readonly DeviceState[] = [
@@ -56,48 +48,13 @@ function locateDevice(node: Node, device: string, onlyRinging = false): DeviceLo
     )
 }
 
-/**
- * Adds the routes that find the servers of a phone: one returns JSON, and the other plain text for
- * Asterisk's dialplan function CURL.
- */
-export function addWhereRoutes(app: App, { node }: RouteDependencies): void {
-  const locateRequest = {
-    params: wildcardParams('The device, such as `PJSIP/100`'),
-    querystring: Type.Object({
-      ringing: Type.Optional(
-        Type.Boolean({ description: 'Only servers where it rings, to pick up the call.' }),
-      ),
-    }),
-  }
-  app.get(
-    `${apiRoot}/where/*`,
-    createRouteOptions(
-      'whereIsDevice',
-      'The servers where a device can be reached now, the best one first',
-      listOf(DeviceLocation),
-      locateRequest,
-    ),
-    ({ params, query }) => locateDevice(node, params['*'], query.ringing),
-  )
-  const textResponse = {
-    description:
-      'Names of servers, the best one first, separated by commas: `pbx2,pbx3`. `none` if the device cannot be reached on any server.',
-    content: { 'text/plain': { schema: Type.String() } },
-  }
-  const { schema } = createRouteOptions(
-    'whereIsDeviceText',
-    'The servers where a device can be reached, as plain text for a dialplan',
-    Type.String(),
-    locateRequest,
-  )
-  app.get(
-    '/where/*',
-    { schema: { ...schema, response: { ...schema.response, 200: textResponse } } },
-    async ({ params, query }, reply) => {
-      const names = locateDevice(node, params['*'], query.ringing).map(({ name }) =>
-        trunkEndpointOf(name),
-      )
-      return reply.type('text/plain; charset=utf-8').send(names.join(',') || 'none')
+export function whereHandlers({ node }: RouteDependencies) {
+  return {
+    whereIsDevice: ({ params, query }) => locateDevice(node, params['*'], query.ringing),
+
+    whereIsDeviceText({ params, query }) {
+      const locations = locateDevice(node, params['*'], query.ringing)
+      return locations.map(({ name }) => trunkEndpointOf(name)).join(',') || 'none'
     },
-  )
+  } satisfies Partial<Handlers>
 }

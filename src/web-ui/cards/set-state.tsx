@@ -5,7 +5,6 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { DeviceState } from '../../model/device-state.ts'
-import { encodeKeyForPath } from '../../api/client/path.ts'
 import { sendRequest } from '../api.ts'
 import { stateLabelOf, stateLabels } from '../format.ts'
 
@@ -19,14 +18,13 @@ export function SetStateCard({
   // The form already shows `Custom:` in front of the input field. Strip that prefix if the user
   // typed or pasted it too.
   const device = `Custom:${name.trim().replace(/^custom:/i, '')}`
-  const path = `/deviceStates/${encodeKeyForPath(device)}`
 
   const publishState = async (): Promise<void> => {
-    await sendRequest(path, { method: 'PUT', form: { deviceState: state } })
+    await sendRequest('setDeviceState', { key: device, query: { deviceState: state } })
     showNotice(`This server reports ${device}: ${stateLabelOf(state)}`)
   }
   const withdraw = async (): Promise<void> => {
-    await sendRequest(path, { method: 'DELETE' })
+    await sendRequest('unsetDeviceState', { key: device })
     showNotice(`This server no longer reports ${device}`)
   }
   const submit = (event: SubmitEvent): void => {

@@ -5,8 +5,7 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { isCustomDevice } from '../../model/name.ts'
-import { encodeKeyForPath } from '../../api/client/path.ts'
-import type { Explanation, History } from '../../api/schemas.ts'
+import type { History } from '../../api/schemas.ts'
 import { useQuery } from '../api.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { stateColourStyle, StateIcon, IsolatedText } from '../marks.tsx'
@@ -26,18 +25,25 @@ interface ExplainDialogProps {
 export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JSX.Element {
   const state = live.states.devices.get(device)?.value
   const lastKnownAt = live.states.lampStateOf(device)?.lastKnownAt
-  const path = encodeKeyForPath(device)
 
   // Fetch the explanation of the device's state again when that state changes, and after every
   // status poll (each poll replaces `live.node`). Polling is needed because one server's entry can
   // change without affecting the cluster state.
-  const { data, error } = useQuery<Explanation>(`/explain/${path}`, {
-    refreshOn: [state, live.node],
-  })
+  const { data, error } = useQuery(
+    'explain',
+    { key: device, query: {} },
+    {
+      refreshOn: [state, live.node],
+    },
+  )
   const [since] = useState(() => new Date(Date.now() - hourMs).toISOString())
-  const historyResult = useQuery<History>(`/history/${path}?since=${since}`, {
-    refreshOn: [state, JSON.stringify(data?.entries)],
-  })
+  const historyResult = useQuery(
+    'getHistory',
+    { key: device, query: { since } },
+    {
+      refreshOn: [state, JSON.stringify(data?.entries)],
+    },
+  )
 
   const title = (
     <>

@@ -3,7 +3,6 @@
  * member lists of all nodes. Only a server that is dead or has left the cluster can be forgotten.
  */
 import type { JSX } from 'preact'
-import { clusterRequestTimeoutMs } from '../../api/client/timeouts.ts'
 import type { Member } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
 import type { LiveCluster } from '../live-cluster.ts'
@@ -25,10 +24,7 @@ export function ForgetDialog({
   const { entity, name } = server
   const { error, runAction } = useAction()
   const forget = async (): Promise<void> => {
-    await sendRequest(`/members/${entity}`, {
-      method: 'DELETE',
-      timeoutMs: clusterRequestTimeoutMs,
-    })
+    await sendRequest('forgetServer', { key: entity })
     showNotice(`${name} is forgotten`)
     onClose()
     await live.refresh()

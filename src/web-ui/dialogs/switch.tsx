@@ -4,7 +4,6 @@
  */
 import type { JSX } from 'preact'
 import type { DeviceState } from '../../model/device-state.ts'
-import { encodeKeyForPath } from '../../api/client/path.ts'
 import type { Explanation } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
 import { StateIcon } from '../marks.tsx'
@@ -16,7 +15,6 @@ const offeredStates: readonly DeviceState[] = ['NOT_INUSE', 'INUSE', 'RINGING', 
 export function LampSwitch({ explanation }: { readonly explanation: Explanation }): JSX.Element {
   const { key, value, entries, setBy } = explanation
   const { error, runAction } = useAction()
-  const path = `/deviceStates/${encodeKeyForPath(key)}`
 
   const isLastWriterWins = setBy !== undefined
   const ownState = entries.find(({ status }) => status === 'self')?.value
@@ -33,7 +31,7 @@ export function LampSwitch({ explanation }: { readonly explanation: Explanation 
             key={deviceState}
             aria-pressed={deviceState === selectedState}
             onClick={() =>
-              runAction(() => sendRequest(path, { method: 'PUT', form: { deviceState } }))
+              runAction(() => sendRequest('setDeviceState', { key, query: { deviceState } }))
             }
           >
             <StateIcon state={deviceState} /> {stateLabels[deviceState]}
@@ -43,7 +41,7 @@ export function LampSwitch({ explanation }: { readonly explanation: Explanation 
           <button
             type="button"
             class="pill"
-            onClick={() => runAction(() => sendRequest(path, { method: 'DELETE' }))}
+            onClick={() => runAction(() => sendRequest('unsetDeviceState', { key }))}
           >
             Withdraw
           </button>

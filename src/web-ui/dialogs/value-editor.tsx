@@ -1,7 +1,6 @@
 /** The web UI's dialog that adds, changes or deletes a shared value. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { encodeKeyForPath } from '../../api/client/path.ts'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { sendRequest } from '../api.ts'
 import type { LiveCluster } from '../live-cluster.ts'
@@ -35,12 +34,12 @@ export function ValueEditor({
   const expiresAt = live.states.expiries.get(key)
 
   const save = async (): Promise<void> => {
-    await sendRequest(`/db/${encodeKeyForPath(key)}`, { method: 'PUT', form: { value } })
+    await sendRequest('putValue', { key, query: { value } })
     showNotice(`${key} is saved`)
     onClose()
   }
   const remove = async (): Promise<void> => {
-    await sendRequest(`/db/${encodeKeyForPath(key)}`, { method: 'DELETE' })
+    await sendRequest('deleteValue', { key })
     showNotice(`${key} is deleted. Its value was "${currentValue}".`)
     onClose()
   }
