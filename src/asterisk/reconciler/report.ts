@@ -38,13 +38,24 @@ export interface Report {
  * another server has set.
  */
 export type ReportVerdict =
-  | { readonly kind: 'change'; readonly rule: 'differs' | 'shared-storage' | 'missed' }
+  | {
+      readonly kind: 'change'
+      readonly rule: 'differs' | 'shared-storage' | 'new-messages' | 'missed'
+    }
   | { readonly kind: 'repetition'; readonly rule: 'unchanged' | 'unknown-age' }
   | { readonly kind: 'echo'; readonly rule: 'unacknowledged' }
 
+/** What the rows for mailboxes need to know besides the report and the record. */
+export interface MailboxInputs {
+  readonly clusterValue: string | undefined
+  /** Whether the report counts new messages in storage that only this server reads. */
+  readonly hasLocalNewMessages: boolean
+}
+
 export function classifyReport(
   report: Report,
-  { observed, unacknowledged }: KeyRecord,
+  { observed, unacknowledged, syncedTime }: KeyRecord,
+  mailbox?: MailboxInputs,
 ): ReportVerdict {
   const { value, first, isLive, isFromSharedStorage = false } = report
 
@@ -53,15 +64,24 @@ export function classifyReport(
   // Asterisk has just set a different value, which is an ordinary change (table row 2).
   if (isLive && value !== observed) return { kind: 'change', rule: 'differs' }
   // With shared voicemail storage, a fresh report is a change even if Asterisk reported the same
-  // count last time, because another server may have changed the count in between (table row 3).
-  if (isLive && isFromSharedStorage) return { kind: 'change', rule: 'shared-storage' }
+  // count last time, if another server has changed the count in between (table row 3).
+  if (isLive && isFromSharedStorage && value !== mailbox?.clusterValue) {
+    return { kind: 'change', rule: 'shared-storage' }
+  }
   // The value is the same as last time. Asterisk repeats old values when it starts, reloads or
   // polls (table row 4).
   if (value === observed) return { kind: 'repetition', rule: 'unchanged' }
   // The node knows no earlier value for this key, and the report may be arbitrarily old, so do not
   // treat the report as a change (table row 5).
   if (observed === undefined && value === first) return { kind: 'repetition', rule: 'unknown-age' }
-  // The value changed unnoticed, for example while the node was down (table row 6).
+  // New messages must light the lamp however old they are, so the change is not backdated (table
+  // row 6).
+  if (mailbox?.hasLocalNewMessages === true) return { kind: 'change', rule: 'new-messages' }
+  // The mailbox has never agreed with the cluster, so a change cannot be dated (table row 7).
+  if (mailbox !== undefined && syncedTime === undefined) {
+    return { kind: 'repetition', rule: 'unknown-age' }
+  }
+  // The value changed unnoticed, for example while the node was down (table row 8).
   return { kind: 'change', rule: 'missed' }
 }
 

@@ -13,13 +13,7 @@ import { decideAction, seedTime } from '../reconciler/action.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { KeyRecord, Ledger } from '../reconciler/ledger.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
-import {
-  logReport,
-  timeOfChange,
-  classifyReport,
-  type Report,
-  type ReportVerdict,
-} from '../reconciler/report.ts'
+import { logReport, timeOfChange, classifyReport, type Report } from '../reconciler/report.ts'
 import type { AsteriskSettings } from '../settings.ts'
 import { SharedStorageDetector } from './shared-storage-detector.ts'
 
@@ -142,7 +136,12 @@ export class MailboxReconciler implements Reconciler {
   #applyReport(mailbox: string, report: Report): void {
     const { value, isLive } = report
     const previousRecord = this.#effectiveRecordOf(mailbox)
-    const verdict = classifyReport(report, previousRecord)
+    const counts = parseCounts(value)
+    const verdict = classifyReport(report, previousRecord, {
+      clusterValue: this.#clusterValue(mailbox),
+      hasLocalNewMessages:
+        counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared',
+    })
     logReport(this.options.log, mailbox, value, verdict)
 
     // If this report raced with a count that the node sent, Asterisk's cache could hold either
@@ -154,42 +153,17 @@ export class MailboxReconciler implements Reconciler {
     else this.#asteriskCache.set(mailbox, { kind: 'reported', value })
 
     if (verdict.kind !== 'echo') this.#ledger.update(mailbox, { observed: value })
-    this.#publishReport(mailbox, report, verdict, previousRecord)
-    this.#reconcile(mailbox)
-  }
-
-  #publishReport(
-    mailbox: string,
-    report: Report,
-    verdict: ReportVerdict,
-    previousRecord: KeyRecord,
-  ): void {
-    const { value, isLive } = report
-    const counts = parseCounts(value)
 
     if (verdict.kind === 'change') {
-      // A change that the node discovers late is normally backdated, and may lose to another
-      // server's count. Make an exception for new messages in this server's own storage. They must
-      // light the lamp however old they are, so their count is published with the current time.
-      const hasLocalNewMessages =
-        counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
-      if (isLive || hasLocalNewMessages) {
-        const isNewValue =
-          value !== previousRecord.observed || value !== this.#clusterValue(mailbox)
-        if (isNewValue) return this.#cluster.publish(mailbox, counts)
-      } else if (previousRecord.syncedTime !== undefined) {
-        return this.#cluster.publish(mailbox, counts, {
-          time: timeOfChange(report, previousRecord),
-        })
-      }
-    }
-
-    // If this node has not published a count for the mailbox yet, publish this one with the oldest
-    // possible timestamp. The empty mailboxes of a new server then cannot turn off lamps that other
-    // servers have lit.
-    if (this.#cluster.ownValue(mailbox) === undefined) {
+      const time = verdict.rule === 'missed' ? timeOfChange(report, previousRecord) : undefined
+      this.#cluster.publish(mailbox, counts, { time })
+    } else if (this.#cluster.ownValue(mailbox) === undefined) {
+      // This node has not published a count for the mailbox yet, so publish this one with the
+      // oldest possible timestamp. The empty mailboxes of a new server then cannot turn off lamps
+      // that other servers have lit.
       this.#cluster.publish(mailbox, counts, { time: seedTime })
     }
+    this.#reconcile(mailbox)
   }
 
   /**

@@ -2,7 +2,11 @@
 import { describe, expect, test } from 'vitest'
 import { decideAction, type ActionInputs } from '../../../src/asterisk/reconciler/action.ts'
 import type { KeyRecord } from '../../../src/asterisk/reconciler/ledger.ts'
-import { classifyReport, type Report } from '../../../src/asterisk/reconciler/report.ts'
+import {
+  classifyReport,
+  type MailboxInputs,
+  type Report,
+} from '../../../src/asterisk/reconciler/report.ts'
 
 describe('the verdict on a report', () => {
   const lateReport = { isLive: false, first: 'on' }
@@ -21,6 +25,26 @@ describe('the verdict on a report', () => {
       { unacknowledged: [], ...record },
     )
     expect(verdict.kind).toBe(kind)
+  })
+
+  test.each<[string, string, Partial<Report>, Partial<KeyRecord>, Partial<MailboxInputs>]>([
+    [
+      "the cluster's count from shared storage",
+      'unchanged',
+      { isFromSharedStorage: true },
+      { observed: '1/0' },
+      { clusterValue: '1/0' },
+    ],
+    ['late new messages', 'new-messages', { isLive: false }, {}, { hasLocalNewMessages: true }],
+    ['a late count that cannot be dated', 'unknown-age', { isLive: false }, {}, {}],
+    ['a late count that can be dated', 'missed', { isLive: false }, { syncedTime: 7 }, {}],
+  ])('of %s follows the rule "%s"', (_, rule, report, record, mailbox) => {
+    const verdict = classifyReport(
+      { value: '1/0', isLive: true, ...report },
+      { observed: '0/0', unacknowledged: [], ...record },
+      { clusterValue: '0/0', hasLocalNewMessages: false, ...mailbox },
+    )
+    expect(verdict.rule).toBe(rule)
   })
 })
 
