@@ -7,8 +7,9 @@
  * changes. To find where the old values end, the link sends a marker (see `marker.ts`).
  *
  * ```text
- * any state ── an initial PUBLISH ───────► starting ───┐
- * absent, refused ── Asterisk responds ──► catching up ┴── the marker returns ──► in step
+ * any state ── an initial PUBLISH ──► starting ────┐
+ * absent ── Asterisk responds ──────► catching up ─┼── the marker returns ──► in step
+ * refused ── a timer expires ───────► catching up ─┘
  * any state ── silence ──► absent          any state ── an error response ──► refused
  * ```
  */
