@@ -34,10 +34,6 @@ export class CausalContext {
     return range !== undefined && range.first <= serial
   }
 
-  lastSerialOf(writer: string): number | undefined {
-    return this.#ranges.get(writer)?.at(-1)?.last
-  }
-
   /**
    * Adds a range of dots, and merges it with overlapping or adjoining ranges. Returns the merge, or
    * undefined if the causal context already contained the whole range.

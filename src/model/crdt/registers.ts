@@ -1,6 +1,6 @@
 /**
  * Stores the lasting keys of one channel as a CRDT map of last-writer-wins registers. The state
- * consists of the newest versions of each key and the causal context.
+ * consists of the newest versions of each key, the causal context and the horizon.
  *
  * A missing version does not mean that the key was deleted. Any part of one node's state can
  * therefore be merged into another node's state, and a node with an empty disk deletes nothing.
@@ -30,11 +30,16 @@ import {
 import { compareVersions, unknownWriter, type Dot, type Version } from './version.ts'
 
 /**
- * A reserved writer ID under which the causal context records the horizon. The numbers in its
- * ranges are timestamps instead of serial numbers, so a single range covers all tombstones up to a
- * given time.
+ * On the wire and on disk, the horizon is a range of this reserved writer ID that ends at the
+ * horizon's timestamp.
  */
 export const tombstoneWriter = '-'
+
+const horizonRangeOf = (time: number): DotRange => ({
+  writer: tombstoneWriter,
+  first: -Number.MAX_VALUE,
+  last: time,
+})
 
 export class Registers {
   /**
@@ -49,10 +54,12 @@ export class Registers {
    */
   readonly merkleTree: MerkleTree = new MerkleTree()
   /**
-   * Invariant: `merkleTree` contains exactly the same ranges of dots, so that a sync can find and
-   * send them.
+   * Invariant: `merkleTree` contains exactly these ranges and `#horizonRange`, so that a sync can
+   * find and send them.
    */
   readonly #causalContext = new CausalContext()
+  /** The horizon as it is sent and saved. Undefined until a tombstone has been discarded. */
+  #horizonRange: DotRange | undefined
   /**
    * An index from a stored value's dot, by writer and then by serial number, to the value's key. It
    * is needed because other nodes report superseded values only by their dots.
@@ -75,7 +82,7 @@ export class Registers {
    * discarded tombstone on a node that still has it.
    */
   get tombstoneHorizon(): number {
-    return this.#causalContext.lastSerialOf(tombstoneWriter) ?? Number.NEGATIVE_INFINITY
+    return this.#horizonRange?.last ?? Number.NEGATIVE_INFINITY
   }
 
   get valueCount(): number {
@@ -115,7 +122,7 @@ export class Registers {
     const excess = Math.max(pastCount - maxTombstones, times.length - 10 * maxTombstones)
     if (excess <= 0) return undefined
 
-    return { writer: tombstoneWriter, first: -Number.MAX_VALUE, last: times.sort()[excess - 1]! }
+    return horizonRangeOf(times.sort()[excess - 1]!)
   }
 
   /** Merges a version into a key's register. Returns whether the key's stored versions changed. */
@@ -146,14 +153,12 @@ export class Registers {
   }
 
   /**
-   * Adds a range of dots to the causal context, and removes the stored versions with those dots.
-   * Yields each key from which a version was removed.
+   * Adds a range of dots to the causal context or advances the horizon, and removes the versions
+   * that this supersedes. Yields each key from which a version was removed.
    */
   *supersedeRange(range: DotRange): Generator<string> {
-    const merge = this.#addToCausalContext(range)
-    if (merge === undefined) return
-
-    for (const key of this.#keysAffectedBy(merge)) {
+    const isHorizon = range.writer === tombstoneWriter
+    for (const key of isHorizon ? this.#advanceHorizon(range.last) : this.#supersedeDots(range)) {
       const currentVersions = this.get(key)
       const remaining = currentVersions.filter((version) => !this.#isSuperseded(version))
       if (remaining.length === currentVersions.length) continue
@@ -177,7 +182,7 @@ export class Registers {
   *invariantViolations(): Generator<string> {
     yield* this.#causalContext.invariantViolations()
 
-    const ranges = this.#causalContext.all()
+    const ranges = this.#causalContext.all().concat(this.#horizonRange ?? [])
     const rangesInTree = new Set(this.merkleTree.ranges())
     if (ranges.length !== rangesInTree.size || !ranges.every((range) => rangesInTree.has(range))) {
       yield 'the Merkle tree and the causal context have different ranges'
@@ -224,31 +229,37 @@ export class Registers {
 
   #addToCausalContext(range: DotRange): RangeMerge | undefined {
     const merge = this.#causalContext.add(range)
-    if (merge === undefined) return undefined
-
-    for (const absorbedRange of merge.absorbed) this.merkleTree.deleteRange(absorbedRange)
-    this.merkleTree.addRange(merge.merged)
-    this.#unsavedRangeMerges.push(merge)
+    if (merge !== undefined) this.#recordMerge(merge)
     return merge
   }
 
-  /**
-   * Yields every key that may store a version that `merge` has just superseded. The caller must
-   * check each key, because some may be unaffected.
-   */
-  *#keysAffectedBy(merge: RangeMerge): Generator<string> {
-    const { writer } = merge.merged
-    if (writer === tombstoneWriter) {
-      const { tombstoneHorizon } = this
-      const discardedKeys: string[] = []
-      for (const [key, time] of this.#tombstoneTimes) {
-        if (time <= tombstoneHorizon) discardedKeys.push(key)
-      }
-      yield* discardedKeys
-      return
-    }
+  #recordMerge(merge: RangeMerge): void {
+    for (const absorbedRange of merge.absorbed) this.merkleTree.deleteRange(absorbedRange)
+    this.merkleTree.addRange(merge.merged)
+    this.#unsavedRangeMerges.push(merge)
+  }
 
-    const keys = this.#keysByDot.get(writer) ?? new Map<number, string>()
+  /** Moves the horizon forward to `time`, and returns the keys whose tombstones it has passed. */
+  #advanceHorizon(time: number): string[] {
+    if (time <= this.tombstoneHorizon) return []
+
+    const absorbed = this.#horizonRange === undefined ? [] : [this.#horizonRange]
+    this.#horizonRange = horizonRangeOf(time)
+    this.#recordMerge({ merged: this.#horizonRange, absorbed })
+
+    const keys: string[] = []
+    for (const [key, deletedAt] of this.#tombstoneTimes) {
+      if (deletedAt <= time) keys.push(key)
+    }
+    return keys
+  }
+
+  /** Adds a range to the causal context, and yields the keys of the values with those dots. */
+  *#supersedeDots(range: DotRange): Generator<string> {
+    const merge = this.#addToCausalContext(range)
+    if (merge === undefined) return
+
+    const keys = this.#keysByDot.get(range.writer) ?? new Map<number, string>()
     for (const { first, last } of newlyCoveredRanges(merge)) {
       // Find the stored versions whose serial numbers are in the range. Iterate over the range or
       // over the writer's stored versions, whichever is smaller, because either can be far larger
