@@ -9,7 +9,6 @@ import { readTextFile, stripQuotes, type TextFile } from '../../user-io/text-fil
 import { LampfieldError } from '../../model/error.ts'
 import { parseConf, type ConfEntry, type ConfigProblem } from './conf-file.ts'
 import {
-  reloadableSettings,
   removedSettings,
   settingDefinitions,
   type RawValue,
@@ -54,7 +53,6 @@ interface NamedSetting extends Setting<unknown> {
   readonly id: string
   readonly flag: string
   readonly envVariable: string
-  readonly isReloadable: boolean
 }
 
 export const allSettings: readonly NamedSetting[] = Object.entries(settingDefinitions).flatMap(
@@ -70,9 +68,6 @@ export const allSettings: readonly NamedSetting[] = Object.entries(settingDefini
         key,
         id,
         flag,
-        isReloadable:
-          (reloadableSettings as Record<string, readonly string[]>)[section]?.includes(name) ??
-          false,
         envVariable: `LAMPFIELD_${id.replace('.', '_').toUpperCase()}`,
       }
     }),

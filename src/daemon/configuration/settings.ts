@@ -31,6 +31,8 @@ export interface Setting<Value> {
   /** The description of the setting. Its first sentence is also the help text of the flag. */
   readonly help: string
   readonly isList: boolean
+  /** Whether a running daemon can apply the setting in a reload. The others need a restart. */
+  readonly isReloadable: boolean
   readonly read: (rawValues: readonly RawValue[], errors: ConfigProblem[]) => Value
 }
 
@@ -91,6 +93,7 @@ export const settingDefinitions = {
       'none',
       parsePeerAddress,
       'Addresses of other nodes. They are needed only where multicast does not reach. The default port is 4001.',
+      { isReloadable: true },
     ),
     mdns: singleSetting(
       'yes|no',
@@ -115,24 +118,28 @@ export const settingDefinitions = {
       'none',
       undefinedIf('none', parseIpAddress),
       'Where to serve the web UI, the HTTP API and metrics, such as 127.0.0.1:8090. Any address but loopback needs http_token_file.',
+      { isReloadable: true },
     ),
     httpTokenFile: singleSetting(
       'FILE',
       'none',
       undefinedIf('none', resolvePath),
       'A file with the token that HTTP clients must send. Browsers ask for it as a password. Only its owner and its group may have access to the file.',
+      { isReloadable: true },
     ),
     httpReadTokenFile: singleSetting(
       'FILE',
       'none',
       undefinedIf('none', resolvePath),
       'A file with a second token that can only read, for Prometheus or a wall display. Without http_token_file, HTTP is read-only.',
+      { isReloadable: true },
     ),
     pageUrl: singleSetting(
       'URL',
       'none',
       undefinedIf('none', parseHttpUrl),
       'The public URL of the web UI, if a proxy serves it: https://pbx1.example.com/lamps/. The web UIs of the other servers link to it.',
+      { isReloadable: true },
     ),
     publishEvent: listSetting(
       'EVENT',
@@ -164,7 +171,9 @@ export const settingDefinitions = {
       parseForgetAfterMs,
       'How long a dead server stays in the member list and raises an alarm, such as 10m. No value is deleted, and a server that returns joins as usual.',
     ),
-    logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'The log level.'),
+    logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'The log level.', {
+      isReloadable: true,
+    }),
     logFormat: singleSetting(
       'auto|pretty|json',
       'auto',
@@ -178,6 +187,7 @@ export const settingDefinitions = {
       'none',
       parseHintSetting,
       'An extension and the devices whose state it shows, as in the dialplan. Example: hint = 1234@default, PJSIP/alice&Custom:door',
+      { isReloadable: true },
     ),
   },
   reducers: {
@@ -194,36 +204,42 @@ export const settingDefinitions = {
       'none',
       undefinedIf('none', parseProgramPath),
       'A program to run when the cluster state of a device changes. Its arguments are the channel, the device, the state before and the state after. No shell is involved.',
+      { isReloadable: true },
     ),
     onAlarm: singleSetting(
       'PROGRAM',
       'none',
       undefinedIf('none', parseProgramPath),
       'A program to run when a server dies or returns, and when an alarm begins or ends. Its arguments are the kind of alarm, "begun" or "over", the server name, and a message.',
+      { isReloadable: true },
     ),
     channel: listSetting(
       'EVENT',
       'device_state',
       oneOf(...eventChannelNames),
       'The events that run on_change: device_state, mwi or both.',
+      { isReloadable: true },
     ),
     pattern: listSetting(
       'PATTERN',
       '*',
       parsePattern,
       'The devices that run on_change. Example: pattern = Custom:night*, PJSIP/*',
+      { isReloadable: true },
     ),
     concurrency: singleSetting(
       'NUMBER',
       '4',
       (text) => parseWholeNumber(text, 1, 64),
       'How many on_change processes can run at the same time.',
+      { isReloadable: true },
     ),
     timeLimitS: singleSetting(
       'S',
       '10',
       (text) => parseWholeNumber(text, 1, 3600),
       'Seconds after which a hook process is killed, with its process group.',
+      { isReloadable: true },
     ),
   },
   asterisk: {
@@ -323,18 +339,6 @@ export const settingDefinitions = {
 }
 
 /**
- * The settings that a running daemon can apply by reloading its configuration. Changing any other
- * setting requires a restart.
- */
-export const reloadableSettings: {
-  readonly [Section in keyof Settings]?: readonly (keyof Settings[Section])[]
-} = {
-  general: ['peer', 'http', 'httpTokenFile', 'httpReadTokenFile', 'pageUrl', 'logLevel'],
-  hints: ['hint'],
-  hooks: ['onChange', 'onAlarm', 'pattern', 'channel', 'concurrency', 'timeLimitS'],
-}
-
-/**
  * Settings that older releases had and that now have no effect. Maps each `section.key` to the
  * warning that is shown if the file still contains it.
  */
@@ -384,12 +388,14 @@ function singleSetting<Value>(
   defaultText: string,
   parse: ValueParser<Value>,
   help: string,
+  { isReloadable = false } = {},
 ): Setting<Value> {
   return {
     placeholder,
     defaultText,
     help,
     isList: false,
+    isReloadable,
     read(rawValues, errors) {
       for (const { source } of rawValues.slice(1)) {
         errors.push({ source, sentence: 'this is set a second time: keep one line' })
@@ -406,6 +412,7 @@ function repeatedSetting<Item>(
   defaultText: string,
   parse: ValueParser<Item>,
   help: string,
+  { isReloadable = false } = {},
 ): Setting<readonly Item[]> {
   const isItem = ({ text }: RawValue): boolean =>
     text !== 'none' && (text !== 'auto' || defaultText !== 'auto')
@@ -414,6 +421,7 @@ function repeatedSetting<Item>(
     defaultText,
     help,
     isList: true,
+    isReloadable,
     read: (rawValues, errors) => parseEach(rawValues.filter(isItem), parse, errors),
   }
 }
@@ -426,8 +434,9 @@ function listSetting<Item>(
   defaultText: string,
   parse: ValueParser<Item>,
   help: string,
+  { isReloadable = false } = {},
 ): Setting<readonly Item[]> {
-  const setting = repeatedSetting(placeholder, defaultText, parse, help)
+  const setting = repeatedSetting(placeholder, defaultText, parse, help, { isReloadable })
   const splitItems = ({ text, source }: RawValue): RawValue[] =>
     text.split(/[\s,]+/).map((item) => ({ text: stripQuotes(item), source }))
   return {
