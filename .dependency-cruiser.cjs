@@ -12,7 +12,7 @@ const folders = {
   daemon: ['api', 'asterisk', 'user-io', 'cluster', 'model'],
   setup: ['daemon', 'api', 'asterisk', 'user-io', 'cluster', 'model'],
   cli: ['setup', 'daemon', 'api', 'asterisk', 'user-io', 'cluster', 'model'],
-  packaging: [],
+  packaging: ['daemon'],
 }
 
 /**

@@ -134,19 +134,37 @@ export function formatSystemdUnit(user: string, config: string | undefined): str
       .join(' ')
   const startCommand = formatCommand('start', ...(config === undefined ? [] : ['--config', config]))
   const checkCommand = formatCommand('config', 'check', ...(config === undefined ? [] : [config]))
+  const usesNotifications = !systemdLosesNotifications()
   return `# Install it as root:
 #   useradd --system ${user} && mkdir -p /etc/lampfield && chown -R ${user} /etc/lampfield
 #   lampfield systemd > /etc/systemd/system/lampfield.service
 #   systemctl daemon-reload && systemctl enable --now lampfield
 
-[Unit]
+${formatUnitSections({ user, startCommand, checkCommand, usesNotifications })}`
+}
+
+interface UnitOptions {
+  readonly user: string
+  readonly startCommand: string
+  readonly checkCommand: string
+  readonly usesNotifications: boolean
+}
+
+/** Returns the unit without instructions, as the Debian package installs it. */
+export function formatUnitSections({
+  user,
+  startCommand,
+  checkCommand,
+  usesNotifications,
+}: UnitOptions): string {
+  return `[Unit]
 Description=Lampfield shares device states between PBX servers
 After=network-online.target
 Wants=network-online.target
 StartLimitIntervalSec=0
 
 [Service]
-${systemdLosesNotifications() ? 'Type=simple' : 'Type=notify\nWatchdogSec=30'}
+${usesNotifications ? 'Type=notify\nWatchdogSec=30' : 'Type=simple'}
 NotifyAccess=all
 # These keep the peak of memory in an import low. Hooks do not inherit them.
 Environment=NODE_OPTIONS=--max-semi-space-size=8
