@@ -167,8 +167,10 @@ export class MdnsSupplement {
   }
 
   #updateInterfaces(): void {
+    // List the interfaces first, because the node's addresses are derived from the latest listing.
+    const allInterfaces = listInterfaces()
     const ownAddresses = this.options.addresses()
-    const interfaces = listInterfaces().flatMap((iface) => {
+    const interfaces = allInterfaces.flatMap((iface) => {
       const hosts = iface.infos.map(({ address }) => address)
       const addresses = ownAddresses.filter((address) => hosts.includes(hostOf(address)))
       return addresses.length > 0 ? [{ ...iface, addresses }] : []
