@@ -51,6 +51,14 @@ describe('the bundled daemon', () => {
     expect(scripts.filter((url) => /^node:(http2|.*undici.*)$/.test(url))).toEqual([])
   })
 
+  test('has sampled the lag of its event loop before it answers the first scrape', async (t) => {
+    const address = `127.0.0.1:${await freePort()}`
+    await startDaemon(t, {}, ['--http', address])
+
+    const metrics = await (await fetch(`http://${address}/metrics`)).text()
+    expect(metrics).toMatch(/^nodejs_eventloop_lag_min_seconds \d\d?\.\d+$/m)
+  })
+
   test('fails with the name of an omitted module that Fastify needs after all', async () => {
     const { outputFiles } = await build({
       ...programBuildOptions(),
