@@ -39,3 +39,17 @@ jobs:
           cache: npm
       - run: npm ci
       - run: npm run ${{ matrix.histories }} 200 $((10000 + 200 * GITHUB_RUN_NUMBER))
+
+  tests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: SEED=$((10000 + 200 * GITHUB_RUN_NUMBER)) npm run test:slow -- membership/healing used-clusters
+        env:
+          TEST_LEVEL: full

@@ -1,6 +1,7 @@
 /** Virtual clusters with two sides, between which the network fails and returns without notice. */
 import type { NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { firstSeed } from './seed.ts'
 import { waitUntil, waitUntilAllAlive } from './virtual-wait.ts'
 
 /** How the two sides are connected. Without multicast, each server names the first as its peer. */
@@ -13,7 +14,7 @@ export const networks = {
 export type NetworkName = keyof typeof networks
 
 export class TwoSides {
-  readonly cluster = new VirtualCluster({ seed: 1 })
+  readonly cluster = new VirtualCluster({ seed: firstSeed })
   left: VirtualServer[] = []
   right: VirtualServer[] = []
   #round = 0

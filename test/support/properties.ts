@@ -3,8 +3,9 @@
  * share. A failure prints the seed and the shrunk input. Set `SEED` to try other inputs.
  */
 import * as fc from 'fast-check'
+import { firstSeed } from './seed.ts'
 
-fc.configureGlobal({ seed: Number(process.env['SEED'] ?? 1) })
+fc.configureGlobal({ seed: firstSeed })
 
 export { fc }
 

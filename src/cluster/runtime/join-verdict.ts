@@ -35,7 +35,7 @@ export interface JoinInputs<TSource extends JoinSource = JoinSource> {
    * The unconnected servers with which this node has recently completed a handshake, but no sync.
    * Empty if this node has the cluster's values, from its store or from another server.
    */
-  readonly interruptedSources: readonly TSource[]
+  readonly unsyncedSources: readonly TSource[]
   /**
    * Whom this node has completed a sync with so far: at least one node that had `joined` the
    * cluster, only nodes that were still `starting`, or `none`.
@@ -71,7 +71,7 @@ export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
     | 'values'
     | 'feeds'
     | 'neighbours'
-    | 'interrupted'
+    | 'first-sync'
     | 'far-server'
     | 'seed'
     | 'search'
@@ -85,7 +85,7 @@ export interface JoinBlocker<TSource extends JoinSource = JoinSource> {
 export function findJoinBlocker<TSource extends JoinSource>(
   inputs: JoinInputs<TSource>,
 ): JoinBlocker<TSource> | undefined {
-  const { sources, interruptedSources, syncedWith } = inputs
+  const { sources, unsyncedSources, syncedWith } = inputs
 
   const sourcesAhead = sources.filter(({ isAhead }) => isAhead)
   if (sourcesAhead.length > 0) return { reason: 'values', sources: sourcesAhead }
@@ -102,7 +102,7 @@ export function findJoinBlocker<TSource extends JoinSource>(
     return { reason: 'neighbours', sources: neighboursToAwait }
   }
 
-  if (interruptedSources.length > 0) return { reason: 'interrupted', sources: interruptedSources }
+  if (unsyncedSources.length > 0) return { reason: 'first-sync', sources: unsyncedSources }
   if (inputs.isFarServerMissing) return { reason: 'far-server', sources: [] }
   if (awaitsSeed(inputs)) return { reason: 'seed', sources: [] }
   if (!inputs.isPastDeadline && isSearching(inputs)) return { reason: 'search', sources: [] }
@@ -114,8 +114,8 @@ export function findJoinBlocker<TSource extends JoinSource>(
  * is dialling a configured seed or still expects data from some server, and otherwise `searching`.
  * The inputs must exclude that neighbour, or the two nodes could wait for each other.
  */
-export function joinStageOf({ sources, interruptedSources, seeds }: JoinInputs): JoinStage {
-  if (interruptedSources.length > 0) return 'fetching'
+export function joinStageOf({ sources, unsyncedSources, seeds }: JoinInputs): JoinStage {
+  if (unsyncedSources.length > 0) return 'fetching'
 
   const isAwaitingDataFrom = ({ reach, isAhead, isFeedMissing }: JoinSource): boolean =>
     isAhead || (reach === 'connected' && isFeedMissing)

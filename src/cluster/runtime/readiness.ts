@@ -40,7 +40,7 @@ const blockerPhrases: Readonly<Record<JoinBlocker['reason'], (servers: string) =
   values: (servers) => `the shared values of ${servers}`,
   feeds: (servers) => `the states of ${servers}`,
   neighbours: (servers) => `the initial sync of ${servers}`,
-  interrupted: (servers) => `the values of ${servers}, whose connection was interrupted`,
+  'first-sync': (servers) => `the first sync with ${servers}`,
   'far-server': () => 'a server at another site to reconnect',
   seed: () => 'a configured peer to respond',
   search: () => 'other servers to be discovered',
@@ -55,7 +55,7 @@ export interface ReadinessDependencies {
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
   readonly seeds: Pick<Seeds, 'progress' | 'hasOthers' | 'of'>
-  readonly diagnosis: Pick<ConnectivityDiagnosis, 'stalledMembers' | 'isInOtherCluster'>
+  readonly diagnosis: Pick<ConnectivityDiagnosis, 'failedConnectionCountOf' | 'isInOtherCluster'>
   readonly syncClient: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
   readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
   readonly store: Pick<
@@ -224,7 +224,7 @@ export class Readiness {
 
     return {
       sources: toSources(this.#membersToAwait()),
-      interruptedSources: toSources(this.#unsyncedServers().filter(isWorthAwaiting)),
+      unsyncedSources: toSources(this.#unsyncedServers().filter(isWorthAwaiting)),
       syncedWith: syncClient.syncedWith,
       seeds: this.#seedProgress(ignoredPeer),
       isFarServerMissing: Object.entries(store.farTimeouts).some(
@@ -294,12 +294,11 @@ export class Readiness {
 
   /**
    * Returns the members that a joining node should wait for. Members whose states will not arrive
-   * are left out, for example if they are dead, have left, have a stalled connection, or exceed the
-   * entry limit and are not connected.
+   * are left out, for example if they are dead, have left, have failed to sync on two connections in a
+   * row, or exceed the entry limit and are not connected.
    */
   #membersToAwait(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
-    const stalled = diagnosis.stalledMembers()
     // Do not wait for a member that is down for a planned restart, if a sync has completed and this
     // node still lacks the member's description. The member cannot send its own data, so if that
     // sync did not deliver the data, nothing will.
@@ -316,7 +315,7 @@ export class Readiness {
     return memberlist
       .others()
       .filter((member) => !isDeadOrLeft(member) && !isRestartingWithoutFeed(member))
-      .filter((member) => canProvideData(member) && !stalled.includes(member))
+      .filter((member) => canProvideData(member) && diagnosis.failedConnectionCountOf(member) < 2)
   }
 }
 

@@ -27,14 +27,23 @@ export class Contact {
   wantedSince: number
   /** Remote address of the current or last connection, as a multiaddress without the port. */
   lastRemoteHost: string | undefined
-  /**
-   * Number of connections opened with the member since this node last completed a sync with it. A
-   * growing count means that the connections open, but do not work.
-   */
+  /** Number of connections opened with the member since this node last completed a sync with it. */
   connectionsWithoutSync = 0
+  /**
+   * How many connections in a row have timed out before a sync. One that an outage may have caused
+   * counts only as a fraction.
+   */
+  stalledConnections = 0
+  /** Whether the member's port stopped answering probes during the current or last connection. */
+  hasSeenOutage = false
 
   constructor(addedAt: number) {
     this.disconnectedAt = addedAt
     this.wantedSince = addedAt
+  }
+
+  /** A link that flaps stalls connections too, but hardly ever eight in a row. */
+  countStalledConnection({ mayBeOutage }: { readonly mayBeOutage: boolean }): void {
+    this.stalledConnections += mayBeOutage ? 1 / 4 : 1
   }
 }

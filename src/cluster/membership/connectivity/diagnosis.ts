@@ -31,10 +31,7 @@ const maxRecordedFailures = 20
  */
 const unreachableAfterMs = 3000
 
-/**
- * A member is reported as stalled when this many connections to it in a row have closed before a
- * sync completed.
- */
+/** A member is reported as stalled after this many stalled connections in a row. */
 const stalledConnectionThreshold = 2
 
 /** A reason why this node has no live peers. */
@@ -112,13 +109,12 @@ export class ConnectivityDiagnosis {
     }
   }
 
-  /**
-   * Returns the members whose connections repeatedly open and then close before a sync completes.
-   */
+  /** Returns the members whose connections repeatedly open, and then time out without a sync. */
   stalledMembers(): Member[] {
     return this.options.memberlist
       .others()
-      .filter((member) => this.failedConnectionCountOf(member) >= stalledConnectionThreshold)
+      .filter(({ contact }) => contact.stalledConnections >= stalledConnectionThreshold)
+      .filter((member) => this.failedConnectionCountOf(member) > 0)
   }
 
   /**

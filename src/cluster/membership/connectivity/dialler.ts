@@ -9,23 +9,21 @@ import { limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import type { MembershipEvent } from '../events.ts'
+import type { FailureDetector } from '../liveness/failure-detector.ts'
 import { isLive, type HealthStatus } from '../liveness/health.ts'
 import { isDescribed, isSynced, type Member } from '../member.ts'
 import { ProbeBudget } from './probe-budget.ts'
 import { nextStepOf, type Seed } from './seed.ts'
-import {
-  lastAddressOf,
-  maxReplacementRoundTripMs,
-  ownAddressesOf,
-  Seeds,
-  type SeedsDependencies,
-} from './seeds.ts'
+import { lastAddressOf, ownAddressesOf, Seeds, type SeedsDependencies } from './seeds.ts'
 
 /**
  * Delay before dialling after an event such as a discovery. The delay gives the other node a chance
  * to connect first, and lets more of its addresses arrive.
  */
 const tickDelayMs = 100
+
+/** While only probes are sent, the list of seeds is rebuilt this often, to save CPU time. */
+const updateIntervalMs = 2000
 
 /** How often to look again while a dial waits for a connection that the other node is opening. */
 const arrivalPollMs = 400
@@ -39,6 +37,12 @@ const announcementExpiryMs = 25_000
 const maxAddressesPerMember = 8
 
 /**
+ * The longest round trip at which a silent connection is worth replacing. On a slower link, a new
+ * handshake takes longer than TCP's next retransmission does.
+ */
+const maxReplacementRoundTripMs = 150
+
+/**
  * The most dials of new seeds at once. More handshakes would only slow each other down. Configured
  * seeds, members and known servers have a limit each, so that none waits behind another kind.
  */
@@ -46,6 +50,7 @@ const maxConcurrentDials = 4
 
 export interface DiallerDependencies extends SeedsDependencies {
   readonly network: Pick<Network, 'dial' | 'isArriving' | 'isListening' | 'lookUp' | 'isRefused'>
+  readonly detector: Pick<FailureDetector, 'isSilent' | 'hasTimedOut'>
   readonly events: EventSink<MembershipEvent>
   readonly telemetry: Telemetry
 }
@@ -61,6 +66,7 @@ export class Dialler {
   readonly #budget = new ProbeBudget()
   readonly #dials = new Map<Seed, RunningDial>()
   readonly #timer: DeadlineTimer
+  #updateDueAt = 0
 
   constructor(private readonly deps: DiallerDependencies) {
     this.seeds = new Seeds(deps)
@@ -77,8 +83,9 @@ export class Dialler {
   }
 
   /** Call this whenever the members, the known servers or their addresses may have changed. */
-  scheduleTick(): void {
-    this.#timer.wakeBy(this.deps.clock.now() + tickDelayMs)
+  scheduleTick(delayMs = tickDelayMs): void {
+    this.#updateDueAt = 0
+    this.#timer.wakeBy(this.deps.clock.now() + delayMs)
   }
 
   usePeers(peers: readonly string[]): void {
@@ -105,6 +112,7 @@ export class Dialler {
     const { contact } = member
     this.onData(member)
     contact.connectionsWithoutSync += 1
+    contact.hasSeenOutage = false
     contact.lastRemoteHost = host ?? contact.lastRemoteHost
     this.scheduleTick()
   }
@@ -125,26 +133,32 @@ export class Dialler {
   }
 
   /** Records a connection with the member that closed before it carried any message. */
-  onUnused({ contact }: Member): void {
+  onUnused({ contact, sync }: Member): void {
     contact.connectionsWithoutSync += 1
+    contact.countStalledConnection({ mayBeOutage: sync.stage !== undefined })
     contact.disconnectedAt = this.deps.clock.now()
   }
 
   onSynced({ contact }: Member): void {
     contact.connectionsWithoutSync = 0
+    contact.stalledConnections = 0
   }
 
   onDisconnect(member: Member, host: string): void {
-    const { contact, description, health } = member
+    const { contact, health } = member
     const now = this.deps.clock.now()
     contact.lastRemoteHost = host
     contact.disconnectedAt = now
     contact.wantedSince = now
 
+    // Without an address to probe, an outage is ruled out only if no sync has ever worked.
+    const isUnprobed = lastAddressOf(member) === undefined && member.sync.stage !== undefined
+    if (isSynced(member) || !this.deps.detector.hasTimedOut(member)) contact.stalledConnections = 0
+    else contact.countStalledConnection({ mayBeOutage: contact.hasSeenOutage || isUnprobed })
+
     for (const seed of this.seeds.of(member)) {
       seed.roundTripMs = health.timing?.roundTripMs
-      if (seed.address !== lastAddressOf(member)) continue
-      seed.loss = { at: now, isTemporary: description?.isTemporary === true }
+      if (seed.address === lastAddressOf(member)) seed.lostAt = now
     }
     this.scheduleTick()
   }
@@ -171,7 +185,10 @@ export class Dialler {
 
   #tick(): void {
     const now = this.deps.clock.now()
-    this.seeds.update()
+    if (now >= this.#updateDueAt) {
+      this.#updateDueAt = now + updateIntervalMs
+      this.seeds.update()
+    }
     this.#startLookups(now)
 
     // A seed that has answered goes before the other addresses of its member.
@@ -197,7 +214,7 @@ export class Dialler {
     this.#timer.wakeBy(nextAt)
   }
 
-  /** Runs a task in the background, and looks at the seeds again when it has ended. */
+  /** Runs a task in the background, and looks for the next steps when it has ended. */
   #run(action: string, task: Promise<void>): void {
     const { telemetry, clock } = this.deps
     const wake = (): void => this.#timer.wakeBy(clock.now())
@@ -292,6 +309,7 @@ export class Dialler {
       if (peer === undefined) seed.onDialFailed(hasResponded ? 'unusable' : 'unanswered')
       else seed.onHandshake(peer, clock.now())
       this.#dials.delete(seed)
+      this.scheduleTick(0)
     }
 
     telemetry.onDial(peer === undefined ? 'failed' : 'connected')
@@ -303,36 +321,53 @@ export class Dialler {
   }
 
   async #probe(seed: Seed): Promise<void> {
-    const { network, clock, events, telemetry } = this.deps
+    const { network, clock, telemetry } = this.deps
+    const { address, probeCount: unansweredCount } = seed
     const sentAt = clock.now()
-    const wasDown = seed.probeCount > 0
+    const neighbour = this.seeds.silentNeighbourAt(seed)
+    const idleRoundTripMs = neighbour?.health.timing?.idleRoundTripMs
+    // The timeout is short for a silent connection, so that no retransmitted SYN hides an outage.
     const timeoutMs =
-      seed.presence === 'silent' ? maxReplacementRoundTripMs : seed.responseTimeoutMs
+      idleRoundTripMs === undefined
+        ? seed.responseTimeoutMs
+        : Math.max(maxReplacementRoundTripMs, 1.5 * idleRoundTripMs)
     seed.onProbeSent(sentAt)
 
-    // With a `Network` that cannot probe, every seed answers, and is dialled with a backoff.
     let failure: 'unanswered' | 'refused' = 'unanswered'
     const onRefused = (): void => {
       failure = 'refused'
     }
-    if ((await network.isListening?.(seed.address, timeoutMs, onRefused)) === false) {
+    if ((await network.isListening?.(address, timeoutMs, onRefused)) === false) {
       telemetry.onDial('failed')
       seed.onProbeFailed(failure, timeoutMs, clock.now())
+      // One lost packet is no outage.
+      if (neighbour !== undefined && unansweredCount > 0) neighbour.contact.hasSeenOutage = true
       return
     }
 
-    const elapsedMs =
-      network.isListening === undefined ? limits.maxRoundTripMs : clock.now() - sentAt
+    // With a `Network` that cannot probe, every seed answers, and is dialled with a backoff.
+    const canProbe = network.isListening !== undefined
+    this.#onAnswer(seed, canProbe ? clock.now() - sentAt : limits.maxRoundTripMs, unansweredCount)
+  }
+
+  #onAnswer(seed: Seed, elapsedMs: number, unansweredCount: number): void {
+    const { clock, events } = this.deps
     this.seeds.update()
-    const silentNeighbour = seed.presence === 'silent' ? this.seeds.neighbourAt(seed) : undefined
-    if (silentNeighbour === undefined) {
+    this.scheduleTick(0)
+
+    const neighbour = this.seeds.silentNeighbourAt(seed)
+    if (neighbour === undefined) {
       if (seed.hasFailed || seed.phase === 'new') seed.onAnswer(elapsedMs, clock.now())
-    } else if (wasDown) {
-      seed.onAnswer(elapsedMs, clock.now())
-      events.emit({ type: 'connection-dead', peer: silentNeighbour.peer, cause: 'outage' })
-    } else {
-      // There was no outage. A frozen process answers every probe, and keeps its connection.
-      seed.onReached()
+      return
     }
+
+    // A frozen process answers every probe, and keeps its connection. So does a link that drops
+    // large packets, which the diagnosis finds only if the connection is left to time out.
+    const wasOutage = isSynced(neighbour) ? unansweredCount > 0 : neighbour.contact.hasSeenOutage
+    const isFast = neighbour.health.timing!.idleRoundTripMs < maxReplacementRoundTripMs
+    if (!wasOutage || !isFast) return seed.onReached()
+
+    seed.onAnswer(elapsedMs, clock.now())
+    events.emit({ type: 'connection-dead', peer: neighbour.peer, cause: 'outage' })
   }
 }

@@ -15,7 +15,7 @@ const sameOutageMs = 20_000
 const groups: readonly ((seeds: readonly Seed[]) => readonly Seed[])[] = [
   lostLast,
   (seeds) => seeds.filter(({ isConfigured }) => isConfigured),
-  (seeds) => lostLast(seeds.filter(({ loss }) => loss?.isTemporary !== true)),
+  (seeds) => lostLast(seeds.filter(({ isTemporary }) => !isTemporary)),
   (seeds) => seeds,
 ]
 
@@ -45,8 +45,9 @@ export class ProbeBudget {
 
 /** Returns the seeds that were lost in the most recent outage, or are being lost now. */
 function lostLast(seeds: readonly Seed[]): readonly Seed[] {
-  const lostAt = ({ presence, loss }: Seed): number =>
-    presence === 'silent' ? Number.POSITIVE_INFINITY : (loss?.at ?? Number.NEGATIVE_INFINITY)
-  const outageAt = Math.max(...seeds.map(lostAt)) - sameOutageMs
-  return seeds.filter((seed) => lostAt(seed) >= outageAt && lostAt(seed) > Number.NEGATIVE_INFINITY)
+  const lossTimeOf = ({ presence, lostAt }: Seed): number =>
+    presence === 'silent' ? Number.POSITIVE_INFINITY : lostAt!
+  const lost = seeds.filter(({ presence, lostAt }) => presence === 'silent' || lostAt !== undefined)
+  const outageAt = Math.max(...lost.map(lossTimeOf)) - sameOutageMs
+  return lost.filter((seed) => lossTimeOf(seed) >= outageAt)
 }

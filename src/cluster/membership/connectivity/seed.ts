@@ -98,12 +98,14 @@ export class Seed {
   peer: string | undefined
   /** The round-trip time to this address, as of the last connection or answer. */
   roundTripMs: number | undefined
-  /** When a connection at this address was last lost, and whether it was to a temporary node. */
-  loss: { readonly at: number; readonly isTemporary: boolean } | undefined
+  /** When a connection at this address was last lost. */
+  lostAt: number | undefined
 
   // The remaining fields are derived from the configuration and the memberlist, by `Seeds`.
 
   isConfigured = false
+  /** Whether only temporary nodes have used this address. */
+  isTemporary = false
   presence: Presence = 'missing'
   /** Delay of a dial that the node at this address may be about to make too. */
   dialDelayMs = 0
@@ -111,7 +113,7 @@ export class Seed {
   constructor(
     readonly address: string,
     now: number,
-    since: number,
+    since = now,
   ) {
     this.since = since
     this.deadline = now + handshakeTimeoutMs
@@ -217,10 +219,8 @@ export function nextStepOf(seed: Readonly<Seed>): Step {
   // Row 5: the network closes a connection that stays unused only when it is dialled again.
   if (phase === 'opening') return { action: 'dial', at: attemptedAt + backoffRangeMs.min }
 
-  // Row 6: this is no outage. A node that starts on a refusing host finds the cluster by itself,
-  // unless the address is this node's only way to it, or a firewall rejects an announced node.
-  const isVacant = phase === 'refused' && !isConfigured && presence === 'missing'
-  if (isVacant || phase === 'unusable' || presence === 'relayed') {
+  // Row 6: frequent probes would gain nothing.
+  if (phase === 'unusable' || presence === 'relayed' || isVacant(seed)) {
     const backoffMs = Math.max(backoffRangeMs.min, (attemptedAt - since) / 10)
     return { action: 'slow-probe', at: attemptedAt + Math.min(backoffRangeMs.max, backoffMs) }
   }
@@ -229,10 +229,20 @@ export function nextStepOf(seed: Readonly<Seed>): Step {
     return { action: 'slow-probe', at: attemptedAt + backoffRangeMs.max }
   }
   // Row 8: the server may be starting together with this one.
-  const wasNeverReached = seed.peer === undefined && seed.loss === undefined
+  const wasNeverReached = seed.peer === undefined && seed.lostAt === undefined
   if (isConfigured && wasNeverReached && seed.probeCount < extraProbeCount) {
     return { action: 'extra-probe', at: attemptedAt + backoffRangeMs.min }
   }
   // Row 9: this may be an outage, which can end at any moment.
   return { action: 'probe', at: attemptedAt + seedProbeIntervalMs }
+}
+
+/**
+ * Returns whether a node at this address would find this node by itself: one that starts on a host
+ * that refuses connections now, or a temporary node that was always the one to dial. A configured
+ * address may be this node's only way to the cluster, and a firewall may reject an announced node.
+ */
+function isVacant({ phase, presence, peer, isConfigured, isTemporary }: Readonly<Seed>): boolean {
+  if (isConfigured || presence === 'announced') return false
+  return phase === 'refused' || (isTemporary && peer === undefined)
 }

@@ -6,8 +6,9 @@ import type { Clock } from '../../environment.ts'
 import type { Network } from '../../network/network.ts'
 import type { KnownServer } from '../../storage/node-store.ts'
 import type { FailureDetector } from '../liveness/failure-detector.ts'
+import { hasLeft } from '../known-servers.ts'
 import { isLive } from '../liveness/health.ts'
-import { isSynced, type Member } from '../member.ts'
+import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
 import { ConfiguredPeer } from './configured-peer.ts'
 import { Seed, type Presence } from './seed.ts'
@@ -17,12 +18,6 @@ import { Seed, type Presence } from './seed.ts'
  * node with the larger peer ID dials `second`, so that two nodes do not dial each other at once.
  */
 const dialDelaysMs = { afterDisconnect: 500, second: 400, secondAfterAnswer: 100 }
-
-/**
- * The longest round trip at which a silent connection is worth replacing. On a slower link, a new
- * handshake takes longer than TCP's next retransmission does.
- */
-export const maxReplacementRoundTripMs = 150
 
 /** How long a dial must have been in its handshake before its seed is no longer `unanswered`. */
 const briefHandshakeMs = 2500
@@ -45,6 +40,12 @@ export interface SeedsDependencies {
   readonly clock: Clock
   /** Whether this node admits only known hosts. An observed address does not make a host known. */
   readonly filtersByAddress: boolean
+}
+
+interface AddressSource {
+  readonly addresses: readonly string[]
+  readonly isTemporary: boolean
+  readonly member?: Member
 }
 
 export class Seeds {
@@ -115,7 +116,7 @@ export class Seeds {
 
   /** Rebuilds the list. A seed that was already listed keeps its record. */
   update(): void {
-    const { memberlist, knownServers, clock, filtersByAddress } = this.deps
+    const { memberlist, clock } = this.deps
     const now = clock.now()
     const previous = this.#byAddress
     this.#byAddress = new Map()
@@ -123,50 +124,57 @@ export class Seeds {
 
     // Another server can advertise an address that this one has too, as with Docker's bridge.
     const ownAddresses = new Set(memberlist.self.description?.addresses)
-    const configured = new Set(this.configuredPeers.flatMap(({ addresses }) => addresses ?? []))
-    const add = (addresses: Iterable<string>, member?: Member, since = now): void => {
-      for (const address of addresses) {
-        if (ownAddresses.has(address)) continue
+    for (const { addresses, isTemporary, member } of this.#sources()) {
+      for (const address of addresses.filter((each) => !ownAddresses.has(each))) {
+        const listed = this.#byAddress.get(address)
         const seed =
-          this.#byAddress.get(address) ?? previous.get(address) ?? new Seed(address, now, since)
+          listed ?? previous.get(address) ?? new Seed(address, now, member?.contact.wantedSince)
+        seed.isTemporary = isTemporary && (listed?.isTemporary ?? true)
         this.#byAddress.set(address, seed)
         if (member !== undefined) this.#membersBySeed.set(seed, [...this.membersAt(seed), member])
       }
     }
 
-    const liveCount = memberlist.live().length
-    for (const member of memberlist.others()) {
-      const isWanted = member.status !== 'left' && isInMesh(memberlist.self, member, liveCount)
-      if (isWanted || member.isConnected) {
-        add(addressesOf(member), member, member.contact.wantedSince)
-      }
-    }
-    add(configured)
-    for (const { peer, addresses, observedAddresses = [], isTemporary } of knownServers.servers) {
-      const member = memberlist.find(peer)
-      if (member !== undefined && (isLive(member) || member.status === 'left')) continue
-
-      // A temporary node that this incarnation has never met counts as long gone. If it still
-      // runs, it is probing this node.
-      const since = isTemporary === true ? Number.NEGATIVE_INFINITY : now
-      add(addresses, undefined, since)
-      if (!filtersByAddress && addresses.length > 0) add(observedAddresses, undefined, since)
-    }
-
+    const configured = new Set(this.configuredPeers.flatMap(({ addresses }) => addresses ?? []))
     for (const seed of this.#byAddress.values()) {
-      const isConfigured = configured.has(seed.address)
-      if (isConfigured && !seed.isConfigured) seed.since = now
-      seed.isConfigured = isConfigured
+      seed.isConfigured = configured.has(seed.address)
       this.#updateSeed(seed, now)
     }
   }
 
-  /** Returns the neighbour whose connection shows that a dial of this seed would add nothing. */
-  neighbourAt(seed: Seed): Member | undefined {
-    const responder = this.deps.memberlist.find(seed.peer ?? '')
-    if (responder?.isConnected === true) return responder
+  /** Returns the neighbour that is connected at this seed, if that connection is silent. */
+  silentNeighbourAt(seed: Seed): Member | undefined {
+    return this.membersAt(seed).find((member) => {
+      const { path } = member.health
+      const isSilent = path.kind === 'connected' && this.deps.detector.isSilent(path.timing)
+      return isSilent && lastAddressOf(member) === seed.address
+    })
+  }
 
-    return this.membersAt(seed).find((each) => each.isConnected && isProvenAt(each, seed.address))
+  *#sources(): Generator<AddressSource> {
+    const { memberlist, knownServers, filtersByAddress } = this.deps
+    const liveCount = memberlist.live().length
+    for (const member of memberlist.others()) {
+      const isWanted = member.status !== 'left' && isInMesh(memberlist.self, member, liveCount)
+      const isTemporary = member.description?.isTemporary === true
+      if (isWanted || member.isConnected) {
+        yield { addresses: addressesOf(member), isTemporary, member }
+      }
+    }
+
+    for (const { addresses = [] } of this.configuredPeers) yield { addresses, isTemporary: false }
+
+    for (const server of knownServers.servers) {
+      const member = memberlist.find(server.peer)
+      const isSettled = member !== undefined && (isLive(member) || member.status === 'left')
+      if (isSettled || hasLeft(server)) continue
+
+      const observed = filtersByAddress ? [] : (server.observedAddresses ?? [])
+      yield {
+        addresses: [...server.addresses, ...observed],
+        isTemporary: server.isTemporary === true,
+      }
+    }
   }
 
   #updateSeed(seed: Seed, now: number): void {
@@ -194,14 +202,16 @@ export class Seeds {
   }
 
   #presenceAt(seed: Seed, now: number): Presence {
-    if (seed.peer === this.deps.memberlist.self.peer) return 'connected'
-
-    const neighbour = this.neighbourAt(seed)
-    if (neighbour !== undefined) {
-      return this.#isWorthReplacing(neighbour, seed) ? 'silent' : 'connected'
-    }
+    const { memberlist } = this.deps
+    if (seed.peer === memberlist.self.peer) return 'connected'
+    if (this.silentNeighbourAt(seed) !== undefined) return 'silent'
+    if (memberlist.find(seed.peer ?? '')?.isConnected === true) return 'connected'
 
     const members = this.membersAt(seed)
+    if (members.some((member) => member.isConnected && isProvenAt(member, seed.address))) {
+      return 'connected'
+    }
+
     const unconnected = members.filter(({ isConnected }) => !isConnected)
     // Without another candidate, assume that a neighbour is at all of its addresses. But a
     // configured seed may lead to another server behind the router at which it was observed.
@@ -211,17 +221,6 @@ export class Seeds {
 
     if (unconnected.some(({ status }) => status === 'alive')) return 'relayed'
     return unconnected.some(({ contact }) => now < contact.announcedUntil) ? 'announced' : 'missing'
-  }
-
-  /**
-   * A connection is kept until its first sync has completed. Otherwise a flapping link would close
-   * one after the other, which the diagnosis takes for a link that drops large packets.
-   */
-  #isWorthReplacing(member: Member, { address }: Seed): boolean {
-    const { timing } = member.health
-    if (timing === undefined || !isSynced(member) || !this.deps.detector.isSilent(timing))
-      return false
-    return timing.roundTripMs < maxReplacementRoundTripMs && address === lastAddressOf(member)
   }
 
   /** Two failures rule out a link that is merely slow, because the second attempt allows for it. */

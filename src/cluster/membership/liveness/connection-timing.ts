@@ -14,6 +14,9 @@ const never = Number.POSITIVE_INFINITY
  */
 const farPingIntervalMs = 2000
 
+/** How often a node measures the round trip to a near member that does the pinging for both. */
+const measuringIntervalMs = 4000
+
 /** How late an acknowledgement can be on a working WAN link, allowing for one retransmission. */
 const ackSlackMs = 300
 
@@ -42,10 +45,11 @@ export class ConnectionTiming {
    */
   oldestUnackedPingAt: number = never
   pingDueAt: number = never
+  /** The shortest round trip so far, which no outage or congestion has inflated. */
+  idleRoundTripMs: number = never
   #openedAt = 0
+  #lastPingSentAt = Number.NEGATIVE_INFINITY
   #slowSince = never
-  /** The shortest round trip on the current connection, which no outage or congestion inflates. */
-  #minRoundTripMs = 0
   /** Recent round-trip times, newest first. */
   #roundTripSamples: number[] = []
 
@@ -62,7 +66,16 @@ export class ConnectionTiming {
   /** Returns whether a ping has gone unacknowledged for clearly longer than a round trip. */
   isAckLate(now: number, ackTimeoutMs: number): boolean {
     const slackMs = Math.min(ackTimeoutMs, 2 * ackSlackMs)
-    return now > this.oldestUnackedPingAt + this.#minRoundTripMs + slackMs
+    return now > this.oldestUnackedPingAt + this.idleRoundTripMs + slackMs
+  }
+
+  /**
+   * Returns whether a near member's pings make those of this node unnecessary. If they stop, this
+   * node pings at `pingDueAt`. It also pings now and then, to notice if the link has become slow.
+   */
+  isCoveredByPeer(now: number): boolean {
+    const isPinged = this.isNear && this.pingDueAt !== never && this.#slowSince === never
+    return isPinged && now < this.#lastPingSentAt + measuringIntervalMs
   }
 
   onOpen(handshakeMs: number, now: number): void {
@@ -71,7 +84,6 @@ export class ConnectionTiming {
       roundTripMs < (this.isNear ? wanLinkThreshold.roundTripMs : limits.nearRoundTripMs)
     this.#addSample(roundTripMs)
 
-    this.#minRoundTripMs = roundTripMs
     this.#openedAt = now
     this.lastDataAt = now
     this.lastGossipAt = now
@@ -81,6 +93,7 @@ export class ConnectionTiming {
   }
 
   onPingSent(now: number): void {
+    this.#lastPingSentAt = now
     this.oldestUnackedPingAt = Math.min(this.oldestUnackedPingAt, now)
 
     const pingDelayMs = Math.min(farPingIntervalMs, this.roundTripMs + (now - this.#openedAt) / 2)
@@ -88,7 +101,6 @@ export class ConnectionTiming {
   }
 
   onAck(roundTripMs: number, now: number): void {
-    this.#minRoundTripMs = Math.min(this.#minRoundTripMs, roundTripMs)
     const isSlow = roundTripMs >= wanLinkThreshold.roundTripMs
     this.#slowSince = isSlow ? Math.min(this.#slowSince, now) : never
     const staysNear = this.isNear && now < this.#slowSince + wanLinkThreshold.durationMs
@@ -120,6 +132,7 @@ export class ConnectionTiming {
   }
 
   #addSample(roundTripMs: number): void {
+    this.idleRoundTripMs = Math.min(this.idleRoundTripMs, roundTripMs)
     this.#roundTripSamples = [roundTripMs, ...this.#roundTripSamples].slice(0, maxSamples)
   }
 }

@@ -168,6 +168,15 @@ export class FailureDetector implements VerdictContext {
     return !hasStalled && health.timing?.isAckLate(now, ackTimeoutMs) === false
   }
 
+  /**
+   * Returns whether a member's last connection has carried no acknowledgement for about as long as a
+   * silent one is kept. The margin allows for the interval between pings, and for the member's timer.
+   */
+  hasTimedOut({ health }: Member): boolean {
+    const pingedAt = health.timing?.oldestUnackedPingAt ?? Number.POSITIVE_INFINITY
+    return this.#detectorClock.now() >= pingedAt + 0.75 * this.timeoutsOf(health).reconnectAfterMs
+  }
+
   onHeartbeat(member: Member, head: Head, { from, aliveAt }: HeartbeatSource): void {
     const { health } = member
     const { goodbye } = head

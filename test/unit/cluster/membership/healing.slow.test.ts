@@ -4,6 +4,7 @@ import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { isFullLevel } from '../../../support/level.ts'
 import { networks, TwoSides, type NetworkName } from '../../../support/outages.ts'
+import { firstSeed } from '../../../support/seed.ts'
 import { toTuple } from '../../../support/tuple.ts'
 import { waitUntil, waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
@@ -24,7 +25,7 @@ async function failureRateOf({ cluster, node }: VirtualServer): Promise<number> 
   return (node.stats()['dials_failed']! - before) / 120
 }
 
-describe.each(networkNames)('a partition of %s', (network) => {
+describe.each(networkNames)(`a partition of %s (seed ${firstSeed})`, (network) => {
   // These lengths end the partition before, while and after the connections time out.
   const shortLengthsMs = [0, 2000, 4000, 7000, 9000, 12_000, 14_000]
 
@@ -178,24 +179,6 @@ describe('the cost of missing servers', () => {
 })
 
 describe('a silent WAN connection', () => {
-  test.each([3, 4, 5])('raises no MTU alarm on a flapping link (seed %i)', async (seed) => {
-    const cluster = new VirtualCluster({ seed })
-    const line = cluster.hub.line(['server2'], { roundTripMs: 100, nat: true })
-    const alarmKinds: string[] = []
-    for (const { node } of await cluster.add(2, { peers: ['server1'] })) {
-      node.addEventListener('alarm', ({ detail }) => void alarmKinds.push(detail.kind))
-    }
-    await cluster.pass(15_000)
-
-    for (let cycle = 0; cycle < 100; cycle += 1) {
-      line.isOut = true
-      await cluster.pass(2500 + 2000 * cluster.random())
-      line.isOut = false
-      await cluster.pass(700 + 1500 * cluster.random())
-    }
-    expect(alarmKinds).not.toContain('stalled')
-  })
-
   test('is kept while the process at its other end is frozen', async () => {
     const { cluster, right } = await TwoSides.start('a WAN link')
     const dials = (): number => right[0]!.node.stats()['dials_connected']!

@@ -7,7 +7,7 @@ const dayMs = 86_400_000
 
 /** Returns a seed that has been unanswered since time 0, and was last tried after a minute. */
 const seedWith = (fields: Partial<Seed>, address = 'a'): Seed =>
-  Object.assign(new Seed(address, 0, 0), { phase: 'unanswered', attemptedAt: 60_000 }, fields)
+  Object.assign(new Seed(address, 0), { phase: 'unanswered', attemptedAt: 60_000 }, fields)
 
 /** Returns the next action of such a seed, and its time in whole milliseconds. */
 function stepOf(fields: Partial<Seed>): [string, number] {
@@ -40,6 +40,7 @@ describe('the next step of a seed', () => {
 
   test.for<Partial<Seed>>([
     { phase: 'refused' },
+    { isTemporary: true },
     { phase: 'unusable', isConfigured: true },
     { presence: 'relayed', isConfigured: true },
   ])('row 6: is a probe with a backoff from 1 s to 30 s for %o', (fields) => {
@@ -60,9 +61,10 @@ describe('the next step of a seed', () => {
   test.for<Partial<Seed>>([
     {},
     { isConfigured: true, probeCount: 10 },
-    { isConfigured: true, loss: { at: 0, isTemporary: false } },
+    { isConfigured: true, lostAt: 0 },
     { isConfigured: true, phase: 'refused', peer: 'earlier' },
     { presence: 'announced', phase: 'refused' },
+    { isTemporary: true, peer: 'earlier' },
   ])('row 9: is a frequent probe for %o', (fields) => {
     expect(stepOf(fields)).toEqual(['probe', 60_667])
   })
@@ -83,7 +85,11 @@ describe('the budget of probes', () => {
   }
 
   test('is three a second, of which the server lost last gets a fifth despite later crashes', () => {
-    const lost = (at: number, isTemporary: boolean) => ({ loss: { at, isTemporary } })
+    const lost = (at: number, isTemporary: boolean) => ({
+      lostAt: at,
+      isTemporary,
+      peer: 'earlier',
+    })
     const counts = countProbes([
       ...Array.from({ length: 30 }, (_, index) => seedWith(lost(0, false), `dead${index}`)),
       ...Array.from({ length: 30 }, (_, index) => seedWith(lost(90_000, true), `script${index}`)),
