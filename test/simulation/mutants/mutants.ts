@@ -300,6 +300,18 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
         'view: memberlist.viewDigest, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
     },
     {
+      name: 'old addresses get as many probes as the server that was just lost',
+      invariant: 23,
+      find: '[...groups.map((select) => select(inOutage)), slow]',
+      replace: '[inOutage, slow]',
+    },
+    {
+      name: 'a server that replaces a silent connection is taken to have crashed',
+      invariant: 10,
+      find: 'const wasWorking = detector.isConnectionWorking(member)',
+      replace: 'const wasWorking = true',
+    },
+    {
       name: 'both servers of a pair have a vote',
       invariant: 14,
       find: 'if (partner === undefined) return 1',

@@ -7,6 +7,7 @@ import { RandomHistory, type Violation } from '../random-history.ts'
 import { hasDisk, type HistoryOptions } from '../settings.ts'
 import { runFaults } from './faults.ts'
 import type { Host } from './host.ts'
+import { Past } from './past.ts'
 import { Topology } from './topology.ts'
 
 /**
@@ -36,10 +37,12 @@ export async function simulateTopology(seed: number, options: HistoryOptions = {
 
 class TopologyHistory extends RandomHistory {
   readonly #topology: Topology = new Topology(this)
+  readonly #past: Past = new Past(this, this.#topology)
 
   async run(): Promise<void> {
     await this.#topology.generate()
     await this.#startAll()
+    if (this.#topology.hosts.length <= 12) await this.#past.generate()
     await this.#slowDownDuringOutage()
     await runFaults(this, this.#topology)
 
@@ -48,10 +51,12 @@ class TopologyHistory extends RandomHistory {
     await this.#expectNoFalseAgreement()
     await this.#converge()
     await this.#expectIdleSyncRate()
+    await this.#expectQuickGossip()
+    await this.#expectLampsThroughShortOutage()
+    await this.#expectQuickHealing()
+    await this.#clearThePast()
     await this.#expectAgreement()
     await this.#expectHealthUnderLoad()
-    await this.#expectQuickGossip()
-    await this.#expectQuickHealing()
     await this.#expectOneLeaderInSplitPair()
 
     const { hosts, leaves } = this.#topology
@@ -185,6 +190,24 @@ class TopologyHistory extends RandomHistory {
 
   // Health checks and alarms
 
+  /**
+   * Ends the alarms that the cluster's past rightly causes. An administrator forgets the replaced
+   * server, and temporary nodes expire a minute after their death.
+   */
+  async #clearThePast(): Promise<void> {
+    const { upToDateHosts } = this.#topology
+    for (const entity of this.#past.replacedEntities) {
+      for (const { node } of upToDateHosts) await node.forget(entity)
+      await this.pass(5000)
+    }
+
+    const listsScript = ({ node }: Host): boolean =>
+      node.members().some(({ name }) => name.startsWith('script'))
+    if (!this.#past.hasScripts) return
+    await this.until(() => !upToDateHosts.some(listsScript), 70_000, 1000)
+    await this.pass(5000)
+  }
+
   async #expectNoFalseAgreement(): Promise<void> {
     const { hosts, upToDateHosts } = this.#topology
     const stateOf = ({ name, node, shownLamps }: Host): string =>
@@ -296,16 +319,47 @@ class TopologyHistory extends RandomHistory {
     )
   }
 
+  /** Checks the promise that no lamp goes off while a WAN link is down for up to 10 s. */
+  async #expectLampsThroughShortOutage(): Promise<void> {
+    const { hosts, upToDateHosts, slowLink } = this.#topology
+    const farHosts = hosts.filter(
+      ({ wanLink }) => wanLink !== undefined && wanLink.roundTripMs >= 20,
+    )
+    const isSlow = !this.hub.isForwarding || (slowLink?.delayMs ?? 0) > 0
+    if (isSlow || upToDateHosts.length < hosts.length || farHosts.length === 0) return
+
+    const { name, wanLink } = this.pick(farHosts)
+    this.log('== short outage at', name)
+    wanLink!.isOut = true
+    await this.pass(3000 + 7000 * this.random())
+    this.log('== end of the short outage')
+    wanLink!.isOut = false
+    await this.pass(15_000)
+
+    const violation = this.#drainLostLamps()
+    if (violation !== undefined) this.fail(10, `in a short outage, ${violation.problem}`)
+  }
+
   async #expectQuickHealing(): Promise<void> {
     const { hosts, active, upToDateHosts, slowLink } = this.#topology
     const isSlow = !this.hub.isForwarding || (slowLink?.delayMs ?? 0) > 0
     if (isSlow || upToDateHosts.length < hosts.length || hosts.length > 12) return
 
+    const script = this.#past.hasScripts
+      ? await this.#past.startScript(this.pick(hosts))
+      : undefined
+    if (script !== undefined) await this.pass(3000)
+
     const side = hosts.filter(() => this.chance(0.5))
+    const isOnSide = script !== undefined && side.includes(script.host)
     this.log('== partition', namesOf(side))
-    this.hub.partition(namesOf(side))
+    this.hub.partition([...namesOf(side), ...(isOnSide ? [script.machine] : [])])
     for (const host of active) host.changeLamp()
     await this.pass(this.pick([10_000, 30_000, 1_000_000 / hosts.length]) * this.random())
+    if (script !== undefined) {
+      script.crash()
+      await this.pass(20_000 * this.random())
+    }
 
     this.log('== heal')
     this.hub.heal()

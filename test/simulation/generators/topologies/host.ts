@@ -20,10 +20,10 @@ interface HostOptions {
 }
 
 export class Host {
-  readonly server: VirtualServer
+  server: VirtualServer
   readonly name: string
   /** The host's entity ID, which is also the name of the device (its lamp) that it publishes. */
-  readonly entity: string
+  entity: string
   /** The WAN link of this host's site. The first site has none. */
   readonly wanLink: VirtualLine | undefined
   /**
@@ -117,6 +117,21 @@ export class Host {
    */
   loseDisk(): void {
     this.server.disk.clear()
+    this.activeAlarms.clear()
+  }
+
+  /** Puts a new machine at this host's address. It has the same name, but another entity ID. */
+  replaceHardware(entityId: string): void {
+    const { servers } = this.#history
+    const replacement = new VirtualServer(this.#history, this.name, {
+      ...this.server.options,
+      entityId,
+    })
+    replacement.release = this.server.release
+    servers[servers.indexOf(this.server)] = replacement
+
+    this.server = replacement
+    this.entity = entityId
     this.activeAlarms.clear()
   }
 

@@ -1,6 +1,6 @@
 /**
- * Generates a random connected network of 2 to 40 servers, with sites, NAT, firewalls, standby
- * pairs and earlier releases.
+ * Generates a random connected network of 2 to 40 servers, with sites, NAT, cloud servers,
+ * firewalls, peers that never answer, standby pairs and earlier releases.
  */
 import type { NodeOptions } from 'lampfield'
 import { entityIdOf, type VirtualLine } from 'lampfield/testing'
@@ -28,6 +28,9 @@ const choices: Choices = {
   ],
   disklessShare: 0.25,
 }
+
+/** How other sites can reach a site. A `cloud` site has NAT, and forwards to its first server. */
+const siteKinds = ['routed', 'routed', 'nat', 'nat', 'rejecting', 'cloud'] as const
 
 export class Topology {
   readonly hosts: Host[] = []
@@ -105,6 +108,7 @@ export class Topology {
     const names = Array.from({ length: size }, (_, index) => `server${first + index}`)
     const { wanLink, uplink } = first === 1 ? {} : this.#addWanLink(names)
     const hasManyPeers = history.chance(0.5)
+    const deadPeers = history.chance(0.25) ? this.#pickDeadPeers() : []
 
     for (const name of names) {
       const siteHosts = this.hosts.filter((host) => host.wanLink === wanLink)
@@ -114,7 +118,8 @@ export class Topology {
         : history.pick(siteHosts.filter(({ depth }) => depth < maxDepth))
       const unpairedHost = siteHosts.find((host) => host.partner === undefined)
       const partner = history.chance(0.1) ? unpairedHost : undefined
-      const peers = uplink !== undefined && (isFirst || hasManyPeers) ? [`${uplink.name}:4001`] : []
+      const namesUplink = uplink !== undefined && (isFirst || hasManyPeers)
+      const peers = namesUplink ? [...deadPeers, `${uplink.name}:4001`] : deadPeers
       const entityId = partner?.entity ?? entityIdOf(this.hosts.length + 1)
       history.log(name, 'parent', parent?.name, 'peers', peers, 'partner', partner?.name)
 
@@ -126,6 +131,13 @@ export class Topology {
       this.hosts.push(host)
       history.servers.push(host.server)
     }
+  }
+
+  /** Returns `peers` entries for a host that is off, for one without a node, or for a wrong name. */
+  #pickDeadPeers(): string[] {
+    const history = this.#history
+    for (const name of ['off1', 'off2']) history.hub.host(name).isPoweredOff = true
+    return ['off1', 'off2', 'vacant', 'typo.invalid'].filter(() => history.chance(0.6))
   }
 
   /**
@@ -140,13 +152,21 @@ export class Topology {
 
   #addWanLink(names: readonly string[]): { wanLink: VirtualLine; uplink: Host } {
     const history = this.#history
-    const options = { roundTripMs: history.pick([3, 20, 40, 100]), nat: history.chance(0.5) }
-    history.log('site', names, JSON.stringify(options))
+    const kind = history.pick(siteKinds)
+    const options = {
+      roundTripMs: history.pick([3, 20, 40, 100]),
+      nat: kind === 'nat' || kind === 'cloud',
+    }
+    history.log('site', names, kind, JSON.stringify(options))
+
+    const wanLink = history.hub.line([...names, ...names.flatMap(podsBeside)], options)
+    if (kind === 'rejecting') wanLink.firewall = 'reject'
+    if (kind === 'cloud') wanLink.forwardsTo = names[0]
 
     const uplinkCandidates = this.hosts.filter(
-      ({ wanLink, depth }) => wanLink?.nat !== true && depth < maxDepth - 1,
+      (host) => isReachable(host) && host.depth < maxDepth - 1,
     )
-    return { wanLink: history.hub.line(names, options), uplink: history.pick(uplinkCandidates) }
+    return { wanLink, uplink: history.pick(uplinkCandidates) }
   }
 
   #addFirewalls(): void {
@@ -185,6 +205,19 @@ export class Topology {
     }
   }
 }
+
+/** The most temporary nodes in a history. */
+export const maxScripts = 31
+
+/** Returns the names of the machines for temporary nodes that are in the same site as a server. */
+export const podsBeside = (name: string): string[] =>
+  Array.from({ length: maxScripts }, (_, index) => `${name}-pod${index + 1}`)
+
+/** Returns whether a host accepts connections from other sites. */
+const isReachable = ({ name, wanLink }: Host): boolean =>
+  wanLink === undefined ||
+  wanLink.forwardsTo === name ||
+  (!wanLink.nat && wanLink.firewall === undefined)
 
 function formStandbyPair(active: Host, standby: Host): void {
   active.partner = standby
