@@ -514,8 +514,10 @@ export class FailureDetector implements VerdictContext {
 
     if (timing.isSilent(now)) this.events.emit({ type: 'connection-silent' })
 
+    // If two nodes would ping each other, the one with the smaller peer ID does it for both.
+    const isLeftToPeer = peer < this.memberlist.self.peer && timing.isCoveredByPeer(now)
     const isPingedInRound =
-      isOnRing || (isPingRound && needsExtraPing(health, timing, timeouts, now))
+      (isOnRing && !isLeftToPeer) || (isPingRound && needsExtraPing(health, timing, timeouts, now))
     if (this.network.greet !== undefined && (isPingedInRound || now >= timing.pingDueAt)) {
       timing.onPingSent(now)
       if (isLive(health)) this.#openChallenge(health, now, now + timeouts.ackTimeoutMs)

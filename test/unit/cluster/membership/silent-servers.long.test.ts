@@ -1,8 +1,45 @@
 import { VirtualCluster } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
 import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
+import { libraryOf } from '../../../support/releases.ts'
+import { seedsAtLevel } from '../../../support/seed.ts'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
+
+describe('two servers on a LAN', () => {
+  test('ping mostly in one direction', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const servers = await cluster.add(2)
+    await cluster.pass(5000)
+    const spies = servers.map(({ network }) => vi.spyOn(network, 'greet'))
+    await cluster.pass(20_000)
+
+    expect(spies.map(({ mock }) => mock.calls.length).sort((a, b) => a - b)).toEqual([5, 50])
+  })
+
+  test.for(['current', '1.0'] as const)(
+    'drop each other within 3 s of a partition, if one runs the %s release',
+    async (release) => {
+      for (const seed of seedsAtLevel({ gate: 10, full: 50 })) {
+        const cluster = new VirtualCluster({ seed })
+        cluster.hub.isFaithful = true
+        const other = new VirtualServer(cluster, 'other', {})
+        if (release !== 'current') other.release = await libraryOf(release)
+        await other.start()
+        const servers = [other, ...(await cluster.add(1))]
+        for (const { name, node } of servers) await node.set('device_state', name, 'INUSE')
+        await cluster.pass(5000 + 4000 * cluster.random())
+        const stateCounts = () => servers.map(({ node }) => node.list('device_state').length)
+        expect(stateCounts(), `seed ${seed}`).toEqual([2, 2])
+
+        cluster.hub.partition(['other'])
+        await cluster.pass(3000)
+        expect(stateCounts(), `seed ${seed}`).toEqual([1, 1])
+      }
+    },
+  )
+})
 
 describe('failure detection on a LAN', () => {
   test.for([10, ...atFullLevel(32)] as const)(
