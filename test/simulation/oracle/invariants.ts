@@ -172,12 +172,26 @@ function* entriesOfTheDeadDisappear(world: World, { kind, viewer }: Observation)
 
   for (const [id, shownByEntity] of viewer.shown) {
     for (const shown of shownByEntity.values()) {
-      const isStale = world.now - knownToHaveEndedAt(world, viewer, id, shown) > maxStaleMs
+      const ageMs = world.now - knownToHaveEndedAt(world, viewer, id, shown)
+      const isStale =
+        ageMs > maxStaleMs && ageMs > maxStaleMs + farTimeoutMs(world, viewer, shown.server)
       if (isStale && world.sameEntityServers(shown.server).length === 0) {
         yield `${describePublication({ id, publication: shown })} has ended, and is still shown`
       }
     }
   }
+}
+
+/**
+ * Returns the timeout that a node grants a server which it takes to be far, or 0 if it has no reason
+ * to. A server is far until it has answered a ping quickly, and heavy packet loss on a new
+ * connection can delay every ping.
+ */
+function farTimeoutMs(world: World, viewer: TrackedServer, server: TrackedServer): number {
+  if (world.lastPacketLossAt('much') <= world.reachability(viewer, server).connectedAt) return 0
+
+  const member = viewer.node.members().find(({ entity }) => entity === server.entity)
+  return member?.distance === 'far' ? member.silenceMaxMs : 0
 }
 
 function* entriesAreGenuine(_: World, observation: Observation): Problems {

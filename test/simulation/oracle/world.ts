@@ -34,6 +34,8 @@ interface Reachability {
   since: number
   /** The last time at which the direct path between the two servers was blocked. */
   partitionedAt: number
+  /** When the latest connection between the two servers opened. */
+  connectedAt: number
 }
 
 export class World {
@@ -147,10 +149,12 @@ export class World {
     if (reachability === undefined) {
       reachabilityByServer.set(
         b,
-        (reachability = { isReachable: false, since: 0, partitionedAt: -Infinity }),
+        (reachability = { isReachable: false, since: 0, partitionedAt: -Infinity, connectedAt: 0 }),
       )
     }
     if (this.cluster.hub.isCut(a.name, b.name)) reachability.partitionedAt = this.now
+    const neighbour = a.virtual.network.neighbours.get(b.virtual.network.peer)
+    if (neighbour !== undefined) reachability.connectedAt = neighbour.openedAt
     return reachability
   }
 
