@@ -125,6 +125,15 @@ class OneNetworkHistory extends RandomHistory {
     this.#world.recordNetworkChange()
 
     await this.#passWithChecks(indirectSettleMs + 2000)
+
+    // After heavy packet loss, a node can take a server for far, and so drop it only later.
+    const farTimeoutsMs = this.#world.running
+      .flatMap(({ node }) => node.members())
+      .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
+      .map(({ silenceMaxMs }) => silenceMaxMs)
+    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
+      await this.#passWithChecks(Math.max(...farTimeoutsMs))
+    }
     this.#oracle.checkAtRest()
   }
 
@@ -164,6 +173,15 @@ class OneNetworkHistory extends RandomHistory {
     for (const value of ['INUSE', 'NOT_INUSE']) {
       this.#set(server, id, value)
       await this.#passWithChecks(200)
+
+      // After heavy packet loss, a node can take a server for far, and so drop it only later.
+      const farTimeoutsMs = this.#world.running
+        .flatMap(({ node }) => node.members())
+        .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
+        .map(({ silenceMaxMs }) => silenceMaxMs)
+      if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
+        await this.#passWithChecks(Math.max(...farTimeoutsMs))
+      }
       this.#oracle.checkAtRest()
 
       const { entries } = server.node.explain(...splitKeyId(id))
@@ -237,6 +255,15 @@ class OneNetworkHistory extends RandomHistory {
     if (new Set(live.map(({ entity }) => entity)).size < live.length) {
       await this.#passWithChecks(lastingSettleMs)
     }
+
+    // After heavy packet loss, a node can take a server for far, and so drop it only later.
+    const farTimeoutsMs = this.#world.running
+      .flatMap(({ node }) => node.members())
+      .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
+      .map(({ silenceMaxMs }) => silenceMaxMs)
+    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
+      await this.#passWithChecks(Math.max(...farTimeoutsMs))
+    }
     this.#oracle.checkAtRest()
 
     const maxBytes =
@@ -267,6 +294,15 @@ class OneNetworkHistory extends RandomHistory {
     hub.heal()
     this.#world.recordNetworkChange()
     await this.#passWithChecks(indirectSettleMs)
+
+    // After heavy packet loss, a node can take a server for far, and so drop it only later.
+    const farTimeoutsMs = this.#world.running
+      .flatMap(({ node }) => node.members())
+      .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
+      .map(({ silenceMaxMs }) => silenceMaxMs)
+    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
+      await this.#passWithChecks(Math.max(...farTimeoutsMs))
+    }
     this.#oracle.checkAtRest()
   }
 
