@@ -11,7 +11,7 @@ VOLUME /var/lib/lampfield
 USER lampfield
 ENV LAMPFIELD_DATA_DIR=/var/lib/lampfield
 # As in the systemd unit, these keep the peak of memory in an import low.
-ENV NODE_OPTIONS=--max-semi-space-size=8
+ENV NODE_OPTIONS=--max-semi-space-size=16
 ENV MALLOC_ARENA_MAX=1
 # tini reaps the orphaned child processes of hooks, which Node.js does not do.
 # With -s (subreaper), this also works when tini is not PID 1.
