@@ -174,7 +174,8 @@ describe('the cost of missing servers', () => {
     await cluster.pass(6 * minuteMs)
 
     expect(branch!.node.stats()['members_alive']).toBe(3)
-    expect(await failureRateOf(branch!)).toBeLessThan(0.05)
+    // The other branch has a private and an observed address, and each is tried every 30 s.
+    expect(await failureRateOf(branch!)).toBeLessThan(0.07)
   })
 })
 
