@@ -164,7 +164,8 @@ export class Connector {
 
 /**
  * Returns whether an error means that the remote side closed the connection. Matches on the text,
- * because libp2p's layers use several error classes for this, and wrap some of them.
+ * because libp2p's layers use several error classes for this, and wrap some of them. One layer
+ * rejects with the socket's `close` event instead of an error.
  */
 const isClosedByPeer = (error: unknown): boolean =>
-  /ECONNRESET|EPIPE|Unexpected ?EOF|closed/i.test(String(error))
+  error instanceof Event || /ECONNRESET|EPIPE|Unexpected ?EOF|closed/i.test(String(error))

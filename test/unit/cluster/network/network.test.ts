@@ -35,17 +35,22 @@ const connectToAddress = (address: string): Socket =>
 
 /** Wraps a network with handlers that record their calls, for the tests to inspect. */
 class TestPeer {
-  readonly network = new Libp2pNetwork({
-    cluster: 'acceptance',
-    listen: ['/ip4/127.0.0.1/tcp/0'],
-    mdns: false,
-    clusterKeys: [],
-    log: silentLog,
-  })
+  readonly network: Libp2pNetwork
   readonly identity = createIdentity()
   readonly peer = this.identity.peerId
   readonly messages: string[] = []
   readonly connects: string[] = []
+
+  constructor(clusterKeys: readonly Uint8Array[] = []) {
+    const listen = ['/ip4/127.0.0.1/tcp/0']
+    this.network = new Libp2pNetwork({
+      cluster: 'acceptance',
+      listen,
+      mdns: false,
+      clusterKeys,
+      log: silentLog,
+    })
+  }
 
   start(handlers: Partial<NetworkHandlers> = {}): Promise<void> {
     return this.network.start(this.identity, {
@@ -87,6 +92,17 @@ describe('the libp2p network', () => {
     a.network.greet(b.peer)
 
     await expect.poll(() => onGreeting.mock.calls).toEqual([[b.peer, true, expect.any(Number)]])
+  })
+
+  it('diagnoses a different cluster key at every dial', async (t) => {
+    const onObstacle = vi.fn()
+    const [a, b] = [1, 2].map((byte) => new TestPeer([new Uint8Array(32).fill(byte)]))
+    await Promise.all([a!.start({ onObstacle }), b!.start()])
+    t.onTestFinished(async () => void (await Promise.all([a!.network.stop(), b!.network.stop()])))
+
+    for (let count = 0; count < 20; count += 1) await a!.network.dial(b!.network.addresses())
+    await expect.poll(() => onObstacle.mock.calls.length, { timeout: 10_000 }).toBe(20)
+    expect(onObstacle).toHaveBeenLastCalledWith({ kind: 'cluster-key', host: '127.0.0.1' })
   })
 
   it('reports a host as arriving only while its connection is opening', async (t) => {
