@@ -44,13 +44,16 @@ const timeWithSecondsFormat = new Intl.DateTimeFormat(undefined, {
 })
 const shortTimeFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'short', hour12: false })
 const dayFormat = new Intl.DateTimeFormat(undefined, { month: 'short', day: 'numeric' })
+const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium' })
 
 /** Formats a time of day, preceded by the date unless it is today. */
 function formatTimeWith(format: Intl.DateTimeFormat, time: string | number): string {
   const date = new Date(time)
-  return date.toDateString() === new Date().toDateString()
-    ? format.format(date)
-    : `${dayFormat.format(date)} ${format.format(date)}`
+  const today = new Date()
+  if (date.toDateString() === today.toDateString()) return format.format(date)
+
+  const isThisYear = date.getFullYear() === today.getFullYear()
+  return `${(isThisYear ? dayFormat : dateFormat).format(date)} ${format.format(date)}`
 }
 /** Formats a time of day with seconds, preceded by the date unless it is today. */
 export const formatTime = (time: string | number): string =>

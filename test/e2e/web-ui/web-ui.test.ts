@@ -122,12 +122,12 @@ describe('the web UI', () => {
     t.onTestFinished(() => void vi.restoreAllMocks())
     const page = await openPage(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
     await page
-      .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' })
+      .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24, 2031 18:00:00' })
       .waitFor()
     expiresAt += 60_000
-    await page.locator('#values li', { hasText: 'expires Dec 24 18:01:00' }).waitFor()
+    await page.locator('#values li', { hasText: 'expires Dec 24, 2031 18:01:00' }).waitFor()
     await page.locator(lampSelector('Custom:door')).click()
-    await page.getByRole('dialog').getByText('expires Dec 24 18:00:00').waitFor()
+    await page.getByRole('dialog').getByText('expires Dec 24, 2031 18:00:00').waitFor()
     await beta.node.unset('shared_db', 'visitor/1')
     await page.close()
   })
