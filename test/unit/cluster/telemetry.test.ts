@@ -58,7 +58,10 @@ describe('the log', () => {
 
   test('cannot be flooded by a peer', async () => {
     const { cluster, lines, a, b } = await startWithLogCapture()
-    for (let count = 0; count < 1000; count += 1) b.network.publish(Uint8Array.of(255))
+    // Gossipsub would drop identical messages.
+    for (let count = 0; count < 1000; count += 1) {
+      b.network.publish(Uint8Array.of(255, count >> 8, count))
+    }
     await cluster.pass(100)
 
     expect(a.node.stats()['dropped_undecodable']).toBe(1000)

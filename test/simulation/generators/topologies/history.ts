@@ -131,6 +131,16 @@ class TopologyHistory extends RandomHistory {
     if (!this.hub.isForwarding) return
 
     const { upToDateHosts } = this.#topology
+    // A node rightly keeps asking about a process that has died but not timed out yet. If that was an
+    // earlier incarnation, or was never described, `members()` does not show it.
+    const awaitsTimeout = ({ node }: Host): boolean =>
+      node.idleComponents?.memberlist
+        .others()
+        .some(({ health }) => health.verdict.reason === 'may-refute') ?? true
+    if ((await this.until(() => !upToDateHosts.some(awaitsTimeout), 60_000, 1000)) === undefined) {
+      this.fail(5, `${upToDateHosts.find(awaitsTimeout)?.name} keeps suspecting a process`)
+    }
+
     const completedSyncsOf = ({ node }: Host): number => node.stats()['syncs_completed']!
     const startedAt = this.now
     for (let busy = upToDateHosts; busy.length > 0;) {
