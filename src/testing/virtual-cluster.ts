@@ -22,6 +22,8 @@ const virtualCallTimeoutMs = 10_000
  * expired. The call may depend on real I/O, which virtual time does not wait for.
  */
 const realIoTimeoutMs = 2000
+/** How much longer `settle` waits for first syncs that are under way. */
+const firstSyncMs = 100
 
 /**
  * Returns the entity ID of the virtual server with the given number. Servers are numbered from 1.
@@ -143,7 +145,17 @@ export class VirtualCluster {
           !killed.some((server) => isLiveOn(node, server.node.peer)),
       )
     }
-    return this.until(areSettled, limitMs, 10)
+    const elapsedMs = await this.until(areSettled, limitMs, 10)
+    if (elapsedMs === undefined) return undefined
+
+    // A heartbeat can arrive just before the first sync with its author. A test that cuts the network
+    // now would leave a node waiting for that sync.
+    const listsAll = ({ node, network }: VirtualServer): boolean =>
+      node.status !== 'running' ||
+      network.isKilled ||
+      [...network.neighbours.keys()].every((peer) => isLiveOn(node, peer))
+    const syncMs = await this.until(() => this.servers.every(listsAll), firstSyncMs, 10)
+    return elapsedMs + (syncMs ?? firstSyncMs)
   }
 
   /**

@@ -423,14 +423,13 @@ export class Engine {
     telemetry.debug(`disconnected from ${labelOf(member)} at ${host}`)
     drain.onDisconnect(member)
     syncClient.onDisconnect(member)
-    // A running member closes a connection that has stopped working. Its firewall may refuse its
-    // port, so a refusal suggests a crash only if the connection worked until the end.
     const wasWorking = detector.isConnectionWorking(member)
     detector.onDisconnect(member)
     dialler.onDisconnect(member, host)
-    if (wasWorking) {
-      telemetry.runInBackground('the check for a crash', dialler.checkForCrash(member))
-    }
+    telemetry.runInBackground(
+      'the check for a crash',
+      dialler.checkForCrash(member, { wasWorking }),
+    )
   }
 
   #onPingOrAck(member: Member, isAck: boolean, roundTripMs: number | undefined): void {

@@ -286,9 +286,13 @@ export class Readiness {
       .filter((member) => this.#mayLackValuesOf(member) && isServer(member))
   }
 
-  #mayLackValuesOf({ status, sync }: Member): boolean {
+  #mayLackValuesOf(member: Member): boolean {
+    const { status, sync, feed } = member
     const { store, syncClient } = this.deps
-    if (status === 'left' || sync.stage !== undefined) return false
+    // The member's states can also arrive through a neighbour, or early in an interrupted sync.
+    const hasFeed = isDescribed(member) && feed.isComplete
+    const hasArrived = sync.stage !== undefined || (hasFeed && !sync.mayHaveNewLastingValues)
+    if (status === 'left' || hasArrived) return false
     return !store.hasCompleteState && syncClient.syncedWith !== 'joined'
   }
 

@@ -87,6 +87,29 @@ describe('invariant 19: a new node', () => {
     expect(await readiness()).toBe(200)
   })
 
+  test('does not wait for servers whose states it has, if a partition follows at once', async () => {
+    for (let seed = 1; seed <= 10; seed += 1) {
+      const cluster = new VirtualCluster({ seed })
+      const servers = await cluster.add(5)
+      await cluster.settle()
+
+      cluster.hub.partition(['server1', 'server2'])
+      await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 5000)
+    }
+  })
+
+  test('gives up on a configured peer that is frozen after two handshakes', async () => {
+    for (let seed = 1; seed <= 5; seed += 1) {
+      const cluster = new VirtualCluster({ seed })
+      cluster.hub.isFaithful = true
+      await cluster.add(1)
+      cluster.hub.pause('server1')
+      const [added] = await addServers(cluster, 1, { peers: ['server1'] })
+
+      await cluster.waitFor(() => added.node.hasJoined(), 85_000)
+    }
+  })
+
   test('does not wait for a script that exits during its handshake', async () => {
     const { cluster, added } = await startAndStall('mDNS', 'server1', 'onData')
     cluster.servers[0]!.kill()

@@ -165,12 +165,15 @@ export class Dialler {
 
   /**
    * Finds out whether a member that has just disconnected has crashed, in which case its host
-   * refuses its port. An observed address proves nothing, because a router may be what refuses.
+   * refuses its port. Two refusals prove nothing. At an observed address, a router may be what
+   * refuses. And a running member closes a connection that has stopped working, while its firewall
+   * may always have refused this node.
    */
-  async checkForCrash(member: Member): Promise<void> {
+  async checkForCrash(member: Member, { wasWorking }: { wasWorking: boolean }): Promise<void> {
     const { network, events } = this.deps
     const address = lastAddressOf(member)
     if (address === undefined || !ownAddressesOf(member).includes(address)) return
+    if (!wasWorking && this.seeds.at([address])[0]?.hasAccepted !== true) return
 
     if (await network.isRefused(address)) events.emit({ type: 'port-refused', peer: member.peer })
   }
@@ -204,7 +207,7 @@ export class Dialler {
     const seed = this.#budget.takeTurn(seeds, now)
     if (seed !== undefined) this.#run(`the probe of ${seed.address}`, this.#probe(seed))
 
-    // An overdue dial needs no timer. It waits for a running dial, whose end causes the next tick.
+    // An overdue dial needs no timer. It waits for another seed, whose dial causes the next tick.
     let nextAt = Number.POSITIVE_INFINITY
     for (const { action, at } of seeds.map(nextStepOf)) {
       const isBudgeted = action === 'probe' || action === 'slow-probe'
@@ -251,9 +254,10 @@ export class Dialler {
     if (seed.phase === 'answered') {
       for (const { abortController } of siblingDials) abortController.abort()
     }
-    const isOpening = ({ address, phase, peer }: Seed): boolean =>
-      address !== seed.address && phase === 'opening' && members.some((each) => each.peer === peer)
-    if (siblingDials.length > 0 || siblings.some(isOpening)) return
+    const isOpening = ({ phase, peer }: Seed): boolean =>
+      phase === 'opening' && members.some((each) => each.peer === peer)
+    const waitsForSibling = seed.phase !== 'opening' && siblings.some(isOpening)
+    if (siblingDials.length > 0 || waitsForSibling) return
 
     if ([seed, ...siblings].some(({ address }) => this.#isArriving(address))) {
       this.#timer.wakeBy(now + arrivalPollMs)
@@ -306,7 +310,8 @@ export class Dialler {
       peer = await network.dial([address], expectedPeer, responseTimeoutMs, onResponse, signal)
     } finally {
       const hasResponded = phase === 'answered' || seed.phase === 'handshaking'
-      if (peer === undefined) seed.onDialFailed(hasResponded ? 'unusable' : 'unanswered')
+      if (peer === undefined)
+        seed.onDialFailed(hasResponded ? 'unusable' : 'unanswered', clock.now())
       else seed.onHandshake(peer, clock.now())
       this.#dials.delete(seed)
       this.scheduleTick(0)
@@ -352,6 +357,7 @@ export class Dialler {
 
   #onAnswer(seed: Seed, elapsedMs: number, unansweredCount: number): void {
     const { clock, events } = this.deps
+    seed.hasAccepted = true
     this.seeds.update()
     this.scheduleTick(0)
 

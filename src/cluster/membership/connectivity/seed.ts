@@ -94,6 +94,8 @@ export class Seed {
   probeCount = 0
   /** Number of failed attempts in a row. A probe counts only if it waited long enough. */
   failures = 0
+  /** Whether the port has ever accepted a connection from this node. */
+  hasAccepted = false
   /** The peer ID that last completed a handshake at this address. */
   peer: string | undefined
   /** The round-trip time to this address, as of the last connection or answer. */
@@ -104,7 +106,7 @@ export class Seed {
   // The remaining fields are derived from the configuration and the memberlist, by `Seeds`.
 
   isConfigured = false
-  /** Whether only temporary nodes have used this address. */
+  /** Whether only temporary nodes have used this address. False for a configured seed. */
   isTemporary = false
   presence: Presence = 'missing'
   /** Delay of a dial that the node at this address may be about to make too. */
@@ -176,10 +178,13 @@ export class Seed {
   onResponse(now: number): void {
     const handshakeMs = maxHandshakeRoundTrips * (now - this.attemptedAt)
     this.phase = 'handshaking'
+    this.hasAccepted = true
     this.deadline = Math.max(this.deadline, this.attemptedAt + handshakeMs)
   }
 
-  onDialFailed(result: 'unanswered' | 'unusable'): void {
+  onDialFailed(result: 'unanswered' | 'unusable', now: number): void {
+    // A handshake can take long to fail. Pause afterwards, so that startup sees the failure.
+    if (result === 'unusable') this.attemptedAt = now
     this.phase = result
     this.failures += 1
     this.deadline = Number.NEGATIVE_INFINITY
@@ -238,11 +243,10 @@ export function nextStepOf(seed: Readonly<Seed>): Step {
 }
 
 /**
- * Returns whether a node at this address would find this node by itself: one that starts on a host
- * that refuses connections now, or a temporary node that was always the one to dial. A configured
- * address may be this node's only way to the cluster, and a firewall may reject an announced node.
+ * Returns whether this is the address of a temporary node that has exited, or that was always the
+ * one to dial. A permanent server may return and be unable to dial this node, as if this one is
+ * behind NAT. A firewall may be what refuses for an announced node.
  */
-function isVacant({ phase, presence, peer, isConfigured, isTemporary }: Readonly<Seed>): boolean {
-  if (isConfigured || presence === 'announced') return false
-  return phase === 'refused' || (isTemporary && peer === undefined)
+function isVacant({ phase, presence, peer, isTemporary }: Readonly<Seed>): boolean {
+  return isTemporary && presence !== 'announced' && (phase === 'refused' || peer === undefined)
 }

@@ -39,7 +39,7 @@ describe('the next step of a seed', () => {
   })
 
   test.for<Partial<Seed>>([
-    { phase: 'refused' },
+    { phase: 'refused', isTemporary: true, peer: 'earlier' },
     { isTemporary: true },
     { phase: 'unusable', isConfigured: true },
     { presence: 'relayed', isConfigured: true },
@@ -63,7 +63,8 @@ describe('the next step of a seed', () => {
     { isConfigured: true, probeCount: 10 },
     { isConfigured: true, lostAt: 0 },
     { isConfigured: true, phase: 'refused', peer: 'earlier' },
-    { presence: 'announced', phase: 'refused' },
+    { phase: 'refused' },
+    { presence: 'announced', phase: 'refused', isTemporary: true },
     { isTemporary: true, peer: 'earlier' },
   ])('row 9: is a frequent probe for %o', (fields) => {
     expect(stepOf(fields)).toEqual(['probe', 60_667])
@@ -93,7 +94,7 @@ describe('the budget of probes', () => {
     const counts = countProbes([
       ...Array.from({ length: 30 }, (_, index) => seedWith(lost(0, false), `dead${index}`)),
       ...Array.from({ length: 30 }, (_, index) => seedWith(lost(90_000, true), `script${index}`)),
-      seedWith({ phase: 'refused' }, 'vacant'),
+      seedWith({ isTemporary: true }, 'vacant'),
       seedWith({ isConfigured: true, probeCount: 10 }, 'never answers'),
       seedWith(lost(50_000, false), 'head office'),
     ])

@@ -125,6 +125,16 @@ describe('a host that has refused connections for ten minutes', () => {
     await waitUntilAllAlive(cluster, 2000)
   })
 
+  test('is reached within 2 s of its start if it is a server that cannot dial back', async () => {
+    const { cluster, office, branch } = await startSites(1, { nat: true })
+    branch.node.usePeers([])
+    office.kill()
+    await cluster.pass(10 * minuteMs)
+
+    await office.start()
+    await waitUntilAllAlive(cluster, 2000)
+  })
+
   test('is reached within 2 s of opening its firewall if it announces itself', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.isFaithful = true
@@ -172,6 +182,17 @@ describe.for(seedsAtLevel({ gate: 1, full: 10 }))('a firewall that rejects (seed
     const { cluster, line, office, branch } = await startSites(seed, {})
     line.firewall = 'reject'
     await cluster.pass(2000 * cluster.random())
+
+    branch.kill()
+    await waitUntil(cluster, () => office.node.get('device_state', branch.name) === undefined, 500)
+  })
+})
+
+describe('a far server that hangs and then crashes', () => {
+  test('is dropped at once', async () => {
+    const { cluster, office, branch } = await startSites(1, {})
+    cluster.hub.pause(branch.name)
+    await cluster.pass(4000)
 
     branch.kill()
     await waitUntil(cluster, () => office.node.get('device_state', branch.name) === undefined, 500)
