@@ -310,9 +310,9 @@ export class Dialler {
       peer = await network.dial([address], expectedPeer, responseTimeoutMs, onResponse, signal)
     } finally {
       const hasResponded = phase === 'answered' || seed.phase === 'handshaking'
-      if (peer === undefined)
+      if (peer === undefined) {
         seed.onDialFailed(hasResponded ? 'unusable' : 'unanswered', clock.now())
-      else seed.onHandshake(peer, clock.now())
+      } else seed.onHandshake(peer, clock.now())
       this.#dials.delete(seed)
       this.scheduleTick(0)
     }
