@@ -303,26 +303,33 @@ export class Dialler {
     const abortController = new AbortController()
     this.#dials.set(seed, { kind, abortController })
     seed.onDialStarted(clock.now())
-    let peer: string | undefined
     try {
       const onResponse = (): void => seed.onResponse(clock.now())
       const { signal } = abortController
-      peer = await network.dial([address], expectedPeer, responseTimeoutMs, onResponse, signal)
+      const peer = await network.dial(
+        [address],
+        expectedPeer,
+        responseTimeoutMs,
+        onResponse,
+        signal,
+      )
+      telemetry.onDial(peer === undefined ? 'failed' : 'connected')
+      if (peer === undefined) return
+
+      // Add the member first. A member that is newer than the handshake would restart the seed.
+      if (peer !== memberlist.self.peer) {
+        const member = memberlist.getOrAdd(peer)
+        this.onData(member)
+        if (!isOnlyObserved) this.#addAddresses(member, [address])
+      }
+      seed.onHandshake(peer, clock.now())
     } finally {
       const hasResponded = phase === 'answered' || seed.phase === 'handshaking'
-      if (peer === undefined) {
-        seed.onDialFailed(hasResponded ? 'unusable' : 'unanswered', clock.now())
-      } else seed.onHandshake(peer, clock.now())
+      const failure = hasResponded ? 'unusable' : 'unanswered'
+      if (seed.isBeingDialled) seed.onDialFailed(failure, clock.now())
       this.#dials.delete(seed)
       this.scheduleTick(0)
     }
-
-    telemetry.onDial(peer === undefined ? 'failed' : 'connected')
-    if (peer === undefined || peer === memberlist.self.peer) return
-
-    const member = memberlist.getOrAdd(peer)
-    this.onData(member)
-    if (!isOnlyObserved) this.#addAddresses(member, [address])
   }
 
   async #probe(seed: Seed): Promise<void> {

@@ -2,6 +2,7 @@
  * Tests the libp2p network on loopback, in situations that the virtual network does not simulate.
  * `support/network-contract` has the scenarios for both.
  */
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
   connect as connectTo,
@@ -94,14 +95,22 @@ describe('the libp2p network', () => {
     await expect.poll(() => onGreeting.mock.calls).toEqual([[b.peer, true, expect.any(Number)]])
   })
 
-  it('diagnoses a different cluster key at every dial', async (t) => {
-    const onObstacle = vi.fn()
-    const [a, b] = [1, 2].map((byte) => new TestPeer([new Uint8Array(32).fill(byte)]))
-    await Promise.all([a!.start({ onObstacle }), b!.start()])
-    t.onTestFinished(async () => void (await Promise.all([a!.network.stop(), b!.network.stop()])))
+  it('diagnoses a different cluster key, however the hang-up crosses its writes', async (t) => {
+    // The peer needs a process of its own, so that it can hang up between two writes of the dialler.
+    const script = `const server = net.createServer((socket) => {
+      socket.on('error', () => {}).once('data', () => socket.resetAndDestroy())
+    }).listen(0, '127.0.0.1', () => console.log(server.address().port))`
+    const peer = spawn(process.execPath, ['-e', script])
+    t.onTestFinished(() => void peer.kill())
+    const address = `/ip4/127.0.0.1/tcp/${Number(String(await once(peer.stdout, 'data')))}`
 
-    for (let count = 0; count < 20; count += 1) await a!.network.dial(b!.network.addresses())
-    await expect.poll(() => onObstacle.mock.calls.length, { timeout: 10_000 }).toBe(20)
+    const onObstacle = vi.fn()
+    const dialler = new TestPeer([new Uint8Array(32)])
+    await dialler.start({ onObstacle })
+    t.onTestFinished(() => dialler.network.stop())
+
+    for (let count = 0; count < 40; count += 1) await dialler.network.dial([address])
+    await expect.poll(() => onObstacle.mock.calls.length, { timeout: 10_000 }).toBe(40)
     expect(onObstacle).toHaveBeenLastCalledWith({ kind: 'cluster-key', host: '127.0.0.1' })
   })
 
