@@ -150,12 +150,14 @@ export class VirtualCluster {
 
     // A heartbeat can arrive just before the first sync with its author. A test that cuts the network
     // now would leave a node waiting for that sync.
-    const listsAll = ({ node, network }: VirtualServer): boolean =>
-      node.status !== 'running' ||
-      network.isKilled ||
-      [...network.neighbours.keys()].every((peer) => isLiveOn(node, peer))
-    const syncMs = await this.until(() => this.servers.every(listsAll), firstSyncMs, 10)
-    return elapsedMs + (syncMs ?? firstSyncMs)
+    const listsAll = ({ node, network }: VirtualServer): boolean => {
+      if (node.status !== 'running' || network.isKilled) return true
+      const listed = new Set(node.members().map(({ peer }) => peer))
+      return [...network.neighbours.keys()].every((peer) => listed.has(peer))
+    }
+    const syncLimitMs = Math.min(firstSyncMs, limitMs - elapsedMs)
+    const syncMs = await this.until(() => this.servers.every(listsAll), syncLimitMs, 10)
+    return elapsedMs + (syncMs ?? Math.max(0, syncLimitMs))
   }
 
   /**

@@ -32,8 +32,9 @@ export interface JoinSource {
 export interface JoinInputs<TSource extends JoinSource = JoinSource> {
   readonly sources: readonly TSource[]
   /**
-   * The unconnected servers with which this node has recently completed a handshake, but no sync.
-   * Empty if this node has the cluster's values, from its store or from another server.
+   * The unconnected servers with which this node has recently completed a handshake, but whose
+   * states have not arrived. Empty if this node has the cluster's values, from its store or from
+   * another server.
    */
   readonly unsyncedSources: readonly TSource[]
   /**

@@ -288,10 +288,12 @@ export class Readiness {
 
   #mayLackValuesOf(member: Member): boolean {
     const { status, sync, feed } = member
-    const { store, syncClient } = this.deps
-    // The member's states can also arrive through a neighbour, or early in an interrupted sync.
+    const { memberlist, store, syncClient } = this.deps
+    // The member's states can also arrive through a neighbour, or early in an interrupted sync. The
+    // lasting values come later in a sync, and any neighbour may be the one to send them.
+    const areValuesDue = memberlist.others().some((other) => other.sync.mayHaveNewLastingValues)
     const hasFeed = isDescribed(member) && feed.isComplete
-    const hasArrived = sync.stage !== undefined || (hasFeed && !sync.mayHaveNewLastingValues)
+    const hasArrived = sync.stage !== undefined || (hasFeed && !areValuesDue)
     if (status === 'left' || hasArrived) return false
     return !store.hasCompleteState && syncClient.syncedWith !== 'joined'
   }

@@ -94,7 +94,7 @@ export class Seed {
   probeCount = 0
   /** Number of failed attempts in a row. A probe counts only if it waited long enough. */
   failures = 0
-  /** Whether the port has ever accepted a connection from this node. */
+  /** Whether the port has accepted a connection from this node, and refused no probe since. */
   hasAccepted = false
   /** The peer ID that last completed a handshake at this address. */
   peer: string | undefined
@@ -153,11 +153,12 @@ export class Seed {
   }
 
   onProbeFailed(result: 'unanswered' | 'refused', timeoutMs: number, now: number): void {
+    if (result === 'refused') this.hasAccepted = false
     if (!this.hasFailed) return
 
     const neededMs = limits.responseTimeoutMs(this.roundTripMs ?? limits.maxRoundTripMs)
     if (result === 'refused' || timeoutMs >= neededMs) this.failures += 1
-    if (result === 'refused' && this.phase !== 'refused') this.since = now
+    if (result === 'refused' && this.phase !== 'refused' && this.isTemporary) this.since = now
     this.phase = result
   }
 
@@ -183,10 +184,11 @@ export class Seed {
   }
 
   onDialFailed(result: 'unanswered' | 'unusable', now: number): void {
-    // A handshake can take long to fail. Pause afterwards, so that startup sees the failure.
-    if (result === 'unusable') this.attemptedAt = now
     this.phase = result
     this.failures += 1
+    // A handshake can take long to fail. Pause after the second failure, so that startup sees it.
+    const endsStartupWait = this.peer === undefined && this.failures === 2
+    if (result === 'unusable' && endsStartupWait) this.attemptedAt = now
     this.deadline = Number.NEGATIVE_INFINITY
   }
 
@@ -244,8 +246,8 @@ export function nextStepOf(seed: Readonly<Seed>): Step {
 
 /**
  * Returns whether this is the address of a temporary node that has exited, or that was always the
- * one to dial. A permanent server may return and be unable to dial this node, as if this one is
- * behind NAT. A firewall may be what refuses for an announced node.
+ * one to dial. A permanent server is different, because it may return and be unable to dial this
+ * node, for example through NAT. If the node is announced, a firewall may be what refuses.
  */
 function isVacant({ phase, presence, peer, isTemporary }: Readonly<Seed>): boolean {
   return isTemporary && presence !== 'announced' && (phase === 'refused' || peer === undefined)

@@ -137,7 +137,8 @@ export class Topology {
   #pickDeadPeers(): string[] {
     const history = this.#history
     for (const name of ['off1', 'off2']) history.hub.host(name).isPoweredOff = true
-    return ['off1', 'off2', 'vacant', 'typo.invalid'].filter(() => history.chance(0.6))
+    const names = ['off1', 'off2', 'vacant', 'typo.invalid'].filter(() => history.chance(0.6))
+    return names.map((name) => `${name}:4001`)
   }
 
   /**

@@ -162,6 +162,16 @@ describe.for(seedsAtLevel({ gate: 1, full: 10 }))('a firewall that rejects (seed
     expect(lost).toEqual([])
   })
 
+  test('does not make a server look crashed if it rejects everything during an outage', async () => {
+    const { cluster, line, office, branch } = await startSites(seed, {})
+    const lost = recordLostLamps(office, branch)
+
+    line.outage = 'reject'
+    line.isOut = true
+    await cluster.pass(13_500)
+    expect(lost).toEqual([])
+  })
+
   test('does not make a server look crashed to one that was suspended (invariant 9)', async () => {
     const cluster = new VirtualCluster({ seed })
     cluster.hub.isFaithful = true
