@@ -273,5 +273,11 @@ const unreachableOutcome = (finding: Finding): CheckOutcome => ({
   findings: [finding],
 })
 
-const isRelayed = (member: Member): boolean =>
-  member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
+/** A member whose relay is restarting does not count, because its changes are being held up. */
+function isRelayed(member: Member): boolean {
+  const { path } = member.health
+  if (path.kind === 'relayed' && path.relay.restartDeadline !== undefined) return false
+  return (
+    member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
+  )
+}

@@ -447,6 +447,14 @@ describe('check', () => {
     })
   })
 
+  test('does not agree while the only relay to a server is restarting (invariant 15)', async () => {
+    const [cluster, a, b] = await startGraph(3, (a, b) => b === a + 1)
+    await cluster.pass(5000)
+    await b.stop({ returnMs: 60_000 })
+    await cluster.pass(100)
+    expect(await cluster.letRun(a.node.check())).toMatchObject({ agreed: false })
+  })
+
   test('retries a relayed server that is briefly suspect', async () => {
     const [cluster, a, , c] = await startGraph(3, (a, b) => b === a + 1)
     await cluster.pass(5000)
