@@ -126,12 +126,12 @@ class OneNetworkHistory extends RandomHistory {
 
     await this.#passWithChecks(indirectSettleMs + 2000)
 
-    // After heavy packet loss, a node can take a server for far, and so drop it only later.
+    // After packet loss, a node can take a server for far, and so drop it only later.
     const farTimeoutsMs = this.#world.running
       .flatMap(({ node }) => node.members())
       .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
       .map(({ silenceMaxMs }) => silenceMaxMs)
-    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
+    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('any') > 0) {
       await this.#passWithChecks(Math.max(...farTimeoutsMs))
     }
     this.#oracle.checkAtRest()
@@ -173,15 +173,6 @@ class OneNetworkHistory extends RandomHistory {
     for (const value of ['INUSE', 'NOT_INUSE']) {
       this.#set(server, id, value)
       await this.#passWithChecks(200)
-
-      // After heavy packet loss, a node can take a server for far, and so drop it only later.
-      const farTimeoutsMs = this.#world.running
-        .flatMap(({ node }) => node.members())
-        .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
-        .map(({ silenceMaxMs }) => silenceMaxMs)
-      if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
-        await this.#passWithChecks(Math.max(...farTimeoutsMs))
-      }
       this.#oracle.checkAtRest()
 
       const { entries } = server.node.explain(...splitKeyId(id))
@@ -255,15 +246,6 @@ class OneNetworkHistory extends RandomHistory {
     if (new Set(live.map(({ entity }) => entity)).size < live.length) {
       await this.#passWithChecks(lastingSettleMs)
     }
-
-    // After heavy packet loss, a node can take a server for far, and so drop it only later.
-    const farTimeoutsMs = this.#world.running
-      .flatMap(({ node }) => node.members())
-      .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
-      .map(({ silenceMaxMs }) => silenceMaxMs)
-    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
-      await this.#passWithChecks(Math.max(...farTimeoutsMs))
-    }
     this.#oracle.checkAtRest()
 
     const maxBytes =
@@ -294,15 +276,6 @@ class OneNetworkHistory extends RandomHistory {
     hub.heal()
     this.#world.recordNetworkChange()
     await this.#passWithChecks(indirectSettleMs)
-
-    // After heavy packet loss, a node can take a server for far, and so drop it only later.
-    const farTimeoutsMs = this.#world.running
-      .flatMap(({ node }) => node.members())
-      .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
-      .map(({ silenceMaxMs }) => silenceMaxMs)
-    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('much') > 0) {
-      await this.#passWithChecks(Math.max(...farTimeoutsMs))
-    }
     this.#oracle.checkAtRest()
   }
 
@@ -405,8 +378,10 @@ class OneNetworkHistory extends RandomHistory {
         : [[id, server.currentPublication(id)!.value]],
     )
     this.#oracle.recordStop(server, 4000)
+    // The announced time includes the stop, which waits up to 2 s for unreachable neighbours.
+    const startAt = this.now + this.random() * 2500
     await server.virtual.stop({ returnMs: 4000 })
-    await this.#passWithChecks(this.random() * 2500)
+    await this.#passWithChecks(Math.max(0, startAt - this.now))
     await this.#oracle.start(server, () => {
       for (const [id, value] of values) this.#set(server, id as string, value)
     })

@@ -184,11 +184,11 @@ function* entriesOfTheDeadDisappear(world: World, { kind, viewer }: Observation)
 
 /**
  * Returns the timeout that a node grants a server which it takes to be far, or 0 if it has no reason
- * to. A server is far until it has answered a ping quickly, and heavy packet loss on a new
- * connection can delay every ping.
+ * to. A server is far until it has answered a ping quickly, and packet loss on a new connection can
+ * delay both the handshake and the first pings.
  */
 function farTimeoutMs(world: World, viewer: TrackedServer, server: TrackedServer): number {
-  if (world.lastPacketLossAt('much') <= world.reachability(viewer, server).connectedAt) return 0
+  if (world.lastPacketLossAt('any') <= world.reachability(viewer, server).connectedAt) return 0
 
   const member = viewer.node.members().find(({ entity }) => entity === server.entity)
   return member?.distance === 'far' ? member.silenceMaxMs : 0

@@ -410,7 +410,11 @@ const failingNetworks: Scenario[] = [
       // TCP has retransmitted after about 3 s, and does so again after about 6 s.
       world.heal()
       await a.call('publish', 'third')
-      await b.saw(...messagesFrom(a, ['first', 'second', 'third']), 'request a')
+      // The request needs a further round trip, so the last message can come before or after it.
+      await b.sees('request a')
+      await b.sees('message a third')
+      const messages = b.news.filter((event) => event !== 'request a')
+      assert.deepEqual(messages, messagesFrom(a, ['first', 'second', 'third']))
       assert.ok(b.eventsOf('message')[0]!.at > sentAt + 5500, 'the messages waited for the backoff')
       assert.deepEqual(await request, ['patient'])
       await a.saw()
