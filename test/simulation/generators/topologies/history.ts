@@ -213,7 +213,7 @@ class TopologyHistory extends RandomHistory {
 
     const listsScript = ({ node }: Host): boolean =>
       node.members().some(({ name }) => name.startsWith('script'))
-    if (!this.#past.hasScripts) return
+    if (this.#past.scriptHost === undefined) return
     await this.until(() => !upToDateHosts.some(listsScript), 70_000, 1000)
     await this.pass(5000)
   }
@@ -355,18 +355,21 @@ class TopologyHistory extends RandomHistory {
     const isSlow = !this.hub.isForwarding || (slowLink?.delayMs ?? 0) > 0
     if (isSlow || upToDateHosts.length < hosts.length || hosts.length > 12) return
 
-    const script = this.#past.hasScripts
-      ? await this.#past.startScript(this.pick(hosts))
-      : undefined
+    const { scriptHost } = this.#past
+    const script = scriptHost && (await this.#past.startScript(scriptHost))
     if (script !== undefined) await this.pass(3000)
 
-    const side = hosts.filter(() => this.chance(0.5))
+    const side = hosts.filter(
+      (_, index) => index === hosts.length - 1 || (index > 0 && this.chance(0.5)),
+    )
     const isOnSide = script !== undefined && side.includes(script.host)
     this.log('== partition', namesOf(side))
     this.hub.partition([...namesOf(side), ...(isOnSide ? [script.machine] : [])])
     for (const host of active) host.changeLamp()
     await this.pass(this.pick([10_000, 30_000, 1_000_000 / hosts.length]) * this.random())
     if (script !== undefined) {
+      // Crash late enough for the nodes to take it for a separate, more recent outage.
+      await this.pass(40_000)
       script.crash()
       await this.pass(20_000 * this.random())
     }

@@ -21,8 +21,8 @@ export interface Script {
 export class Past {
   /** The entity IDs of the replaced servers that nobody has forgotten yet. */
   readonly replacedEntities: string[] = []
-  /** Whether temporary nodes have run in this history. */
-  hasScripts = false
+  /** The server beside which temporary nodes run, if there are any in this history. */
+  scriptHost: Host | undefined
   readonly #history: RandomHistory
   readonly #topology: Topology
   #scriptCount = 0
@@ -44,7 +44,6 @@ export class Past {
   async startScript(host: Host): Promise<Script> {
     const history = this.#history
     const { name, server } = host
-    this.hasScripts = true
     this.#scriptCount += 1
 
     // A machine that disappears with its node, as a pod does, leaves a silent address behind.
@@ -65,6 +64,7 @@ export class Past {
   async #crashScripts(count: number): Promise<void> {
     const history = this.#history
     const host = history.pick(this.#topology.hosts)
+    this.scriptHost = host
     history.log('==', count, 'temporary nodes crash beside', host.name)
 
     for (let remaining = count; remaining > 0; remaining -= batchSize) {
