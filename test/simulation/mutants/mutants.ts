@@ -303,7 +303,8 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       name: 'old addresses get as many probes as the server that was just lost',
       invariant: 23,
       find: '[...groups.map((select) => select(inOutage)), slow]',
-      replace: '[[...inOutage, ...slow]]',
+      replace:
+        '[[...inOutage, ...slow.map((seed) => Object.assign(seed, { isTemporary: false }))]]',
     },
     {
       name: 'a server that replaces a silent connection is taken to have crashed',
