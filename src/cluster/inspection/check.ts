@@ -109,16 +109,19 @@ function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Mem
   const others = memberlist.others()
   if (others.some((member) => isLive(member) && isDescribed(member))) return []
 
-  // Leave out a member that only dialled in: it may be a script that stopped during its handshake.
-  const foundMembers = others.filter(({ contact }) => contact.addresses.length > 0)
+  // Leave out a member that only dialled in and is gone: it may be a script that stopped during its
+  // handshake.
+  const foundMembers = others.filter(
+    ({ contact, isConnected }) => isConnected || contact.addresses.length > 0,
+  )
 
   // A heartbeat can cross a link that drops the larger sync response. The MTU alarm reports such a
   // link only after the second failed connection.
-  const hasFailedFirstSync = (member: Member): boolean =>
+  const lacksFirstSync = (member: Member): boolean =>
     !isDescribed(member) &&
     member.status !== 'left' &&
-    diagnosis.failedConnectionCountOf(member) > 0
-  return foundMembers.filter((member) => member.status === 'unheard' || hasFailedFirstSync(member))
+    (member.isConnected || diagnosis.failedConnectionCountOf(member) > 0)
+  return foundMembers.filter((member) => member.status === 'unheard' || lacksFirstSync(member))
 }
 
 /** Whether `Node.settled` can stop waiting for a member, given the outcome of its comparison. */
@@ -162,12 +165,15 @@ function isPermanentDifference(
   )
 }
 
-async function waitForJoin(
-  { readiness, settings: { clock } }: InspectedNode,
-  signal: AbortSignal,
-): Promise<boolean> {
+/** Also gives a node that was alone some time for the sync with its first neighbour. */
+async function waitForJoin(node: InspectedNode, signal: AbortSignal): Promise<boolean> {
+  const { readiness } = node
+  const { clock } = node.settings
+  const isWaiting = (): boolean =>
+    !readiness.hasJoined || findMembersWithoutStates(node).some(({ isConnected }) => isConnected)
+
   const deadline = clock.now() + limits.discoveryTimeoutMs + sampling.intervalMs
-  while (!readiness.hasJoined && clock.now() < deadline && !signal.aborted) {
+  while (isWaiting() && clock.now() < deadline && !signal.aborted) {
     await sleep(clock, joinPollIntervalMs, signal)
   }
   return readiness.hasJoined
@@ -273,9 +279,13 @@ const unreachableOutcome = (finding: Finding): CheckOutcome => ({
   findings: [finding],
 })
 
-/** A member whose relay is restarting does not count, because its changes are being held up. */
+/**
+ * A member does not count while its changes are being held up: if its relay is restarting, or if it
+ * is known to be alive only from a handshake that has not finished.
+ */
 function isRelayed(member: Member): boolean {
   const { path } = member.health
+  if (path.kind === 'disconnected') return false
   if (path.kind === 'relayed' && path.relay.restartDeadline !== undefined) return false
   return (
     member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))

@@ -103,6 +103,40 @@ describe('check() reports', () => {
     expect(await runFailingCheck(branch), 'on the second connection').toEqual(findings)
   })
 
+  test.for([
+    ['its agreement, if its first sync is about to end', false, 'agrees'],
+    ['that its states are missing, if its syncs fail', true, 'unreachable'],
+  ] as const)('of the first server that has dialled in, %s', async ([, doSyncsFail, verdict]) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 100, nat: true })
+    const [office] = await addServers(cluster, 1)
+    await cluster.pass(5000)
+    if (doSyncsFail) failSyncs(office)
+    await addServers(cluster, 1, { peers: ['server1'] })
+    await cluster.until(() => office.network.neighbours.size > 0, 5000, 1)
+
+    const report = await cluster.letRun(office.node.check())
+    expect(report).toMatchObject({ agreed: !doSyncsFail, members: [{ verdict }] })
+  })
+
+  test('no relay for a neighbour that is in the middle of reconnecting', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 40, nat: true })
+    const [office] = await addServers(cluster, 1)
+    const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
+    await cluster.pass(5000)
+    branch.network.disconnect(office.node.peer)
+    await cluster.pass(100)
+    await office.node.set('device_state', 'PJSIP/100', 'INUSE')
+    const isAlive = () => branch.node.members().some(({ status }) => status === 'alive')
+    await cluster.until(isAlive, 5000, 1)
+    expect(branch.network.neighbours.size).toBe(0)
+
+    const report = await cluster.letRun(branch.node.check())
+    expect(report).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }] })
+    expect(branch.node.get('device_state', 'PJSIP/100')).toBe('INUSE')
+  })
+
   test('nothing for a script that dialled in, and ended before its states arrived', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 100 })
