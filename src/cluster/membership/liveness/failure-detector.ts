@@ -31,7 +31,13 @@ import {
   pingTargetsOnRing,
   planEvidencePoll,
 } from './pings-and-polls.ts'
-import { pingRing, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
+import {
+  pingRing,
+  timeoutsOf,
+  wanTimeoutRangeMs,
+  type Distance,
+  type Timeouts,
+} from './timeouts.ts'
 import { DetectorClock } from './detector-clock.ts'
 import { StallRecovery } from './stall-recovery.ts'
 import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
@@ -363,18 +369,19 @@ export class FailureDetector implements VerdictContext {
    * restarted.
    *
    * While a member is in a planned restart, the members whose relay it is stay suspect instead of
-   * being declared dead. Its removal cuts that wait short: those members get at most one more
-   * failure timeout to reconnect.
+   * being declared dead. Its removal cuts that wait short: those members get one more failure
+   * timeout and `restartGraceMs` to reconnect. The grace ends with the longest WAN timeout, because
+   * a ping that was held up in an outage can have made the removed member's link look very slow.
    */
   onRemoved({ health }: Member): void {
     if (!health.isConnected) health.path = { kind: 'unknown' }
     if (health.restartDeadline === undefined) return
 
-    const { deadAfterMs } = this.timeoutsOf(health)
-    health.restartDeadline = Math.min(
-      health.restartDeadline,
-      this.#detectorClock.advance() + deadAfterMs,
-    )
+    const { deadAfterMs, restartGraceMs } = this.timeoutsOf(health)
+    const maxWaitMs = Math.max(deadAfterMs, wanTimeoutRangeMs.max)
+    const delayMs = Math.min(deadAfterMs, maxWaitMs - restartGraceMs)
+    const now = this.#detectorClock.advance()
+    health.restartDeadline = Math.min(health.restartDeadline, now + delayMs)
   }
 
   #evidencePathVia(neighbour: string, health: Health): EvidencePath {

@@ -136,7 +136,8 @@ class TopologyHistory extends RandomHistory {
     const awaitsTimeout = ({ node }: Host): boolean =>
       node.idleComponents?.memberlist
         .others()
-        .some(({ health }) => health.verdict.reason === 'may-refute') ?? true
+        .some(({ health }) => ['may-refute', 'relay-restarts'].includes(health.verdict.reason)) ??
+      true
     if ((await this.until(() => !upToDateHosts.some(awaitsTimeout), 60_000, 1000)) === undefined) {
       this.fail(5, `${upToDateHosts.find(awaitsTimeout)?.name} keeps suspecting a process`)
     }

@@ -434,6 +434,26 @@ describe('a WAN link', () => {
   })
 })
 
+describe('a branch that fails while its far relay restarts', () => {
+  test('is dropped within the longest WAN timeout of the return (invariant 5)', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 2000, nat: true })
+    cluster.hub.line(['server3'], { roundTripMs: 40, nat: true })
+    const [office] = await addServers(cluster, 1)
+    const [slow, failing] = await addServers(cluster, 2, { peers: ['server1'] })
+    await publishOwnDevice(failing)
+    await waitUntil(cluster, () => seesDeviceOf(slow, failing), 60_000, 100)
+
+    await office.stop({ returnMs: 60_000 })
+    failing.kill({ power: true })
+    await startAndPublish(office)
+    await waitUntil(cluster, () => seesDeviceOf(slow, office), 60_000, 100)
+    expect(seesDeviceOf(slow, failing)).toBe(true)
+
+    await waitUntil(cluster, () => !seesDeviceOf(slow, failing), 61_000, 100)
+  })
+})
+
 describe('check', () => {
   test('does not agree while the server has not joined (invariant 15)', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
