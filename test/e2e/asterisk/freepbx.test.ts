@@ -238,9 +238,12 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       enableFirewall(a!)
       enableFirewall(b!)
       const output = await b!.run('lampfield asterisk setup')
-      expect(output).toMatch(/alarm: .*10\.77\.0\.1:4001 was discovered but cannot be reached/)
-      expect(output).toContain('Connectivity > Firewall > Networks')
+      // Open the firewall before asserting, so that a failure does not spread to the next tests.
       enableFirewall(a!, '10.77.0.2')
+      expect(output, JSON.stringify(output)).toMatch(
+        /alarm: .*10\.77\.0\.1:4001 was discovered but cannot be reached/,
+      )
+      expect(output).toContain('Connectivity > Firewall > Networks')
       await until(async () =>
         (await b!.run('lampfield check --others 1 || true')).includes('all agree'),
       )

@@ -72,14 +72,14 @@ interface RecordedFailure {
 export class ConnectivityDiagnosis {
   /** Recent connect failures, keyed by kind and host. */
   readonly #recordedFailures = new Map<string, RecordedFailure>()
-  /**
-   * When this node last had a live peer. The initial value can lie in the future, to give peers
-   * across a slow link time to connect before this node reports that it is isolated.
-   */
+  /** When this node last had a live peer, or else when it started. */
   #lastPeerLiveAt: number
+  /** Until when this node gives its first peer time to connect across a slow link. */
+  #graceEndsAt: number
 
   constructor(private readonly options: ConnectivityDiagnosisOptions) {
-    this.#lastPeerLiveAt = options.clock.now() + options.startupGraceMs
+    this.#lastPeerLiveAt = options.clock.now()
+    this.#graceEndsAt = this.#lastPeerLiveAt + options.startupGraceMs + isolationDelayMs
   }
 
   onConnectFailure(failure: ConnectFailure): void {
@@ -101,7 +101,10 @@ export class ConnectivityDiagnosis {
   tick(): void {
     const { memberlist, clock } = this.options
     const now = clock.now()
-    if (memberlist.live().length > 1) this.#lastPeerLiveAt = now
+    if (memberlist.live().length > 1) {
+      this.#lastPeerLiveAt = now
+      this.#graceEndsAt = now
+    }
     if (now < this.#lastPeerLiveAt + isolationDelayMs) return
 
     for (const [id, recorded] of this.#recordedFailures) {
@@ -145,6 +148,11 @@ export class ConnectivityDiagnosis {
     const ownAddresses = network.addresses()
     const isOffline = isMdnsEnabled && ownAddresses.every(isLoopback)
     const causes = this.#findCauses(ownAddresses, now)
+    if (now < this.#graceEndsAt) {
+      // A server that mDNS finds is on the LAN, even if load made it look far before the restart.
+      const firewalls = causes.filter(({ kind }) => kind === 'firewall')
+      return firewalls.length > 0 ? { kind: 'alone', causes: firewalls } : { kind: 'none' }
+    }
     if (causes.length > 0) {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
     }

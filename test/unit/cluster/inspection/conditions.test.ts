@@ -8,6 +8,7 @@ import { describe, expect, test } from 'vitest'
 import { findRemoteAsteriskProblems } from '../../../../src/asterisk/problems.ts'
 import { silentLog } from '../../../../src/cluster/environment.ts'
 import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
+import { addServers } from '../../../support/virtual-cluster.ts'
 
 type ThreeServers = [VirtualServer, VirtualServer, VirtualServer]
 
@@ -114,6 +115,31 @@ describe('invariant 21: the alarm for a dead server', () => {
       expect(calls.at(-1)).toBe('server-dead over server3')
     },
   )
+})
+
+describe('the alarm for a firewall', () => {
+  test('is not delayed after a restart if load had made the other server look far', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.isFaithful = true
+    const [a, b] = await addServers(cluster, 2)
+    const handlers = b.network.handlers!
+    b.network.handlers = {
+      ...handlers,
+      onGreeting: (peer, isAck) => handlers.onGreeting!(peer, isAck, 600),
+    }
+    await cluster.waitFor(() => b.node.members().some(({ distance }) => distance === 'far'), 20_000)
+    await cluster.pass(2000)
+
+    cluster.hub.firewall(a.name, b.name)
+    cluster.hub.firewall(b.name, a.name)
+    await cluster.letRun(b.stop({ returnMs: 60_000 }))
+    await b.start()
+    await cluster.pass(8000)
+
+    expect(b.node.conditions().map(({ message }) => message)).toContain(
+      'This server is isolated. 10.0.0.1:4001 was discovered but cannot be reached.',
+    )
+  })
 })
 
 describe('invariant 20: there is no alarm', () => {
