@@ -186,7 +186,7 @@ export function metricsPage(exposition: string): string {
   ]
   return formatPage(
     'Metrics',
-    wrap(`\`/metrics\` serves these metrics, and the usual \`process_\` and \`nodejs_\` ones. Metrics about another server have the labels \`member\`
+    wrap(`\`/metrics\` serves these metrics, and the usual \`process_\` and \`nodejs_\` ones, which count from the first scrape. Metrics about another server have the labels \`member\`
       and \`entity\`. The Asterisk metrics exist only while the bridge is on. [Monitoring](../monitoring.md#prometheus) has rules for alerts.`),
     formatList(
       metrics
