@@ -284,6 +284,18 @@ export class Readiness {
         ({ contact }) => contact.firstHandshakeAt !== undefined && contact.addresses.length > 0,
       )
       .filter((member) => this.#mayLackValuesOf(member) && isServer(member))
+      .filter((member) => !this.#hasSuccessor(member))
+  }
+
+  /**
+   * Whether another node is connected at all addresses of this member, which has therefore
+   * restarted. Before the member's description has arrived, nothing else shows that.
+   */
+  #hasSuccessor(member: Member): boolean {
+    const seeds = this.deps.seeds.of(member)
+    return (
+      !member.isConnected && seeds.length > 0 && seeds.every(({ phase }) => phase === 'reached')
+    )
   }
 
   #mayLackValuesOf(member: Member): boolean {

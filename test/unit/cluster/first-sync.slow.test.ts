@@ -58,6 +58,20 @@ describe('invariant 19: a new node', () => {
     },
   )
 
+  test.for(['peers', 'mDNS'] as const)(
+    'that found its peer by %s does not wait for an incarnation that was replaced before the first sync',
+    async (foundBy) => {
+      const { cluster, added } = await startAndStall(foundBy, 'server1', 'onConnect')
+      const old = cluster.servers[0]!
+      old.kill()
+      cluster.hub.resume(old.name)
+      await old.start()
+
+      await cluster.waitFor(() => old.node.hasJoined() && added.node.hasJoined(), 10_000)
+      expect(added.node.get(db, 'site/mode')).toBe('night')
+    },
+  )
+
   test('joins after 40 s, but refuses a backup until the values have arrived', async (t) => {
     const { cluster, added } = await startAndStall('mDNS', 'server1', 'onConnect')
     const dataDirectory = makeTempDirectory()
