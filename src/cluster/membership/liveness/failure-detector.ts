@@ -377,11 +377,10 @@ export class FailureDetector implements VerdictContext {
     if (!health.isConnected) health.path = { kind: 'unknown' }
     if (health.restartDeadline === undefined) return
 
-    const { deadAfterMs, restartGraceMs } = this.timeoutsOf(health)
-    const maxWaitMs = Math.max(deadAfterMs, wanTimeoutRangeMs.max)
-    const delayMs = Math.min(deadAfterMs, maxWaitMs - restartGraceMs)
     const now = this.#detectorClock.advance()
-    health.restartDeadline = Math.min(health.restartDeadline, now + delayMs)
+    const { deadAfterMs } = this.timeoutsOf(health)
+    health.restartDeadline = Math.min(health.restartDeadline, now + deadAfterMs)
+    health.restartGraceEndsBy = now + Math.max(deadAfterMs, wanTimeoutRangeMs.max)
   }
 
   #evidencePathVia(neighbour: string, health: Health): EvidencePath {

@@ -108,6 +108,8 @@ export class Health {
   challenge: Challenge | undefined
   /** When the member is due back. Set only after it has announced a planned restart. */
   restartDeadline: number | undefined
+  /** The latest end of the grace after `restartDeadline`. Finite once the member was removed. */
+  restartGraceEndsBy: number = Number.POSITIVE_INFINITY
   /** When this node started the last sync that the member responded to. */
   lastSyncStartedAt: number = Number.NEGATIVE_INFINITY
 

@@ -58,7 +58,7 @@ export function deadlinesOf(member: Health, context: VerdictContext): Deadlines 
   if (restartDeadline !== undefined) {
     return {
       suspectAt: Number.NEGATIVE_INFINITY,
-      deadAt: restartDeadline + timeouts.restartGraceMs,
+      deadAt: Math.min(restartDeadline + timeouts.restartGraceMs, member.restartGraceEndsBy),
     }
   }
 
