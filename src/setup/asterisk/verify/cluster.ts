@@ -29,15 +29,16 @@ export interface ClusterReport {
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
   await pollUntil(async () => {
-    // Find out whether the node is still joining. That state raises an alarm of its own, which must
-    // not end the wait: the alarm that names the cause, such as a firewall, comes a few seconds
-    // later.
+    // Not every alarm may end the wait. Joining raises one of its own, and a node without other
+    // members needs a few seconds more for the alarm that names the cause, such as a firewall.
     const { conditions = [] } = await client.node()
     const isJoining = conditions.some(({ kind }) => kind === 'joining')
+    const isIsolated = conditions.some(({ kind }) => kind === 'alone' || kind === 'unheard')
 
     report = await readClusterReport(client)
     const { otherMembers, check } = report
-    return (check.alarms.length > 0 && !isJoining) || (otherMembers.length > 0 && check.agreed)
+    const hasAlarm = check.alarms.length > 0 && !isJoining
+    return otherMembers.length > 0 ? check.agreed || hasAlarm : isIsolated && hasAlarm
   }, discoveryTimeoutMs)
   return report
 }
