@@ -41,6 +41,9 @@ const expiryToleranceMs = 1000
 
 export type ProgressReporter = (progress: Progress) => void
 
+/** A value to write, or a key to delete. */
+type Change = DatabaseValue | string
+
 /**
  * Returns whether a key belongs to a family. For example, the family `desk` contains `desk/100` and
  * `desk` itself, but not `desktop/1`. Every key matches if `family` is undefined.
@@ -91,10 +94,8 @@ export class BulkWriter {
       const { current, skipped } = selectWritableValues(values)
       this.#assertCapacity(current)
 
-      await applyChangesInBatches(
-        this.node,
-        current.map((value) => () => this.#writeValue(value)),
-        (done) => reportProgress({ done, total: current.length, ...skipped }),
+      await applyChangesInBatches(this.node, current, (done) =>
+        reportProgress({ done, total: current.length, ...skipped }),
       )
     })
   }
@@ -132,10 +133,7 @@ export class BulkWriter {
       const obsoleteKeys = [...existing.keys()].filter((key) => !desired.has(key))
       this.#assertCapacity(changedValues)
 
-      const changes = [
-        ...changedValues.map((value) => () => this.#writeValue(value)),
-        ...obsoleteKeys.map((key) => this.#createDeletion(key)),
-      ]
+      const changes = [...changedValues, ...obsoleteKeys]
       const counts = {
         ...skipped,
         deleted: obsoleteKeys.length,
@@ -155,26 +153,15 @@ export class BulkWriter {
     return this.#runExclusively(clientSignal, async () => {
       if (!/[^/]/.test(family)) throw invalidArgument('specify the family to delete, such as desk')
       await untilJoined(this.node, clientSignal)
-      const values = this.#valuesOf(family)
-      await applyChangesInBatches(
-        this.node,
-        values.map(({ key }) => this.#createDeletion(key)),
-        (done) => reportProgress({ done, total: values.length, expired: 0, forwardings: 0 }),
+      const keys = this.#valuesOf(family).map(({ key }) => key)
+      await applyChangesInBatches(this.node, keys, (done) =>
+        reportProgress({ done, total: keys.length, expired: 0, forwardings: 0 }),
       )
     })
   }
 
   #valuesOf(family: string): DatabaseValue[] {
     return this.node.list(databaseChannel).filter(({ key }) => isInFamily(key, family))
-  }
-
-  #writeValue({ key, value, expiresAt }: DatabaseValue): Promise<void> {
-    const options = expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }
-    return this.node.set(databaseChannel, key, value, options)
-  }
-
-  #createDeletion(key: string): () => Promise<unknown> {
-    return () => this.node.unset(databaseChannel, key)
   }
 
   #runExclusively(clientSignal: AbortSignal, operation: () => Promise<void>): Promise<void> {
@@ -243,6 +230,14 @@ function isUnchanged(desired: DatabaseValue, existing: DatabaseValue | undefined
   return Math.abs((desired.expiresAt ?? 0) - (existing.expiresAt ?? 0)) < expiryToleranceMs
 }
 
+function applyChange(node: Node, change: Change): Promise<unknown> {
+  if (typeof change === 'string') return node.unset(databaseChannel, change)
+
+  const { key, value, expiresAt } = change
+  const options = expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }
+  return node.set(databaseChannel, key, value, options)
+}
+
 /**
  * Applies changes in batches, and reports progress after each batch. A failed disk write (a full
  * disk, for example) does not stop the operation, because the node holds the values in memory and
@@ -250,14 +245,15 @@ function isUnchanged(desired: DatabaseValue, existing: DatabaseValue | undefined
  */
 async function applyChangesInBatches(
   node: Node,
-  changes: readonly (() => Promise<unknown>)[],
+  changes: readonly Change[],
   reportProgress: (done: number) => void,
 ): Promise<void> {
   let persistError: LampfieldError | undefined
   reportProgress(0)
   for (let done = 0; done < changes.length;) {
     const batch = changes.slice(done, done + valuesPerBatch)
-    for (const result of await Promise.allSettled(batch.map((change) => change()))) {
+    const results = await Promise.allSettled(batch.map((change) => applyChange(node, change)))
+    for (const result of results) {
       if (result.status === 'fulfilled') continue
       const { code, message } = result.reason as LampfieldError
       if (code !== 'not-kept') {
