@@ -6,7 +6,7 @@
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { JoinStage } from '../feed/messages.ts'
 import type { ConnectivityDiagnosis } from '../membership/connectivity/diagnosis.ts'
-import { handshakeTimeoutMs } from '../membership/connectivity/seed.ts'
+import { handshakeTimeoutMs, type Seed } from '../membership/connectivity/seed.ts'
 import type { Seeds } from '../membership/connectivity/seeds.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import { isDeadOrLeft } from '../membership/liveness/health.ts'
@@ -54,7 +54,7 @@ export interface ReadinessDependencies {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
-  readonly seeds: Pick<Seeds, 'progress' | 'hasOthers' | 'of'>
+  readonly seeds: Pick<Seeds, 'progress' | 'hasOthers' | 'of' | 'membersAt'>
   readonly diagnosis: Pick<ConnectivityDiagnosis, 'failedConnectionCountOf' | 'isInOtherCluster'>
   readonly syncClient: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
   readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
@@ -292,10 +292,13 @@ export class Readiness {
    * restarted. Before the member's description has arrived, nothing else shows that.
    */
   #hasSuccessor(member: Member): boolean {
-    const seeds = this.deps.seeds.of(member)
-    return (
-      !member.isConnected && seeds.length > 0 && seeds.every(({ phase }) => phase === 'reached')
-    )
+    const { memberlist, seeds } = this.deps
+    const leadsToNeighbour = (seed: Seed): boolean => {
+      const candidates = [memberlist.find(seed.peer ?? ''), ...seeds.membersAt(seed)]
+      return seed.phase === 'reached' && candidates.some((other) => other?.isConnected === true)
+    }
+    const ownSeeds = seeds.of(member)
+    return !member.isConnected && ownSeeds.length > 0 && ownSeeds.every(leadsToNeighbour)
   }
 
   #mayLackValuesOf(member: Member): boolean {

@@ -72,6 +72,24 @@ describe('invariant 19: a new node', () => {
     },
   )
 
+  test('keeps waiting when its stalled first connection across a WAN link closes', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.isFaithful = true
+    cluster.hub.line(['server2'], { roundTripMs: 100 })
+    await addServers(cluster, 1)
+    await cluster.pass(5000)
+    const [added] = await addServers(cluster, 1, { peers: ['server1'] })
+    // Let no heartbeat arrive, because the node would then wait for the feed of a live member.
+    added.network.handlers = { ...added.network.handlers!, onMessage: () => false }
+    const isConnected = () => added.network.neighbours.size > 0
+    await cluster.until(isConnected, 5000)
+    cluster.hub.pause('server1')
+
+    await cluster.waitFor(() => !isConnected(), 20_000)
+    await cluster.pass(5000)
+    expect(added.node.hasJoined()).toBe(false)
+  })
+
   test('joins after 40 s, but refuses a backup until the values have arrived', async (t) => {
     const { cluster, added } = await startAndStall('mDNS', 'server1', 'onConnect')
     const dataDirectory = makeTempDirectory()
