@@ -94,9 +94,11 @@ export async function checkCluster(
     })),
     alarms: formatConditions([...alarms, ...joiningSymptoms]),
   }
-  const isReplicated = comparisonResults.every((result, index) =>
-    isReplicationFinished(node, others[index]!, result, signal),
-  )
+  const isReplicated =
+    !isAwaitingFirstSync(node) &&
+    comparisonResults.every((result, index) =>
+      isReplicationFinished(node, others[index]!, result, signal),
+    )
   return { report, isReplicated }
 }
 
@@ -124,6 +126,9 @@ function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Mem
   return foundMembers.filter((member) => member.status === 'unheard' || lacksFirstSync(member))
 }
 
+const isAwaitingFirstSync = (node: InspectedNode): boolean =>
+  findMembersWithoutStates(node).some(({ isConnected, feed }) => isConnected && !feed.isIgnored)
+
 /** Whether `Node.settled` can stop waiting for a member, given the outcome of its comparison. */
 function isReplicationFinished(
   node: InspectedNode,
@@ -139,9 +144,10 @@ function isReplicationFinished(
     case 'unreachable': {
       // A failure that may lie with this node says nothing about the member: every member looks
       // unreachable to a stopping node, which aborts `signal`, and a sync can fail although the
-      // connection works.
+      // connection works or is about to open.
       const hasSyncFailed = findings.some(({ kind }) => kind === 'no-answer')
-      return !signal.aborted && !(hasSyncFailed && member.isConnected)
+      const isReachable = member.isConnected || member.status === 'alive'
+      return !signal.aborted && !(hasSyncFailed && isReachable)
     }
   }
 }
@@ -169,8 +175,7 @@ function isPermanentDifference(
 async function waitForJoin(node: InspectedNode, signal: AbortSignal): Promise<boolean> {
   const { readiness } = node
   const { clock } = node.settings
-  const isWaiting = (): boolean =>
-    !readiness.hasJoined || findMembersWithoutStates(node).some(({ isConnected }) => isConnected)
+  const isWaiting = (): boolean => !readiness.hasJoined || isAwaitingFirstSync(node)
 
   const deadline = clock.now() + limits.discoveryTimeoutMs + sampling.intervalMs
   while (isWaiting() && clock.now() < deadline && !signal.aborted) {

@@ -1,7 +1,8 @@
 import { createNode } from 'lampfield'
+import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { changeResponses } from '../../../support/sync-faults.ts'
-import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import { addServers, startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 async function startJoinedServers() {
   const [cluster, writer, reader] = await startVirtualCluster(2, { channels: ['shared_db'] })
@@ -33,6 +34,22 @@ describe('settled', () => {
     expect(onWarning).not.toHaveBeenCalledWith(
       expect.objectContaining({ name: 'MaxListenersExceededWarning' }),
     )
+  })
+
+  test('waits for the first sync with a server that has dialled in across a slow link', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 2000, nat: true })
+    const [office] = await addServers(cluster, 1, { channels: ['shared_db'] })
+    await office.node.set('shared_db', 'site/mode', 'night')
+    const [branch] = await addServers(cluster, 1, { channels: ['shared_db'], peers: ['server1'] })
+    await cluster.waitFor(() => office.network.neighbours.size > 0, 60_000)
+
+    let outcome: unknown
+    void office.node.settled().then(({ agreed }) => {
+      outcome = { agreed, value: branch.node.get('shared_db', 'site/mode') }
+    })
+    await cluster.waitFor(() => outcome !== undefined, 60_000)
+    expect(outcome).toEqual({ agreed: true, value: 'night' })
   })
 
   test('shares one check between all calls beyond the first sixteen', async () => {
