@@ -24,7 +24,7 @@ export interface ClusterReport {
 
 /**
  * Waits until the node has found at least one other server and their states match, and returns a
- * report on the cluster. Stops waiting if there is an alarm or the timeout expires.
+ * report on the cluster. Stops waiting if an alarm explains why not, or the timeout expires.
  */
 export async function verifyCluster(client: ApiClient): Promise<ClusterReport> {
   let report!: ClusterReport
