@@ -126,8 +126,11 @@ function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Mem
   return foundMembers.filter((member) => member.status === 'unheard' || lacksFirstSync(member))
 }
 
+/** Like a joining node, this gives up on a neighbour after two connections without a sync. */
 const isAwaitingFirstSync = (node: InspectedNode): boolean =>
-  findMembersWithoutStates(node).some(({ isConnected, feed }) => isConnected && !feed.isIgnored)
+  findMembersWithoutStates(node)
+    .filter(({ isConnected, feed }) => isConnected && !feed.isIgnored)
+    .some((member) => node.diagnosis.failedConnectionCountOf(member) < 2)
 
 /** Whether `Node.settled` can stop waiting for a member, given the outcome of its comparison. */
 function isReplicationFinished(
@@ -146,7 +149,8 @@ function isReplicationFinished(
       // unreachable to a stopping node, which aborts `signal`, and a sync can fail although the
       // connection works or is about to open.
       const hasSyncFailed = findings.some(({ kind }) => kind === 'no-answer')
-      const isReachable = member.isConnected || member.status === 'alive'
+      const isReachable =
+        member.isConnected || (member.status === 'alive' && member.health.isDirect)
       return !signal.aborted && !(hasSyncFailed && isReachable)
     }
   }

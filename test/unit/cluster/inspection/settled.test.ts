@@ -1,7 +1,7 @@
 import { createNode } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { changeResponses } from '../../../support/sync-faults.ts'
+import { changeResponses, failSyncs } from '../../../support/sync-faults.ts'
 import { addServers, startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 async function startJoinedServers() {
@@ -50,6 +50,35 @@ describe('settled', () => {
     })
     await cluster.waitFor(() => outcome !== undefined, 60_000)
     expect(outcome).toEqual({ agreed: true, value: 'night' })
+  })
+
+  test('gives up on a first neighbour after two connections without a sync', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { nat: true })
+    const [office] = await addServers(cluster, 1)
+    await cluster.pass(5000)
+    failSyncs(office)
+    const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
+    for (let count = 0; count < 2; count += 1) {
+      await cluster.pass(3000)
+      branch.network.disconnect(office.node.peer)
+    }
+    await cluster.pass(3000)
+    expect(office.network.neighbours.size).toBe(1)
+
+    expect(await cluster.letRun(office.node.settled())).toMatchObject({ agreed: false })
+  })
+
+  test('does not wait for a relayed server that has lost its entity ID to a clone', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
+    await addServers(cluster, 1)
+    const [branch, original] = await addServers(cluster, 2, { peers: ['server1'] })
+    await cluster.pass(5000)
+    await addServers(cluster, 1, { entityId: original.node.entity })
+    await cluster.pass(10_000)
+
+    expect(await cluster.letRun(branch.node.settled())).toMatchObject({ agreed: false })
   })
 
   test('shares one check between all calls beyond the first sixteen', async () => {
