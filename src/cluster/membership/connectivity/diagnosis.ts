@@ -149,9 +149,10 @@ export class ConnectivityDiagnosis {
     const isOffline = isMdnsEnabled && ownAddresses.every(isLoopback)
     const causes = this.#findCauses(ownAddresses, now)
     if (now < this.#graceEndsAt) {
-      // Load can have made a server on the LAN look far, so report what no slow link explains.
-      const certain = causes.filter(({ kind }) => kind !== 'unanswered' && kind !== 'no-node')
-      return certain.length > 0 ? { kind: 'alone', causes: certain } : { kind: 'none' }
+      // A server that mDNS finds is on the LAN, even if load made it look far before the restart.
+      // Other causes, such as a second cluster nearby, may be unrelated to the missing far server.
+      const firewalls = causes.filter(({ kind }) => kind === 'firewall')
+      return firewalls.length > 0 ? { kind: 'alone', causes: firewalls } : { kind: 'none' }
     }
     if (causes.length > 0) {
       return { kind: 'alone', causes: isOffline ? [{ kind: 'offline' }, ...causes] : causes }
