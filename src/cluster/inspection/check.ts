@@ -119,10 +119,10 @@ function findMembersWithoutStates({ memberlist, diagnosis }: InspectedNode): Mem
 
   // A heartbeat can cross a link that drops the larger sync response. The MTU alarm reports such a
   // link only after the second failed connection.
-  const lacksFirstSync = (member: Member): boolean =>
-    !isDescribed(member) &&
-    member.status !== 'left' &&
-    (member.isConnected || diagnosis.failedConnectionCountOf(member) > 0)
+  const lacksFirstSync = (member: Member): boolean => {
+    if (isDescribed(member) || member.status === 'left') return false
+    return member.isConnected || diagnosis.failedConnectionCountOf(member) > 0
+  }
   return foundMembers.filter((member) => member.status === 'unheard' || lacksFirstSync(member))
 }
 

@@ -346,6 +346,7 @@ function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): Me
   // An ignored feed never counts as missing, so nothing else would make this node wait for the
   // lasting values of its author. Assume that there are some until a sync has completed.
   const mayBeAhead = sync.mayHaveNewLastingValues || (feed.isIgnored && sync.stage === undefined)
+  const hasFeedArrived = completeEntities.has(feed.entity) || (wasElected && feed.isComplete)
   return {
     member,
     reach: reachOf(member),
@@ -354,8 +355,7 @@ function toJoinSource(member: Member, completeEntities: ReadonlySet<string>): Me
     // rest while the member is connected, or merely suspect. Give up once the member is dead, or
     // reachable only through a relay.
     isAhead: mayBeAhead && (isConnected || status === 'suspect'),
-    isFeedMissing:
-      !feed.isIgnored && !completeEntities.has(feed.entity) && !(wasElected && feed.isComplete),
+    isFeedMissing: !feed.isIgnored && !hasFeedArrived,
   }
 }
 
