@@ -194,6 +194,32 @@ function farTimeoutMs(world: World, viewer: TrackedServer, server: TrackedServer
   return member?.distance === 'far' ? member.silenceMaxMs : 0
 }
 
+/**
+ * Returns whether, within the last `forMs`, the viewer was waiting for the far timeout of an ended
+ * incarnation that outranks the server's current one. Invariant 5 limits that wait.
+ */
+function awaitsFarPredecessor(
+  world: World,
+  viewer: TrackedServer,
+  server: TrackedServer,
+  forMs: number,
+): boolean {
+  if (!server.isOutranked || world.lastPacketLossAt('any') === 0) return false
+
+  const reachability = world.reachability(viewer, server)
+  const isWaiting = viewer.node
+    .members()
+    .some(
+      ({ entity, incarnation, status, distance }) =>
+        entity === server.entity &&
+        incarnation > server.incarnation &&
+        status === 'suspect' &&
+        distance === 'far',
+    )
+  if (isWaiting) reachability.farPredecessorAt = world.now
+  return reachability.farPredecessorAt >= world.now - forMs
+}
+
 function* entriesAreGenuine(_: World, observation: Observation): Problems {
   if (observation.kind !== 'unpublished') return
   yield `${observation.id} is ${formatValue(observation.value)} of ${observation.entity}, which never published that`
@@ -424,6 +450,7 @@ function* missingValues(world: World, viewer: TrackedServer): Problems {
     const workMs = server.burstTimes.length > 0 ? 3 * maxEntries * viewer.virtual.workMs : 0
     const isDue =
       world.sameEntityServers(server).length === 0 &&
+      !awaitsFarPredecessor(world, viewer, server, directSettleMs + workMs) &&
       world.isSettled(viewer, server, directSettleMs + workMs)
 
     for (const id of isDue ? server.published.keys() : []) {

@@ -36,6 +36,8 @@ interface Reachability {
   partitionedAt: number
   /** When the latest connection between the two servers opened. */
   connectedAt: number
+  /** When the first server last suspected a far incarnation that outranks the second server. */
+  farPredecessorAt: number
 }
 
 export class World {
@@ -149,7 +151,13 @@ export class World {
     if (reachability === undefined) {
       reachabilityByServer.set(
         b,
-        (reachability = { isReachable: false, since: 0, partitionedAt: -Infinity, connectedAt: 0 }),
+        (reachability = {
+          isReachable: false,
+          since: 0,
+          partitionedAt: -Infinity,
+          connectedAt: 0,
+          farPredecessorAt: -Infinity,
+        }),
       )
     }
     if (this.cluster.hub.isCut(a.name, b.name)) reachability.partitionedAt = this.now
