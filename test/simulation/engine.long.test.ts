@@ -21,13 +21,13 @@ const mixed = { isMixed: true }
 // a bug.
 // prettier-ignore
 const suites: Suite[] = [
-  { flags: '--servers 8', simulate: simulateOneNetwork, gate: 2, full: 30, regressions: [57, 122, 557, 968] },
+  { flags: '--servers 8', simulate: simulateOneNetwork, gate: 1, full: 30, regressions: [57, 122, 557, 968] },
   { flags: '--servers 2', simulate: simulateOneNetwork, options: { size: 2 }, gate: 4, full: 10 },
   { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 4, full: 15, regressions: [290] },
   { flags: '--sites', simulate: simulateSites, gate: 1, full: 6, regressions: [19] },
-  { flags: '--topologies', simulate: simulateTopology, gate: 2, full: 30, regressions: [47, 179, 797] },
+  { flags: '--topologies', simulate: simulateTopology, gate: 1, full: 30, regressions: [47, 179, 797] },
   { flags: '--topologies --mixed', simulate: simulateTopology, options: mixed, gate: 1, full: 11, regressions: [14] },
-  { flags: '--lasting', simulate: simulateLasting, gate: 10, full: 45, regressions: [119, 800] },
+  { flags: '--lasting', simulate: simulateLasting, gate: 6, full: 45, regressions: [119, 800] },
   { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 3, full: 8 },
   { flags: '--joins', simulate: simulateJoins, gate: 6, full: 32 },
   { flags: '--joins --mixed', simulate: simulateJoins, options: mixed, gate: 3, full: 12 },

@@ -14,6 +14,7 @@ import { describeTime, quotations } from '../../bench/report/quotations.ts'
 import { SuiteResult } from '../../bench/report/result.ts'
 import { readSummary } from '../../bench/report/table.ts'
 import { readSection } from '../../bench/report/sections.ts'
+import { atFullLevel } from '../support/level.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
 import { until } from '../support/wait.ts'
@@ -95,14 +96,20 @@ describe('npm run bench', () => {
     expect(readHtmlReport().match(/<figure>/g)).toHaveLength(5)
   })
 
-  test('measures a crash and a join of real nodes in a run of only that suite', async () => {
-    const run = startBench('--only real --nodes 2 --keys 5')
-    await until(() => run.code !== undefined, 240_000)
+  test.for(atFullLevel('--only real'))(
+    'measures a crash and a join of real nodes with %s too',
+    async (selection) => {
+      const run = startBench(`${selection} --nodes 2 --keys 5`)
+      await until(() => run.code !== undefined, 240_000)
 
-    const real = (JSON.parse(run.out) as BenchOutput).suites[0]!
-    expect(Object.keys(real.figures).slice(3)).toEqual(['after a crash (ms)', 'a node joins (ms)'])
-    expect(Math.min(...samplesOf(real))).toBeGreaterThan(0)
-  })
+      const real = (JSON.parse(run.out) as BenchOutput).suites[0]!
+      expect(Object.keys(real.figures).slice(3)).toEqual([
+        'after a crash (ms)',
+        'a node joins (ms)',
+      ])
+      expect(Math.min(...samplesOf(real))).toBeGreaterThan(0)
+    },
+  )
 
   test('skips a suite that needs namespaces, and saves the rows so far after Ctrl-C', async () => {
     // The second row (a partition of one hour) would take minutes, which leaves time to interrupt

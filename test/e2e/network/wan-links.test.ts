@@ -8,6 +8,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, test, type TestContext } from 'vitest'
 import { Lan } from '../../support/lan.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { addRouter, WanLink, type WanLinkOptions } from '../../support/wan-link.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { sleep } from '../../support/wait.ts'
@@ -188,7 +189,7 @@ describe
       t.expect(await lostLamps(servers)).toEqual([])
     })
 
-    test.for([256, 64])(
+    test.for([...atFullLevel(256), 64])(
       'send 5,000 devices to a new site at %i kbit/s, once and compressed',
       async (kbitPerSecond, t) => {
         const { hosts } = new Lan(t, 3)

@@ -20,6 +20,7 @@ import { promisify } from 'node:util'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { buildDebianPackage } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
+import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { read, root } from '../../support/manual-pages.ts'
 import { debianRoot } from '../../support/pbx/debian.ts'
@@ -186,7 +187,10 @@ function flipBitOf(value: string, store: string): void {
 }
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'tini', 'curl'))('invariant 18', () => {
-  test.for(Object.entries(installers))(
+  // The image has the files of the Debian package, so the gate tests only the stricter of the two.
+  test.for(
+    Object.entries(installers).filter(([form]) => isFullLevel || form !== 'the Debian package'),
+  )(
     '%s: a node replicates after a crash and a flipped bit',
     { timeout: 900_000 },
     async ([, install], t) => {

@@ -147,7 +147,7 @@ describe('a cluster of mixed releases', () => {
   test.for(
     releasesAtLevel(releasesSince('0.2')).flatMap((release) => [
       [`release ${release} joins the current release`, release, 'current'] as const,
-      [`the current release joins release ${release}`, 'current', release] as const,
+      ...atFullLevel([`the current release joins release ${release}`, 'current', release]),
     ]),
   )(
     'exchanges states and detects failures: %s',

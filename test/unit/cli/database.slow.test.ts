@@ -6,6 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { LampfieldError } from '../../../src/index.ts'
+import { sizeAtLevel } from '../../support/level.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { fc } from '../../support/properties.ts'
 import { sharedKey, sharedValue } from '../../support/shared-values.ts'
@@ -310,14 +311,22 @@ describe('db import', () => {
     ])
   })
 
-  test('replicates 100,000 values, with progress', async () => {
-    await using other = await NodeWithApi.start('beta', [served])
-    const { out, err } = await runImport(createCsv(100_000))
-    expect(out).toBe('imported 100,000 values\n')
-    expect(err).toMatch(/^10,000 of 100,000 values\n(.*\n){8}100,000 of 100,000 values\n$/)
-    await other.node.until(() => other.node.snapshot('shared_db').size === 100_000)
-    expect(other.node.get('shared_db', 'n/99999')).toBe('99999')
-  })
+  test.for([sizeAtLevel({ gate: 30_000, full: 100_000 })])(
+    'replicates %i values, with progress',
+    async (count) => {
+      const format = (number: number): string => number.toLocaleString('en-US')
+      const progress = Array.from(
+        { length: count / 10_000 },
+        (_, index) => `${format((index + 1) * 10_000)} of ${format(count)} values\n`,
+      )
+      await using other = await NodeWithApi.start('beta', [served])
+      const { out, err } = await runImport(createCsv(count))
+      expect(out).toBe(`imported ${format(count)} values\n`)
+      expect(err).toBe(progress.join(''))
+      await other.node.until(() => other.node.snapshot('shared_db').size === count)
+      expect(other.node.get('shared_db', `n/${count - 1}`)).toBe(`${count - 1}`)
+    },
+  )
 
   test('completes on the node when the command is interrupted', async () => {
     const values = Array.from({ length: 5000 }, (_, number) => ({ key: `n/${number}`, value: 'x' }))

@@ -5,6 +5,7 @@ import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { cases, runCase } from '../../simulation/everyday/comparison.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
 
 const db = 'shared_db'
@@ -73,9 +74,8 @@ describe('invariant 12: a replaced value is never shown', () => {
 describe('invariant 19: a new server of a branch is ready only with all 10,000 values', () => {
   test.for([
     { roundTripMs: 60, peers: ['server1'] },
-    { roundTripMs: 600, peers: ['server1'] },
     { roundTripMs: 600, peers: [] },
-    { roundTripMs: 900, peers: ['server1'] },
+    ...atFullLevel(...[600, 900].map((roundTripMs) => ({ roundTripMs, peers: ['server1'] }))),
   ])(
     'at $roundTripMs ms, if the second one has the seeds $peers',
     async ({ roundTripMs, peers }) => {

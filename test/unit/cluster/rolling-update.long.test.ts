@@ -12,7 +12,7 @@ const options = { latestDevices: ['Custom:night'] }
 const memberStatusesOn = ({ node }: VirtualServer): string[] =>
   [...new Set(node.members().map(({ status }) => status))].sort()
 
-const seedCount = isFullLevel ? 50 : 2
+const seedCount = isFullLevel ? 50 : 1
 const cases = [
   { count: 1, seed: 1 },
   ...Array.from({ length: seedCount }, (_, index) => ({ count: 3, seed: index + 1 })),

@@ -5,7 +5,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
+import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { type Tuple } from '../../../support/tuple.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -120,9 +120,11 @@ describe('a partly connected cluster', () => {
     },
   )
 
+  const ringSize = sizeAtLevel({ gate: 7, full: 13 })
+
   test.for<[string, number, (a: number, b: number) => boolean]>([
     ['a chain of 7', 7, (a, b) => b === a + 1],
-    ['a ring of 13', 13, (a, b) => b === a + 1 || b - a === 12],
+    [`a ring of ${ringSize}`, ringSize, (a, b) => b === a + 1 || b - a === ringSize - 1],
     ['a star of 20', 20, (a) => a === 0],
     ['a tree of 15', 15, (a, b) => a === (b - 1) >> 1],
     [
@@ -407,7 +409,7 @@ describe('a WAN link', () => {
     },
   )
 
-  test('heals after days, although only one side can dial and its seed is gone', async () => {
+  test('heals after more than a day, although only one side can dial and its seed is gone', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const options = { heartbeatMs: 60_000, mdns: false }
     const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true })
@@ -418,7 +420,7 @@ describe('a WAN link', () => {
     await cluster.pass(300_000)
     await seedServer.stop()
     wanLink.isOut = true
-    await cluster.pass(2 * 86_400_000)
+    await cluster.pass(sizeAtLevel({ gate: 25, full: 48 }) * 3_600_000)
     // `check` must fail on both sides, because each still remembers the servers that it cannot
     // reach.
     for (const { node } of [office, branches[0]]) {

@@ -2,7 +2,7 @@
 import type { Log } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { isFullLevel } from '../../../support/level.ts'
+import { atFullLevel, sizeAtLevel } from '../../../support/level.ts'
 import { networks, TwoSides, type NetworkName } from '../../../support/outages.ts'
 import { firstSeed } from '../../../support/seed.ts'
 import { toTuple } from '../../../support/tuple.ts'
@@ -35,13 +35,15 @@ describe.each(networkNames)(`a partition of %s (seed ${firstSeed})`, (network) =
     expectTargetsMet(network, await sides.measure(lengthsMs))
   })
 
-  test('heals quickly with three servers on each side, and two that are dead', async () => {
-    const sides = await TwoSides.start(network, { perSide: 3 })
+  const perSide = sizeAtLevel({ gate: 2, full: 3 })
+
+  test(`heals quickly with ${perSide} servers on each side, and two that are dead`, async () => {
+    const sides = await TwoSides.start(network, { perSide })
     await sides.addDeadServers(2)
     expectTargetsMet(network, await sides.measure([...shortLengthsMs, minuteMs]))
 
     const isFullyConnected = ({ node }: VirtualServer): boolean =>
-      node.members().filter(({ connected }) => connected).length === 6
+      node.members().filter(({ connected }) => connected).length === 2 * perSide
     sides.partition()
     await sides.heal(minuteMs)
     await waitUntil(sides.cluster, () => sides.right.every(isFullyConnected), 2000, 10)
@@ -67,12 +69,15 @@ describe.each(networkNames)(`a partition of %s (seed ${firstSeed})`, (network) =
 })
 
 describe('a long partition', () => {
-  const dayLongNetworks = isFullLevel ? networkNames : (['a WAN link with NAT'] as const)
+  const longCases = [
+    ['a WAN link with NAT', 2] as const,
+    ...atFullLevel(...networkNames.map((network) => [network, 24] as const)),
+  ]
 
-  test.each(dayLongNetworks)('of %s heals quickly after almost a day', async (network) => {
+  test.for(longCases)('of %s heals quickly after almost %i hours', async ([network, hours]) => {
     // A long heartbeat interval makes the day cheaper to simulate, and does not affect dialling.
     const sides = await TwoSides.start(network, { options: { heartbeatMs: 60_000 } })
-    const [timeMs] = await sides.measure([dayMs - minuteMs])
+    const [timeMs] = await sides.measure([(hours * 60 - 1) * minuteMs])
     expect(timeMs).toBeLessThan(network.includes('WAN') ? 4000 : 2000)
   })
 

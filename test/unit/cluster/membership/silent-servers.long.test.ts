@@ -21,7 +21,7 @@ describe('two servers on a LAN', () => {
   test.for(['current', '1.0'] as const)(
     'drop each other within 3 s of a partition, if one runs the %s release',
     async (release) => {
-      for (const seed of seedsAtLevel({ gate: 10, full: 50 })) {
+      for (const seed of seedsAtLevel({ gate: 5, full: 50 })) {
         const cluster = new VirtualCluster({ seed })
         cluster.hub.isFaithful = true
         const other = new VirtualServer(cluster, 'other', {})

@@ -2,6 +2,7 @@
 import { entityIdOf, VirtualCluster, type LineOptions, type VirtualLine } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
+import { atFullLevel } from '../../../support/level.ts'
 import { seedsAtLevel } from '../../../support/seed.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../../support/virtual-wait.ts'
@@ -60,7 +61,7 @@ async function countFailedAttempts({ cluster, node }: VirtualServer, ms: number)
 }
 
 describe.for(seedsAtLevel({ gate: 1, full: 5 }))('a branch behind NAT (seed %i)', (seed) => {
-  test.for(['on its server', 'in pods'])(
+  test.for(['on its server', ...atFullLevel('in pods')])(
     'heals within 4 s after 30 crashes %s, and one more in the outage',
     async (place) => {
       const { cluster, line, office, branch } = await startSites(seed, { nat: true })

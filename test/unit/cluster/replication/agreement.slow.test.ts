@@ -5,6 +5,7 @@
 import type { Node } from 'lampfield'
 import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { atFullLevel } from '../../../support/level.ts'
 import { libraryOf } from '../../../support/releases.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
@@ -101,7 +102,7 @@ describe('a value that was replaced', () => {
     expect(observedValues).toEqual(['day'])
   })
 
-  test.for([0, 10_000])(
+  test.for([0, ...atFullLevel(10_000)])(
     'under release 0.4 does not return when only %i later deletions are remembered',
     async (deletionsMax) => {
       const [cluster, ...servers] = await startVirtualCluster(3, { ...nodeOptions, deletionsMax })

@@ -5,6 +5,7 @@
 import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { sizeAtLevel } from '../../../support/level.ts'
 import { libraryOf } from '../../../support/releases.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -24,13 +25,13 @@ const valuesOn = (servers: readonly VirtualServer[], channel = db): unknown[] =>
 const allUndefined = [undefined, undefined, undefined]
 
 describe('a deleted key stays deleted (invariant 12)', () => {
-  test('when a server was off over a weekend', async () => {
+  test('when a server was off for more than a day', async () => {
     const [cluster, a, b, c] = await startVirtualCluster(3, { ...nodeOptions, heartbeatMs: 60_000 })
     await c.node.set(db, 'CF/104', '0170')
     await cluster.pass(1000)
     await c.stop()
     await a.node.unset(db, 'CF/104')
-    await cluster.pass(3 * dayMs)
+    await cluster.pass(sizeAtLevel({ gate: 1.1, full: 3 }) * dayMs)
     await c.start()
     await cluster.pass(10_000)
     expect(valuesOn([a, b, c])).toEqual(allUndefined)

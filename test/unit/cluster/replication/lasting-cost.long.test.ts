@@ -8,7 +8,7 @@ import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
-import { roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
+import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
@@ -58,7 +58,7 @@ describe('the sync of lasting values', () => {
     })
   })
 
-  test.for([0, 100])(
+  test.for([...atFullLevel(0), 100])(
     'adds little traffic for the values of a departed server, at a round trip of %i ms',
     async (roundTripMs) => {
       const measureTraffic = async (count: number): Promise<number> => {

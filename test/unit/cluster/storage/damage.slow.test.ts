@@ -18,6 +18,7 @@ import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
 import { seededRandom } from '../../../../src/testing/virtual-clock.ts'
 import { describe, expect, test } from 'vitest'
+import { sizeAtLevel } from '../../../support/level.ts'
 import { makeTempDirectory } from '../../../support/machine.ts'
 import { libraryOf } from '../../../support/releases.ts'
 
@@ -166,7 +167,8 @@ describe('a damaged store', () => {
     const random = seededRandom(seed)
     const outcomes = { right: 0, reported: 0, refused: 0 }
 
-    for (let round = 0; round < 120; round += 1) {
+    const roundCount = sizeAtLevel({ gate: 48, full: 120 })
+    for (let round = 0; round < roundCount; round += 1) {
       const dataDirectory = mkdtempSync(join(directory, 'bit-'))
       cpSync(original, dataDirectory, { recursive: true })
       const file = findStoreFile(
@@ -194,7 +196,7 @@ describe('a damaged store', () => {
         outcomes.right += 1
       }
     }
-    expect(outcomes.reported).toBeGreaterThan(10)
+    expect(outcomes.reported).toBeGreaterThan(roundCount / 12)
   })
 })
 
