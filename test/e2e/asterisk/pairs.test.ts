@@ -1,8 +1,10 @@
 /** Tests high-availability pairs, both active/standby and active/active, with real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
+import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
+import { revisions } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
@@ -271,16 +273,19 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     // The earlier tests normally run the setup, but a test filter may have skipped them.
     beforeAll(() => setUp())
 
-    test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
-      await b.run(
-        `node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`,
-      )
-      for (const command of ['check', 'asterisk status']) {
-        expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
-      }
-      await b.run('lampfield asterisk setup --yes')
-      expect(await b.run('lampfield asterisk status')).not.toContain('problem')
-    })
+    test.for(atFullLevel('0.5'))(
+      'check and the status ask a server with the dialplan of %s to run the setup again',
+      async (release) => {
+        await b.run(
+          `node /srv${(await bundleRevision(revisions[release])).slice(root.length)} asterisk setup --yes`,
+        )
+        for (const command of ['check', 'asterisk status']) {
+          expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
+        }
+        await b.run('lampfield asterisk setup --yes')
+        expect(await b.run('lampfield asterisk status')).not.toContain('problem')
+      },
+    )
 
     test('DND that is set on one server can be cleared on the other', async () => {
       await expectCallResult(104)
