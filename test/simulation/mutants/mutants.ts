@@ -312,12 +312,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'const wasWorking = detector.isConnectionWorking(member)',
       replace: 'const wasWorking = true',
     },
-    {
-      name: 'both servers of a pair have a vote',
-      invariant: 14,
-      find: 'if (partner === undefined) return 1',
-      replace: 'return 1',
-    },
   ],
   lasting: [
     {
@@ -377,12 +371,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: 'lastingExchange.partsFor(buckets)',
     },
     {
-      name: 'a deleted value returns if its tombstone is discarded during a join',
-      invariant: 12,
-      find: 'registers.isDotSuperseded(metadata)',
-      replace: 'false',
-    },
-    {
       name: 'a sync with another new server makes a node ready',
       invariant: 19,
       find: "header.stage ?? 'joined'",
@@ -440,6 +428,20 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     },
   ],
   tests: [
+    {
+      name: 'both servers of a pair have a vote',
+      invariant: 14,
+      find: 'if (partner === undefined) return 1',
+      replace: 'return 1',
+      test: { file: 'standby-pairs.slow', title: 'leaves one leader' },
+    },
+    {
+      name: 'a deleted value returns if its tombstone is discarded during a join',
+      invariant: 12,
+      find: 'registers.isDotSuperseded(metadata)',
+      replace: 'false',
+      test: { file: 'joining.slow', title: 'the tombstone is gone' },
+    },
     {
       name: 'a response from a relay drops the states of servers behind a WAN outage',
       invariant: 10,

@@ -53,6 +53,25 @@ describe('invariant 12: a replaced value is never shown', () => {
     expect(modes).toEqual([['day'], ['day']])
   })
 
+  test('if it was deleted while its server restarts, and the tombstone is gone', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const options = { channels, deletionsMax: 0 }
+    const [a, b] = (await cluster.add(2, options)) as TwoServers
+    await b.node.set(db, 'site/mode', 'night')
+    await cluster.pass(2000)
+    // During a planned restart, the other servers keep the feed with the value.
+    await b.stop({ returnMs: 60_000 })
+    await a.node.unset(db, 'site/mode')
+    await cluster.pass(5000)
+
+    cluster.hub.line(['server3'], { roundTripMs: 250 })
+    const [branch] = await cluster.add(1, { ...options, peers: ['server1'] })
+    const modes = recordModes(branch!)
+    await cluster.pass(20_000)
+    expect(branch!.node.members()).toHaveLength(3)
+    expect(modes).toEqual([])
+  })
+
   test.for([1, 2, 3, 4])(
     'when an outage interrupts the first sync after %i parts',
     async (parts) => {
