@@ -12,6 +12,13 @@ const options = { latestDevices: ['Custom:night'] }
 const memberStatusesOn = ({ node }: VirtualServer): string[] =>
   [...new Set(node.members().map(({ status }) => status))].sort()
 
+const areAllConnected = (servers: readonly VirtualServer[]): boolean =>
+  servers.every(({ network }) =>
+    servers.every(
+      (other) => other.network === network || network.neighbours.has(other.network.peer),
+    ),
+  )
+
 const seedCount = isFullLevel ? 50 : 1
 const cases = [
   { count: 1, seed: 1 },
@@ -27,6 +34,9 @@ describe('a rolling update without persistent disks', () => {
       await waitUntilAllAlive(cluster)
       await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
       for (let step = 1; step <= 30 * count; step += 1) {
+        // The loss in the last step may have closed a connection, and a stopping node waits only for
+        // its neighbours.
+        await waitUntil(cluster, () => areAllConnected(servers), 30_000, 5)
         const [old, [replacement]] = [servers.shift()!, await cluster.add(1, options)]
         servers.push(replacement!)
         await waitUntil(cluster, () => replacement!.node.hasJoined(), 30_000, 5)
