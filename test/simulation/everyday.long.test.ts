@@ -26,7 +26,7 @@ describe('the everyday comparison', () => {
 
   test.for(
     atFullLevel(
-      ['0.7', '0.6', 'job relay idle complete', 'lost'],
+      ['0.7', '0.6', 'longer-job relay idle complete', 'lost'],
       ['0.7', '0.6', 'start-new lan idle peer-frozen', 'readyMs'],
       ['0.8', '0.7', 'late-network subnets idle complete', 'stale'],
     ),

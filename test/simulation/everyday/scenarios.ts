@@ -56,15 +56,10 @@ export const scenarios = {
   /**
    * A short-lived script without a data directory joins on the head office LAN, writes and stops.
    */
-  async job(run) {
-    await run.establishCluster()
-    run.startMeasuring()
-    const job = run.createServer('job', { storage: undefined })
-    await run.start([job])
-    await run.timeCall(job.node.settled())
-    await run.writeValues(job, 1000)
-    await run.stop(job)
-  },
+  job: (run) => runJob(run),
+
+  /** The same, but the script works for a second first, and so has also met the far servers. */
+  'longer-job': (run) => runJob(run, 1000),
 
   /**
    * A bulk import in batches, like `db import`. Releases before 0.7 have no `drain` for
@@ -90,3 +85,14 @@ export const scenarios = {
     cluster.hub.heal()
   },
 } satisfies Record<string, (run: ScenarioRun) => Promise<void>>
+
+async function runJob(run: ScenarioRun, workMs?: number): Promise<void> {
+  await run.establishCluster()
+  run.startMeasuring()
+  const job = run.createServer('job', { storage: undefined })
+  await run.start([job])
+  await run.timeCall(job.node.settled())
+  if (workMs !== undefined) await run.cluster.pass(workMs)
+  await run.writeValues(job, 1000)
+  await run.stop(job)
+}
