@@ -196,7 +196,7 @@ function farTimeoutMs(world: World, viewer: TrackedServer, server: TrackedServer
 
 /**
  * Returns whether, within the last `forMs`, the viewer was waiting for the far timeout of an ended
- * incarnation that outranks the server's current one. Invariant 5 limits that wait.
+ * incarnation that outranks the server's current one.
  */
 function awaitsFarPredecessor(
   world: World,
@@ -210,11 +210,12 @@ function awaitsFarPredecessor(
   const isWaiting = viewer.node
     .members()
     .some(
-      ({ entity, incarnation, status, distance }) =>
+      ({ entity, incarnation, status, distance, silenceMaxMs }) =>
         entity === server.entity &&
         incarnation > server.incarnation &&
         status === 'suspect' &&
-        distance === 'far',
+        distance === 'far' &&
+        world.now < Math.max(server.startedAt, viewer.resumedAt) + silenceMaxMs + maxStaleMs,
     )
   if (isWaiting) reachability.farPredecessorAt = world.now
   return reachability.farPredecessorAt >= world.now - forMs

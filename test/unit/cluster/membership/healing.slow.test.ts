@@ -75,7 +75,7 @@ describe('a long partition', () => {
   ]
 
   test.for(longCases)('of %s heals quickly after almost %i hours', async ([network, hours]) => {
-    // A long heartbeat interval makes the day cheaper to simulate, and does not affect dialling.
+    // A long heartbeat interval makes the hours cheaper to simulate, and does not affect dialling.
     const sides = await TwoSides.start(network, { options: { heartbeatMs: 60_000 } })
     const [timeMs] = await sides.measure([(hours * 60 - 1) * minuteMs])
     expect(timeMs).toBeLessThan(network.includes('WAN') ? 4000 : 2000)

@@ -52,6 +52,7 @@ describe('the next step of a seed', () => {
   test('row 7: is a probe after 30 s once it has been missing for a day', () => {
     const fields = { isConfigured: true, attemptedAt: dayMs }
     expect(stepOf(fields)).toEqual(['slow-probe', dayMs + 30_000])
+    expect(stepOf({ attemptedAt: dayMs - 1000 })[0]).toBe('probe')
   })
 
   test('row 8: is a probe outside the budget if it is configured and may be starting', () => {

@@ -61,7 +61,7 @@ async function countFailedAttempts({ cluster, node }: VirtualServer, ms: number)
 }
 
 describe.for(seedsAtLevel({ gate: 1, full: 5 }))('a branch behind NAT (seed %i)', (seed) => {
-  test.for(['on its server', ...atFullLevel('in pods')])(
+  test.for([...atFullLevel('on its server'), 'in pods'])(
     'heals within 4 s after 30 crashes %s, and one more in the outage',
     async (place) => {
       const { cluster, line, office, branch } = await startSites(seed, { nat: true })
