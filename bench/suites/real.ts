@@ -22,8 +22,8 @@ const defaultKeys = 100
  */
 const quickNodesPerCore = 4
 /**
- * Interval at which nodes redial a lost member. The time to heal depends on where in this interval
- * a partition ends, so the samples vary the partition's duration.
+ * The longest interval at which any release retries a lost member at first. The time to heal depends
+ * on where in this interval a partition ends, so the samples vary the partition's duration.
  */
 const redialIntervalMs = 1000
 
