@@ -3,6 +3,9 @@
  * its connections went. The `Dialler` keeps the record up to date.
  */
 
+/** A member is reported as stalled after this many stalled connections in a row. */
+const stalledConnectionThreshold = 2
+
 export class Contact {
   /**
    * Addresses at which discovery or a dial found the member, newest first. An address that the
@@ -40,6 +43,11 @@ export class Contact {
   constructor(addedAt: number) {
     this.disconnectedAt = addedAt
     this.wantedSince = addedAt
+  }
+
+  /** Once this is true, only a sync ends it, so that the alarm does not flap. */
+  get isStalled(): boolean {
+    return this.stalledConnections >= stalledConnectionThreshold
   }
 
   /** A link that flaps stalls connections too, but hardly ever eight in a row. */

@@ -31,9 +31,6 @@ const maxRecordedFailures = 20
  */
 const unreachableAfterMs = 3000
 
-/** A member is reported as stalled after this many stalled connections in a row. */
-const stalledConnectionThreshold = 2
-
 /** A reason why this node has no live peers. */
 export type IsolationCause =
   | ConnectFailure
@@ -116,8 +113,7 @@ export class ConnectivityDiagnosis {
   stalledMembers(): Member[] {
     return this.options.memberlist
       .others()
-      .filter(({ contact }) => contact.stalledConnections >= stalledConnectionThreshold)
-      .filter((member) => this.failedConnectionCountOf(member) > 0)
+      .filter((member) => member.contact.isStalled && this.failedConnectionCountOf(member) > 0)
   }
 
   /**

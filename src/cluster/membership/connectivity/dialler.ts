@@ -153,8 +153,11 @@ export class Dialler {
 
     // Without an address to probe, an outage is ruled out only if no sync has ever worked.
     const isUnprobed = lastAddressOf(member) === undefined && member.sync.stage !== undefined
-    if (isSynced(member) || !this.deps.detector.hasTimedOut(member)) contact.stalledConnections = 0
-    else contact.countStalledConnection({ mayBeOutage: contact.hasSeenOutage || isUnprobed })
+    if (!isSynced(member) && this.deps.detector.hasTimedOut(member)) {
+      contact.countStalledConnection({ mayBeOutage: contact.hasSeenOutage || isUnprobed })
+    } else if (!contact.isStalled) {
+      contact.stalledConnections = 0
+    }
 
     for (const seed of this.seeds.of(member)) {
       seed.roundTripMs = health.timing?.roundTripMs

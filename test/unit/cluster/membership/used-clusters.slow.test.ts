@@ -1,6 +1,6 @@
 /** Tests reconnecting in clusters that have a past, and across links that reject or flap. */
 import { entityIdOf, VirtualCluster, type LineOptions, type VirtualLine } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
 import { atFullLevel } from '../../../support/level.ts'
 import { seedsAtLevel } from '../../../support/seed.ts'
@@ -225,5 +225,45 @@ describe('a WAN link that flaps 100 times', () => {
       await cluster.pass(700 + 1500 * cluster.random())
     }
     expect(alarmKinds).not.toContain('stalled')
+  })
+})
+
+describe('the MTU alarm', () => {
+  test('lasts until a sync completes, whichever side closes the connections', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.isFaithful = true
+    cluster.hub.line(['server2'], { nat: true })
+    const [office] = await addServers(cluster, 1)
+    const [branch] = await addServers(cluster, 1, { peers: [] })
+    const phases: string[] = []
+    branch.node.addEventListener('alarm', ({ detail: { kind, phase } }) => {
+      if (kind === 'stalled') phases.push(phase)
+    })
+    const request = vi.spyOn(branch.network, 'request').mockImplementation(() => {
+      throw new Error('the stream was reset')
+    })
+    const untilConnections = (count: number): Promise<unknown> =>
+      waitUntil(cluster, () => branch.network.neighbours.size === count, minuteMs, 10)
+
+    // Like a tunnel that drops large packets, a frozen process answers probes but no pings.
+    branch.node.usePeers([office.name])
+    for (let count = 0; count < 2; count += 1) {
+      await untilConnections(1)
+      await cluster.pass(1000)
+      cluster.hub.pause(office.name)
+      await untilConnections(0)
+      cluster.hub.resume(office.name)
+    }
+    await untilConnections(1)
+    await cluster.pass(2000)
+    expect(phases).toEqual(['begun'])
+
+    office.network.disconnect(branch.node.peer)
+    await cluster.pass(10_000)
+    expect(phases).toEqual(['begun'])
+
+    request.mockRestore()
+    await cluster.pass(10_000)
+    expect(phases).toEqual(['begun', 'over'])
   })
 })
