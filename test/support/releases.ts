@@ -12,6 +12,7 @@ export const revisions = {
   '0.8': '05ed2a6',
   '0.9': '438307e',
   '1.0': '9d0aad11',
+  '1.1': 'eadd0b48',
 } as const
 export type Release = keyof typeof revisions
 
