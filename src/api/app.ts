@@ -40,7 +40,7 @@ const maxEncodedNameLength = 3 * 512
  * The build writes the web UI to this directory. The relative path is the same from `src/api` and
  * from the bundle in `dist/cli`.
  */
-const webUiDirectory = join(import.meta.dirname, '../../dist/control/page')
+const webUiDirectory = join(import.meta.dirname, '../../dist/web-ui')
 const webUiFiles = {
   '/': ['index.html', 'text/html; charset=utf-8'],
   '/page/main.js': ['main.js', 'text/javascript; charset=utf-8'],

@@ -374,7 +374,7 @@ describe('the metrics', () => {
     await alpha.node.until((node) => node.get('device_state', 'Custom:metrics'))
     const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
     const dashboard = readFileSync(
-      join(import.meta.dirname, '../../../src/control/grafana-dashboard.json'),
+      join(import.meta.dirname, '../../../src/packaging/grafana-dashboard.json'),
       'utf8',
     )
     const names = new Set(dashboard.match(/\b(lampfield|process)_\w+/g))
