@@ -40,6 +40,7 @@ Sizes. A LIST has commas. Each curve has a point for each value of its own list,
 Suites. By default: ${listNames(defaultSuites)}.
   --all                also ${listNames(extraSuites)}
   --only SUITE         only this suite: one of the above, or ${listNames(slowSuites)}
+  --list               print each suite with the question that it answers
   --product NAME       compare only this product: ${Object.keys(products).join('; ')}
   --rounds N           repeat each suite N times (default 1)
   --against SOURCE     also measure a git revision, or the directory of another checkout, by turns with this one
@@ -62,6 +63,7 @@ const flags = {
   heartbeat: { type: 'string' },
   only: { type: 'string', multiple: true },
   all: { type: 'boolean', default: false },
+  list: { type: 'boolean', default: false },
   product: { type: 'string', multiple: true },
   rounds: { type: 'string', default: '1' },
   against: { type: 'string' },
@@ -86,13 +88,13 @@ const sizeFlags = ['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as
 type FlagValues = ReturnType<typeof parseFlags>
 
 /**
- * Parses the command line and creates the output directory. Exits the process after `--help`, or
- * with status 2 on a usage error.
+ * Parses the command line and creates the output directory. Exits the process after `--help` or
+ * `--list`, or with status 2 on a usage error.
  */
 export function readOptions(): BenchOptions {
   const values = parseFlags()
-  if (values.help) {
-    process.stdout.write(usage)
+  if (values.help || values.list) {
+    process.stdout.write(values.help ? usage : listQuestions())
     process.exit()
   }
 
@@ -114,6 +116,13 @@ export function readOptions(): BenchOptions {
   if (against !== undefined) assertSource(against)
   createOutput(out)
   return options
+}
+
+function listQuestions(): string {
+  const width = Math.max(...Object.keys(suites).map((name) => name.length))
+  return Object.entries(suites)
+    .map(([name, { question }]) => `${name.padEnd(width)}  ${question}\n`)
+    .join('')
 }
 
 function parseFlags() {

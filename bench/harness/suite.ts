@@ -42,6 +42,8 @@ export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
 export type NetworkKind = 'simulated' | 'loopback' | 'namespaces'
 
 export interface Suite {
+  /** The question that the suite answers, in one line, for `--list` and README.md. */
+  readonly question: string
   readonly title: string | ((sizes: Sizes) => string)
   readonly network: NetworkKind
   /** External commands that the suite needs, in addition to those for creating namespaces. */

@@ -2,7 +2,7 @@
  * Generates the benchmark figures that other documents quote. They are read from the tables in
  * measurements.md, so the documents cannot disagree with those tables.
  */
-import { limitMs, partitionMs } from '../suites/recovery.ts'
+import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped, type Summary } from './statistics.ts'
 import { readSummary } from './table.ts'

@@ -7,7 +7,7 @@ import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { publishedSuites } from '../../bench/suites.ts'
-import { countDifferingKeys } from '../../bench/suites/healing.ts'
+import { countDifferingKeys } from '../../bench/suites/recovery/healing.ts'
 import { renderPlot } from '../../bench/report/plots.ts'
 import { tablesFile, withResult } from '../../bench/report/publish.ts'
 import { describeTime, quotations } from '../../bench/report/quotations.ts'
@@ -128,6 +128,17 @@ describe('npm run bench', () => {
     expect(readHtmlReport()).toContain('<td>0.1 s partition</td>')
   })
 
+  test('lists the same suites and questions as its README', async () => {
+    const run = startBench('--list')
+    await until(() => run.code !== undefined)
+    expect(run.code).toBe(0)
+
+    const listed = run.out.trim().replaceAll(/ +/g, ' ').split('\n')
+    const rows = read('bench/README.md').matchAll(/\| `([\w-]+)` +\| ([^|]+\?)/g)
+    const documented = [...rows].map(([, name, question]) => `${name} ${question}`)
+    expect(documented.toSorted()).toEqual(listed.toSorted())
+  })
+
   test('refuses a bad size in one line', async () => {
     const run = startBench('--nodes 3,many')
     await until(() => run.code !== undefined)
@@ -146,6 +157,7 @@ function createResult(
   limitMs?: number,
 ): SuiteResult {
   const suite = {
+    question: 'A question?',
     title: 'A title',
     network: 'loopback',
     limitMs,

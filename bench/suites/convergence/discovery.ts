@@ -1,19 +1,17 @@
-/**
- * Measures how long a new node takes to find its cluster by mDNS. Network namespaces confine the
- * multicast traffic to this machine.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { assertFitsMachine } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { byClusterSize, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { assertFitsMachine } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { byClusterSize, type Bench, type Row, type Sizes, type Suite } from '../../harness/suite.ts'
 
 function nodeCountsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
   if (isPublished) return nodes ?? [8]
   return nodes ?? (isQuick ? [3] : [2, 4, 8])
 }
 
+/** Network namespaces confine the multicast traffic to this machine. */
 export const discovery: Suite = {
+  question: 'How long does a new node take to find its cluster by mDNS?',
   title:
     'The last node of a cluster starts without any address, and finds the others by mDNS. Times are from its start',
   network: 'namespaces',

@@ -1,13 +1,9 @@
-/**
- * Measures how long real nodes take to converge while the kernel drops packets and TCP retransmits
- * them.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { assertFitsMachine, timeRound } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { range, sum } from '../harness/numbers.ts'
-import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { assertFitsMachine, timeRound } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { range, sum } from '../../harness/numbers.ts'
+import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../../harness/suite.ts'
 
 const warmUps = 3
 const rounds = 21
@@ -19,6 +15,7 @@ function withDefaults({ nodes, keys = 10, lossPercent, isPublished }: Sizes) {
 }
 
 export const tcpLoss: Suite = {
+  question: 'How fast do real nodes converge while the network drops packets?',
   title(sizes) {
     const { nodes, keys } = withDefaults(sizes)
     return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment, ${rounds} times. nftables drops IP packets at random in both directions, and TCP retransmits them`

@@ -1,13 +1,10 @@
-/**
- * Profiles the writer and the reader of many changes, and breaks their CPU time down by component.
- */
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
-import { Cluster } from '../harness/cluster.ts'
-import { BurstWriter, collectSamples } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { sum } from '../harness/numbers.ts'
-import { formatCount, type Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { BurstWriter, collectSamples } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { sum } from '../../harness/numbers.ts'
+import { formatCount, type Suite } from '../../harness/suite.ts'
 
 /** Patterns that assign a source path to a component of the profile. The first match wins. */
 const componentPatterns: Readonly<Record<string, RegExp>> = {
@@ -24,6 +21,7 @@ const warmUps = 2
 const profiledBursts = 5
 
 export const profile: Suite = {
+  question: 'Which components use the CPU time of a writer and a reader?',
   title: `One of 2 nodes sets new keys, in ${profiledBursts} bursts of ${formatCount(keys, 'key')}. The samples of V8's profiler in the main thread of each`,
   network: 'namespaces',
 

@@ -1,20 +1,16 @@
-/**
- * Measures whether a longer partition between real daemons takes longer to heal. measurements.md
- * describes the method.
- */
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ip, Lan } from '../../test/support/lan.ts'
-import { Cleanup } from '../harness/cleanup.ts'
-import { Cluster } from '../harness/cluster.ts'
-import { timerCycleMs } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { range } from '../harness/numbers.ts'
-import { killGroup } from '../harness/processes.ts'
-import { linkSettleMs, openSites } from '../harness/sites.ts'
-import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
-import { now } from '../harness/time.ts'
+import { ip, Lan } from '../../../test/support/lan.ts'
+import { Cleanup } from '../../harness/cleanup.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { timerCycleMs } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { range } from '../../harness/numbers.ts'
+import { killGroup } from '../../harness/processes.ts'
+import { linkSettleMs, openSites } from '../../harness/sites.ts'
+import { formatCount, type Bench, type Row, type Suite } from '../../harness/suite.ts'
+import { now } from '../../harness/time.ts'
 
 const pairsPerNetwork = 7
 const lengthsSeconds = [5, 60, 300]
@@ -65,7 +61,9 @@ const networks: Readonly<Record<string, (cleanup: Cleanup) => Promise<HostPair>>
   }),
 }
 
+/** measurements.md describes the method. */
 export const outages: Suite = {
+  question: 'Does a longer partition take longer to heal between real daemons?',
   title: `Time to heal, by the length of the partition, in ${formatCount(pairsPerNetwork, 'pair')} of daemons for each row`,
   network: 'namespaces',
   needs: ['perl', 'nft'],

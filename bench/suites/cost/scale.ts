@@ -1,15 +1,11 @@
-/**
- * Measures the startup and running costs of many real nodes that start at once, compared with plain
- * libp2p gossipsub.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { range } from '../harness/numbers.ts'
-import { usageDuring, subtractIdle, type ResourceUsage } from '../harness/resource-usage.ts'
-import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
-import { now } from '../harness/time.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { BurstWriter, collectSamples, timeRound } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { range } from '../../harness/numbers.ts'
+import { usageDuring, subtractIdle, type ResourceUsage } from '../../harness/resource-usage.ts'
+import { formatCount, type Bench, type Row, type Sizes, type Suite } from '../../harness/suite.ts'
+import { now } from '../../harness/time.ts'
 
 const products = ['Lampfield', 'bare gossipsub']
 /**
@@ -41,6 +37,7 @@ function rowName(count: number, product: string): string {
 }
 
 export const scale: Suite = {
+  question: 'What do many nodes cost that start at once, compared with plain gossipsub?',
   title:
     'Processes start at the same moment on this machine, each with the addresses of those before it. Costs are for one node',
   network: 'namespaces',

@@ -1,22 +1,20 @@
-/**
- * Compares Lampfield with other products on the same workload. The published table omits the
- * columns that the `headline` suite already has.
- */
-import { Cluster } from '../harness/cluster.ts'
+import { Cluster } from '../../harness/cluster.ts'
 import {
   measureIdle,
   measureLargeBursts,
   measureSingleChanges,
   measureSmallBursts,
   warmUp,
-} from '../harness/comparison.ts'
-import { BurstWriter, timeFailure, timeSingleChanges } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { largestResidentBytes } from '../harness/processes.ts'
-import type { Bench, Row, Suite } from '../harness/suite.ts'
-import { products } from '../products.ts'
+} from '../../harness/comparison.ts'
+import { BurstWriter, timeFailure, timeSingleChanges } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { largestResidentBytes } from '../../harness/processes.ts'
+import type { Bench, Row, Suite } from '../../harness/suite.ts'
+import { products } from '../../products.ts'
 
+/** The published table omits the columns that the `headline` suite already has. */
 export const versus: Suite = {
+  question: 'How do speed and cost compare with other products on the same workload?',
   title:
     'Three participants of each product, each on its own host. All hold states in memory only, and no writer waits for an acknowledgement: a change is complete when all show it',
   network: 'namespaces',

@@ -1,16 +1,16 @@
-/**
- * Compares two ways for real Asterisk servers to share device states: through Lampfield, and
- * directly by SIP PUBLISH.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { plainAsterisk, sipPublicationConfig } from '../../test/support/pbx/plain-asterisk.ts'
-import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
-import { Cleanup } from '../harness/cleanup.ts'
-import { range } from '../harness/numbers.ts'
-import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
-import { cpuMs } from '../harness/processes.ts'
-import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
-import { now, repeatUntil, withTimeout } from '../harness/time.ts'
+import { plainAsterisk, sipPublicationConfig } from '../../../test/support/pbx/plain-asterisk.ts'
+import {
+  startPbxServers,
+  type PbxTemplate,
+  type PbxServer,
+} from '../../../test/support/pbx/server.ts'
+import { Cleanup } from '../../harness/cleanup.ts'
+import { range } from '../../harness/numbers.ts'
+import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../../harness/pbx.ts'
+import { cpuMs } from '../../harness/processes.ts'
+import { formatCount, type Bench, type Row, type Suite } from '../../harness/suite.ts'
+import { now, repeatUntil, withTimeout } from '../../harness/time.ts'
 
 /** The load test cycles through this many devices, at one change per millisecond. */
 const load = { devices: 1000, changes: 10_000 }
@@ -21,6 +21,8 @@ interface ServerPair {
 }
 
 export const asterisk: Suite = {
+  question:
+    'How fast do Asterisk servers share states through Lampfield, compared with SIP PUBLISH?',
   title:
     'Two real Asterisk servers, each with its node, and then the same servers that publish to each other',
   network: 'namespaces',

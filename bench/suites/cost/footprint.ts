@@ -1,20 +1,18 @@
-/**
- * Measures what a daemon costs in a small cluster: its memory and CPU time while nothing happens,
- * and its peak of memory in an import. It is meant for comparing two revisions with `--against`.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Daemon } from '../harness/daemon.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { writePhoneBook } from '../harness/phone-book.ts'
-import { formatCount, type Suite } from '../harness/suite.ts'
-import { now } from '../harness/time.ts'
+import { Daemon } from '../../harness/daemon.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { writePhoneBook } from '../../harness/phone-book.ts'
+import { formatCount, type Suite } from '../../harness/suite.ts'
+import { now } from '../../harness/time.ts'
 
 /** Until then V8 is still compiling the code that an idle daemon runs. */
 const warmUpMs = 150_000
 const idleMs = 60_000
 const valueCount = 50_000
 
+/** Meant to be run with `--against`. */
 export const footprint: Suite = {
+  question: 'Does a daemon need more memory or idle CPU time than in another revision?',
   title: `Three daemons rest for ${warmUpMs / 1000} s, and are then measured for ${idleMs / 1000} s. Afterwards one of them imports ${formatCount(valueCount, 'value')}. The peak is that of the largest daemon`,
   network: 'namespaces',
   printsRatios: true,

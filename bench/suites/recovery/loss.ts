@@ -1,6 +1,5 @@
-/** Measures in simulation how quickly anti-entropy repairs lost gossip messages. */
-import { lossModelNote, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { formatCount, type Sizes, type Suite } from '../harness/suite.ts'
+import { lossModelNote, scenarioOf, Simulation } from '../../harness/simulation.ts'
+import { formatCount, type Sizes, type Suite } from '../../harness/suite.ts'
 
 const rowName = (percent: number): string => `${percent} % loss`
 
@@ -9,6 +8,7 @@ function lossPercentsOf({ lossPercent, isQuick }: Sizes): readonly number[] {
 }
 
 export const loss: Suite = {
+  question: 'How fast does anti-entropy repair lost gossip in a simulated cluster?',
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
     return `Each of ${nodes} nodes changes ${formatCount(keys, 'key')} at the same moment. ${lossModelNote}. Seed ${sizes.seed}`

@@ -1,10 +1,10 @@
-/** Measures how many changes per second one node can replicate to the rest of the cluster. */
-import { Cluster } from '../harness/cluster.ts'
-import { BurstWriter } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { formatCount, type Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { BurstWriter } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { formatCount, type Suite } from '../../harness/suite.ts'
 
 export const throughput: Suite = {
+  question: 'How many changes a second can one node replicate?',
   title: 'One node changes distinct keys as fast as it can, until all of 3 nodes show them',
   network: 'namespaces',
 

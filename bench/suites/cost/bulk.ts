@@ -1,8 +1,7 @@
-/** Checks that the cost of the bulk `db` commands grows linearly with the number of values. */
-import { Daemon } from '../harness/daemon.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
-import { formatCount, type Bench, type Suite } from '../harness/suite.ts'
+import { Daemon } from '../../harness/daemon.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { phoneBookFamily, writePhoneBook } from '../../harness/phone-book.ts'
+import { formatCount, type Bench, type Suite } from '../../harness/suite.ts'
 
 const smallCount = 5000
 const largeCount = 10 * smallCount
@@ -13,6 +12,7 @@ interface Cost {
 }
 
 export const bulk: Suite = {
+  question: 'Does the cost of the bulk db commands grow linearly with the number of values?',
   title:
     'The processor time of a new daemon that imports shared values, exports them, replaces half of them and deletes all, while a second daemon replicates them',
   network: 'namespaces',

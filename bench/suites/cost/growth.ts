@@ -1,8 +1,7 @@
-/** Measures how much a node's heap grows when it replicates many changes from another node. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { formatCount, type Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { formatCount, type Suite } from '../../harness/suite.ts'
 
 const workloads = [
   { changes: 50_000, keys: 50_000 },
@@ -11,6 +10,7 @@ const workloads = [
 const compactionMs = 3000
 
 export const growth: Suite = {
+  question: "How much heap does a node need for another node's entries?",
   title: 'The heap that a node needs for the entries of another one, after a garbage collection',
   network: 'namespaces',
 

@@ -1,8 +1,4 @@
-/**
- * Measures the traffic that a node receives while the cluster converges. It uses simulation, to
- * cover clusters too large to run on one machine.
- */
-import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
+import { describeNetwork, scenarioOf, Simulation } from '../../harness/simulation.ts'
 import {
   byClusterSize,
   formatCount,
@@ -10,14 +6,16 @@ import {
   type Row,
   type Sizes,
   type Suite,
-} from '../harness/suite.ts'
+} from '../../harness/suite.ts'
 
 function nodeCountsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
   if (isPublished) return nodes ?? [10, 30, 100]
   return nodes ?? (isQuick ? [3, 10, 25, 50] : [3, 10, 30, 100, 200])
 }
 
+/** Uses simulation, to cover clusters too large to run on one machine. */
 export const convergence: Suite = {
+  question: 'How much traffic does a node receive until a simulated cluster has converged?',
   title: (sizes) =>
     `What one node receives until the cluster has converged, after each node has changed ${formatCount(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',

@@ -1,10 +1,10 @@
-/** Measures how long a new node takes to fetch a large state from a running cluster. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, settleMs } from '../harness/cluster.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { formatCount, type Suite } from '../harness/suite.ts'
+import { Cluster, settleMs } from '../../harness/cluster.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { formatCount, type Suite } from '../../harness/suite.ts'
 
 export const join: Suite = {
+  question: 'How long does a new node take to fetch a large state?',
   title: 'A new node joins two others, until it shows all their keys',
   network: 'namespaces',
 

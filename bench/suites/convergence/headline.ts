@@ -1,14 +1,10 @@
-/**
- * Measures the headline figures that the documentation quotes: how fast a cluster converges after a
- * change and after a failure.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, settleMs } from '../harness/cluster.ts'
-import { measureSingleChanges, warmUp } from '../harness/comparison.ts'
-import { timeFailure, timePartitions } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import type { Bench, Row, Suite } from '../harness/suite.ts'
-import { products } from '../products.ts'
+import { Cluster, settleMs } from '../../harness/cluster.ts'
+import { measureSingleChanges, warmUp } from '../../harness/comparison.ts'
+import { timeFailure, timePartitions } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import type { Bench, Row, Suite } from '../../harness/suite.ts'
+import { products } from '../../products.ts'
 
 const partitions = { count: 5, keys: 100 }
 /**
@@ -17,7 +13,10 @@ const partitions = { count: 5, keys: 100 }
  */
 const crashes = { count: 3, withinMs: 4000 }
 
+/** The documentation quotes these figures. */
 export const headline: Suite = {
+  question:
+    'How fast do three daemons converge after a change or a failure, compared with corosync?',
   title: 'Time to converge, with three participants of each product, each on its own host',
   network: 'namespaces',
   products: ['Lampfield daemon', 'Lampfield', 'Lampfield with history and metrics', 'corosync'],

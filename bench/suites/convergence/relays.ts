@@ -1,9 +1,5 @@
-/**
- * Measures in simulation how fast nodes converge when they can reach each other only through
- * relays.
- */
-import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { canHoldKeys, formatCount, type Sizes, type Suite } from '../harness/suite.ts'
+import { describeNetwork, scenarioOf, Simulation } from '../../harness/simulation.ts'
+import { canHoldKeys, formatCount, type Sizes, type Suite } from '../../harness/suite.ts'
 
 /**
  * The numbers of relays (intermediate nodes) between the two ends of the simulated chain. Lampfield
@@ -25,6 +21,7 @@ const relayCountsOf = (sizes: Sizes): number[] =>
   relayCounts.filter((count) => count === 0 || canHoldKeys(nodeCountOf(count), sizes))
 
 export const relays: Suite = {
+  question: 'How fast do simulated nodes converge through a chain of relays?',
   title: (sizes) =>
     `Sites of ${nodesPerSite} nodes form a chain, and only adjacent sites can connect. Each node changes ${formatCount(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',

@@ -1,13 +1,9 @@
-/**
- * Measures the CPU cost of a new connection between two nodes. Both nodes run in this process, and
- * their startup is excluded.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Node } from 'lampfield'
-import type { BuiltLibrary } from '../harness/build.ts'
-import { findFreePort } from '../harness/loopback-host.ts'
-import { collectSamples } from '../harness/measures.ts'
-import type { Suite } from '../harness/suite.ts'
+import type { BuiltLibrary } from '../../harness/build.ts'
+import { findFreePort } from '../../harness/loopback-host.ts'
+import { collectSamples } from '../../harness/measures.ts'
+import type { Suite } from '../../harness/suite.ts'
 
 const pairCount = 10
 /**
@@ -17,7 +13,9 @@ const pairCount = 10
 const settleMs = 500
 const timeoutMs = 30_000
 
+/** Both nodes run in this process, and their startup is excluded. */
 export const connection: Suite = {
+  question: 'How much CPU time does a new connection take?',
   title: `Two running nodes connect for the first time, until ${settleMs} ms after each shows the key of the other. ${pairCount} pairs take turns in one process`,
   network: 'loopback',
 

@@ -1,13 +1,13 @@
-/** Checks that the heap stays bounded when many short-lived keys are set and then deleted. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { formatCount, type Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { formatCount, type Suite } from '../../harness/suite.ts'
 
 const keysPerCommand = 10_000
 const compactionMs = 3000
 
 export const names: Suite = {
+  question: 'Does the heap stay bounded when many keys are set and then deleted?',
   title:
     'One of 3 nodes sets and deletes keys that never return. The largest heap of a node, after a garbage collection',
   network: 'namespaces',

@@ -1,6 +1,10 @@
-/** Measures in simulation whether a longer network partition takes longer to heal. */
-import { describeNetwork, scenarioOf, Simulation, supportsFaithful } from '../harness/simulation.ts'
-import { formatCount, MeasurementError, type Sizes, type Suite } from '../harness/suite.ts'
+import {
+  describeNetwork,
+  scenarioOf,
+  Simulation,
+  supportsFaithful,
+} from '../../harness/simulation.ts'
+import { formatCount, MeasurementError, type Sizes, type Suite } from '../../harness/suite.ts'
 
 const writeIntervalSeconds = 10
 const rowName = (seconds: number): string => `${seconds} s partition`
@@ -10,6 +14,7 @@ function durationsOf({ partitionSeconds, isQuick }: Sizes): readonly number[] {
 }
 
 export const cuts: Suite = {
+  question: 'Does a longer partition take longer to heal in a simulated cluster?',
   title(sizes) {
     const { nodes, keys } = scenarioOf(sizes)
     return `A network partition splits ${nodes} nodes in half, and each changes ${formatCount(keys, 'key')} every ${writeIntervalSeconds} s. It ends without notice, at a random moment, and times are from then. ${describeNetwork(sizes)}`

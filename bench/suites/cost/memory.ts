@@ -1,12 +1,8 @@
-/**
- * Measures the memory that administrators should plan for: the whole daemon, including its store,
- * HTTP server and event history.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Daemon } from '../harness/daemon.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
-import type { Row, Suite } from '../harness/suite.ts'
+import { Daemon } from '../../harness/daemon.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { phoneBookFamily, writePhoneBook } from '../../harness/phone-book.ts'
+import type { Row, Suite } from '../../harness/suite.ts'
 
 /**
  * Idle time before memory is measured. V8 returns unused memory to the operating system in several
@@ -14,7 +10,9 @@ import type { Row, Suite } from '../harness/suite.ts'
  */
 const idleMs = 40_000
 
+/** Measures the whole daemon, including its store, HTTP server and event history. */
 export const memory: Suite = {
+  question: 'How much memory does a daemon need for its shared values?',
   title: `Two daemons, of which one writes the shared values. Resident memory is read after ${idleMs / 1000} s of rest, and then the heap after a garbage collection`,
   network: 'namespaces',
 

@@ -1,11 +1,10 @@
-/** Records how many keys differ between real nodes before, during and after a network partition. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, settleMs } from '../harness/cluster.ts'
-import type { Host } from '../harness/host.ts'
-import { LoopbackHost } from '../harness/loopback-host.ts'
-import { timerCycleMs, timeRound } from '../harness/measures.ts'
-import { MeasurementError, type TimelinePoint, type Suite } from '../harness/suite.ts'
-import type { Observation } from '../harness/worker/observer.ts'
+import { Cluster, settleMs } from '../../harness/cluster.ts'
+import type { Host } from '../../harness/host.ts'
+import { LoopbackHost } from '../../harness/loopback-host.ts'
+import { timerCycleMs, timeRound } from '../../harness/measures.ts'
+import { MeasurementError, type TimelinePoint, type Suite } from '../../harness/suite.ts'
+import type { Observation } from '../../harness/worker/observer.ts'
 
 const nodes = 3
 const keysPerNode = 100
@@ -22,6 +21,7 @@ const changeIntervalMs = 100
 const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 
 export const healing: Suite = {
+  question: 'How many keys differ between real nodes before, during and after a partition?',
   title: `Each of ${nodes} processes has ${keysPerNode} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until at least ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
   network: 'loopback',
 

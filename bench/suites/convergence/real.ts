@@ -1,10 +1,9 @@
-/** Measures how the convergence time of real nodes grows with the size of the cluster. */
 import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, settleMs } from '../harness/cluster.ts'
-import { LoopbackHost } from '../harness/loopback-host.ts'
-import { assertFitsMachine, timeRound, timeSingleChanges } from '../harness/measures.ts'
-import { range } from '../harness/numbers.ts'
+import { Cluster, settleMs } from '../../harness/cluster.ts'
+import { LoopbackHost } from '../../harness/loopback-host.ts'
+import { assertFitsMachine, timeRound, timeSingleChanges } from '../../harness/measures.ts'
+import { range } from '../../harness/numbers.ts'
 import {
   byClusterSize,
   canHoldKeys,
@@ -13,7 +12,7 @@ import {
   type Row,
   type Sizes,
   type Suite,
-} from '../harness/suite.ts'
+} from '../../harness/suite.ts'
 
 const cores = availableParallelism()
 const defaultKeys = 100
@@ -36,6 +35,7 @@ function nodeCountsOf(sizes: Sizes): readonly number[] {
 }
 
 export const real: Suite = {
+  question: 'How does the time to converge grow with the number of real nodes?',
   title: ({ keys = defaultKeys }) =>
     `Time to converge. Each node is a process with ${formatCount(keys, 'key')}, and all share the ${formatCount(cores, 'core')} of this machine`,
   network: 'loopback',

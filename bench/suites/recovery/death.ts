@@ -1,13 +1,13 @@
-/** Measures how quickly a cluster detects a killed process and a pulled network cable. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, settleMs } from '../harness/cluster.ts'
-import { timeFailure } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import type { Suite } from '../harness/suite.ts'
+import { Cluster, settleMs } from '../../harness/cluster.ts'
+import { timeFailure } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import type { Suite } from '../../harness/suite.ts'
 
 const measure = 'states dropped (ms)'
 
 export const death: Suite = {
+  question: 'How fast does a cluster detect a killed process or a pulled cable?',
   title: 'From the failure of one of 3 nodes until the others have dropped its states',
   network: 'namespaces',
 

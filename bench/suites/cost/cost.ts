@@ -1,12 +1,8 @@
-/**
- * Measures the CPU time and traffic of one node in a large cluster of real nodes. Traffic comes
- * from kernel counters, so it includes protocol headers.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { BurstWriter, collectSamples, timeRound } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { usageDuring, subtractIdle } from '../harness/resource-usage.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { BurstWriter, collectSamples, timeRound } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { usageDuring, subtractIdle } from '../../harness/resource-usage.ts'
 import {
   formatCount,
   planOfClusters,
@@ -14,8 +10,8 @@ import {
   type Row,
   type Sizes,
   type Suite,
-} from '../harness/suite.ts'
-import { now, poll } from '../harness/time.ts'
+} from '../../harness/suite.ts'
+import { now, poll } from '../../harness/time.ts'
 
 /**
  * Number of nodes per process. It is the same for all cluster sizes to keep them comparable,
@@ -47,7 +43,9 @@ function layoutsOf({ nodes = [16, 64] }: Sizes): Layout[] {
   })
 }
 
+/** Traffic comes from kernel counters, so it includes protocol headers. */
 export const cost: Suite = {
+  question: 'How much CPU time and traffic does one node need in a large real cluster?',
   title: ({ keys = defaultKeys, heartbeatMs }) =>
     `Nodes start one after the other, up to ${nodesPerProcess} in a process, with a heartbeat of ${heartbeatMs / 1000} s. In a burst each changes ${formatCount(keys, 'key')}. Costs are for one node, and those of a change are without the idle ones`,
   network: 'namespaces',

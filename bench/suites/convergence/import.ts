@@ -1,23 +1,20 @@
-/**
- * Measures how much BLF lamp changes are delayed while a large import uses the same slow WAN link.
- */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Lan } from '../../test/support/lan.ts'
-import { Cleanup } from '../harness/cleanup.ts'
-import { Daemon } from '../harness/daemon.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import { writePhoneBook } from '../harness/phone-book.ts'
-import { linkSettleMs, openSites } from '../harness/sites.ts'
+import { Lan } from '../../../test/support/lan.ts'
+import { Cleanup } from '../../harness/cleanup.ts'
+import { Daemon } from '../../harness/daemon.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import { writePhoneBook } from '../../harness/phone-book.ts'
+import { linkSettleMs, openSites } from '../../harness/sites.ts'
 import {
   formatCount,
   MeasurementError,
   type Bench,
   type Row,
   type Suite,
-} from '../harness/suite.ts'
-import { now, withTimeout } from '../harness/time.ts'
+} from '../../harness/suite.ts'
+import { now, withTimeout } from '../../harness/time.ts'
 
 const valueCount = 50_000
 const kbitPerSecond = 2000
@@ -43,6 +40,7 @@ interface LinkedHosts {
 }
 
 export const bulkImport: Suite = {
+  question: 'How much does a large import delay BLF lamps on a slow WAN link?',
   title: `The daemon of a head office runs \`db import\` with ${formatCount(valueCount, 'value')} (1.8 MB), and changes ${1000 / lampIntervalMs} BLF lamps a second. The WAN link to the daemon of a branch has ${kbitPerSecond / 1000} Mbit/s`,
   network: 'namespaces',
   needs: ['perl'],

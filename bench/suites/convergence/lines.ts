@@ -1,12 +1,8 @@
-/**
- * Measures replication to a branch office over a WAN link that is idle, interrupted, saturated or
- * slow.
- */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { linkSettleMs, openSites, type LinkOptions, type Sites } from '../harness/sites.ts'
-import { formatCount, type Bench, type Row, type Suite } from '../harness/suite.ts'
-import { withTimeout } from '../harness/time.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { linkSettleMs, openSites, type LinkOptions, type Sites } from '../../harness/sites.ts'
+import { formatCount, type Bench, type Row, type Suite } from '../../harness/suite.ts'
+import { withTimeout } from '../../harness/time.ts'
 
 const observationMs = 10_000
 const joinKeys = 5000
@@ -28,6 +24,7 @@ const scenarios: Readonly<Record<string, Scenario>> = {
 }
 
 export const lines: Suite = {
+  question: 'How well do changes cross a WAN link that is idle, interrupted, saturated or slow?',
   title:
     'A head office and a branch, on a WAN link with a round trip of 40 ms. A flicker is a state that disappears at one of them',
   network: 'namespaces',

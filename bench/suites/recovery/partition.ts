@@ -1,15 +1,12 @@
-/**
- * Measures how long real nodes take to converge after a network partition during which both sides
- * wrote keys.
- */
-import { Cluster } from '../harness/cluster.ts'
-import { timePartitions } from '../harness/measures.ts'
-import { NamespaceHost } from '../harness/namespace-host.ts'
-import type { Suite } from '../harness/suite.ts'
+import { Cluster } from '../../harness/cluster.ts'
+import { timePartitions } from '../../harness/measures.ts'
+import { NamespaceHost } from '../../harness/namespace-host.ts'
+import type { Suite } from '../../harness/suite.ts'
 
 const keys = 100
 
 export const partition: Suite = {
+  question: 'How fast do real nodes converge after a partition in which both sides wrote?',
   title:
     'A network partition drops all packets of one of 3 nodes until both sides have declared each other dead, and both change keys. Times are from its end',
   network: 'namespaces',

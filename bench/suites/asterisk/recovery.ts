@@ -1,30 +1,34 @@
-/**
- * Measures how long one Asterisk shows wrong lamps after a fault on another, with Lampfield and
- * with Asterisk's built-in mechanisms. measurements.md describes the method.
- */
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Lan } from '../../test/support/lan.ts'
-import { corosyncRequirement, hasCorosync, startCorosync } from '../../test/support/pbx/corosync.ts'
+import { Lan } from '../../../test/support/lan.ts'
+import {
+  corosyncRequirement,
+  hasCorosync,
+  startCorosync,
+} from '../../../test/support/pbx/corosync.ts'
 import {
   notifyMailboxCommand,
   plainAsterisk,
   sipPublicationConfig,
-} from '../../test/support/pbx/plain-asterisk.ts'
-import { startPbxServers, type PbxTemplate, type PbxServer } from '../../test/support/pbx/server.ts'
-import { Cleanup } from '../harness/cleanup.ts'
-import { LampPanel, type Lamps } from '../harness/lamp-panel.ts'
-import { timerCycleMs } from '../harness/measures.ts'
-import { range } from '../harness/numbers.ts'
-import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
+} from '../../../test/support/pbx/plain-asterisk.ts'
+import {
+  startPbxServers,
+  type PbxTemplate,
+  type PbxServer,
+} from '../../../test/support/pbx/server.ts'
+import { Cleanup } from '../../harness/cleanup.ts'
+import { LampPanel, type Lamps } from '../../harness/lamp-panel.ts'
+import { timerCycleMs } from '../../harness/measures.ts'
+import { range } from '../../harness/numbers.ts'
+import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../../harness/pbx.ts'
 import {
   formatCount,
   MeasurementError,
   type Bench,
   type Row,
   type Suite,
-} from '../harness/suite.ts'
-import { now, repeatUntil } from '../harness/time.ts'
+} from '../../harness/suite.ts'
+import { now, repeatUntil } from '../../harness/time.ts'
 
 /**
  * How often each mechanism for sharing states (Lampfield, SIP PUBLISH, res_corosync) is measured.
@@ -83,7 +87,9 @@ interface ServerPair {
   readonly healthy: Side
 }
 
+/** measurements.md describes the method. */
 export const recovery: Suite = {
+  question: "How long do lamps stay wrong after a fault, compared with Asterisk's own mechanisms?",
   title: `How long lamps stay wrong, in ${formatCount(repetitions, 'pair')} of Asterisk servers for each row`,
   network: 'namespaces',
   limitMs,
