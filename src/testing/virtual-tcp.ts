@@ -61,7 +61,10 @@ export class Path {
     return new Path(this.lan, this.to, this.from)
   }
 
-  /** Sends a packet, and returns the milliseconds until it arrives. */
+  /**
+   * Returns a packet's delay in milliseconds, and charges its bytes to each WAN link on the path.
+   * The caller schedules the delivery.
+   */
   transmit(bytes: number): number {
     if (this.isLocal) return this.lan.localDelayMs()
 

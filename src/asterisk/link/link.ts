@@ -374,9 +374,9 @@ export class Link {
 
     for (const callback of callbacks) callback()
 
-    // The marker is still in Asterisk's mailbox cache. After a downgrade, an older Lampfield would
-    // replicate it as a real mailbox. Overwrite the marker under an entity ID other than
-    // Asterisk's, so that Asterisk no longer reports it.
+    // Stop Asterisk from reporting the cached marker, which an older Lampfield would take for a
+    // real mailbox after a downgrade. Asterisk reports only the mailboxes that have its own entity
+    // ID, so send the marker again with a different entity ID.
     const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', createSilentMarker(event))
     this.#sendNextMarkerIfNeeded()

@@ -265,9 +265,8 @@ export class LocalDevices {
 
     const onMarker = (): void => {
       if (!this.#ledger.acknowledge(device, expectedEchoes)) return
-      // Now that Asterisk has processed the sent state, reconcile the device again, but only if
-      // Asterisk reported the device in the meantime. Without that condition, the node would keep
-      // resending the state of a device that Asterisk ignores.
+      // Asterisk has now processed the state. If it sent no report, it may be ignoring this device,
+      // and reconciling again would resend the same state forever.
       const wasReported = this.#reportedSinceSent.delete(device)
       if (wasReported) this.reconcile(device)
     }

@@ -260,9 +260,8 @@ export class MailboxReconciler implements Reconciler {
     if (observed === undefined) return
     this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.newestTimeOf(mailbox) })
 
-    // The recorded count has just been replaced with the cluster's, but Asterisk may still have a
-    // report of the previous count queued. Expect that report until Asterisk's queue has drained,
-    // so that it is not mistaken for a change.
+    // Asterisk may still have a report of the previous count in its queue. That report would now
+    // look like a change, so treat it as an echo until the queue has drained.
     if (previous === undefined || previous === observed) return
     const expectedEchoes = this.#ledger.expectEcho(mailbox, previous)
     link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expectedEchoes))

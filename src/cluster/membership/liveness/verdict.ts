@@ -105,13 +105,14 @@ function findDeferral(
     return { reason: 'relay-restarts', until: deadlinesOf(relay, context).deadAt }
   }
 
-  // The relay may have a newer heartbeat. Before declaring the member dead, wait a limited time for
-  // the relay to respond to a recent sync. Do so even if the relay is suspect, because it may be
-  // reconnecting. For a far member, the sync may have started shortly before the deadline, because
-  // the timeout includes time for it (rule 6).
+  // The relay may have a newer heartbeat of the member, so wait a limited time for the relay to
+  // respond to a recent sync (rule 6). For a near member, a sync is recent if it started after the
+  // member became suspect. For a far member, it must have started in the last `syncMs` of the
+  // timeout, or later.
   const syncMs = handshakeRoundTrips * (relay.timing?.roundTripMs ?? 0)
   const hasResponded =
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
+  // A suspect relay may be reconnecting.
   const canRespond = relay.isDirect || relay.status === 'suspect'
   if (!hasResponded && canRespond) {
     const { deadAfterMs } = timeoutsOf(relay, context.distanceOf(relay), context.heartbeatMs)
