@@ -23,7 +23,5 @@ export function databaseValueErrorMessage(value: unknown): string | undefined {
   if (value.length > maxDatabaseValueLength) {
     return `a value has at most ${maxDatabaseValueLength} characters`
   }
-  return value === ''
-    ? undefined
-    : nameErrorMessage(value, Number.POSITIVE_INFINITY)?.replace('a name', 'a value')
+  return value === '' ? undefined : nameErrorMessage(value, Number.POSITIVE_INFINITY, 'value')
 }

@@ -5,21 +5,25 @@
  */
 export const maxNameBytes = 512
 
-/** Returns an error message if the name of a device, mailbox or other key is invalid. */
+/**
+ * Returns an error message if the name of a device, mailbox or other key is invalid. The message
+ * refers to the input as `noun`.
+ */
 export function nameErrorMessage(
   name: unknown,
   maxBytes: number = maxNameBytes,
+  noun: 'name' | 'key' | 'value' = 'name',
 ): string | undefined {
-  if (typeof name !== 'string' || name === '') return 'a name must not be empty'
+  if (typeof name !== 'string' || name === '') return `a ${noun} must not be empty`
   // Fast path: nearly all names are printable ASCII.
   if (name.length <= maxBytes && /^[ -~]+$/.test(name)) return undefined
   if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes) {
-    return `a name has at most ${maxBytes} bytes`
+    return `a ${noun} has at most ${maxBytes} bytes`
   }
   // Reject control characters and line separators, which could be used to forge lines in a listing
   // or a log.
-  if (/[\p{Cc}\u2028\u2029]/u.test(name)) return 'a name must not contain control characters'
-  return name.isWellFormed() ? undefined : 'a name must be well-formed Unicode'
+  if (/[\p{Cc}\u2028\u2029]/u.test(name)) return `a ${noun} must not contain control characters`
+  return name.isWellFormed() ? undefined : `a ${noun} must be well-formed Unicode`
 }
 
 /**

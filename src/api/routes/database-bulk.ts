@@ -6,8 +6,9 @@ import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
 import { fullRatio } from '../../cluster/replication/entry-limit.ts'
 import { throwIfAborted } from '../../cluster/waiting.ts'
-import { databaseChannel, keyErrorMessage } from '../../model/channel.ts'
-import { databaseValueErrorMessage } from '../../model/database.ts'
+import { databaseChannel } from '../../model/channel.ts'
+import { databaseKeyErrorMessage, databaseValueErrorMessage } from '../../model/database.ts'
+import { maxNameBytes, nameErrorMessage } from '../../model/name.ts'
 import { isCallTargetKey } from '../../model/user-features.ts'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 import { maxTtlDays, maxTtlMs } from '../../model/crdt/version.ts'
@@ -62,7 +63,8 @@ export function importErrorMessage({
     ? `a value expires within ${maxTtlDays} days: give an earlier time, or none`
     : undefined
   return (
-    keyErrorMessage(databaseChannel, key)?.replace('a name', 'a key') ??
+    nameErrorMessage(key, maxNameBytes, 'key') ??
+    databaseKeyErrorMessage(key) ??
     databaseValueErrorMessage(value) ??
     expiryErrorMessage
   )
