@@ -125,7 +125,9 @@ export class MulticastSocket {
 async function bind(family: SocketFamily, port: number, address?: string): Promise<Socket> {
   const socket = createSocket({ type: family, reuseAddr: true, ipv6Only: family === 'udp6' })
   try {
-    await once(socket.bind(port, address), 'listening')
+    // The workers of `node:cluster` would otherwise share one socket, and each packet would reach
+    // only one of them. Other programs can still bind the port.
+    await once(socket.bind({ port, address, exclusive: true }), 'listening')
     socket.setMulticastTTL(255)
     return socket
   } catch (error) {
