@@ -38,7 +38,10 @@ export interface SeedsDependencies {
   readonly detector: Pick<FailureDetector, 'isSilent'>
   readonly network: Pick<Network, 'lookUp'>
   readonly clock: Clock
-  /** Whether this node admits only known hosts. An observed address does not make a host known. */
+  /**
+   * Whether this node admits only known hosts. If so, it does not dial the observed addresses of an
+   * absent server, because they may now belong to a host that it would not admit.
+   */
   readonly filtersByAddress: boolean
 }
 
@@ -83,6 +86,11 @@ export class Seeds {
 
   membersAt(seed: Seed): readonly Member[] {
     return this.#membersBySeed.get(seed) ?? []
+  }
+
+  /** Returns all seeds of the members that may be at this seed. */
+  siblingsOf(seed: Seed): Seed[] {
+    return this.membersAt(seed).flatMap((member) => this.of(member))
   }
 
   /** Returns whether the member has been dialled in vain at each of its addresses. */

@@ -116,6 +116,52 @@ describe('a crashed temporary node', () => {
   })
 })
 
+describe.for(seedsAtLevel({ gate: 2, full: 10 }))('two temporary nodes (seed %i)', (seed) => {
+  test('heal within 4 s without their seed, after a router has rejected all packets', async () => {
+    const cluster = new VirtualCluster({ seed })
+    cluster.hub.isFaithful = true
+    const line = cluster.hub.line(['far'])
+    const [first] = await addServers(cluster, 1)
+    const near = await startScript(first, 'near')
+    const far = await startScript(first, 'far')
+    await cluster.pass(10_000)
+    await first.stop()
+
+    line.outage = 'reject'
+    line.isOut = true
+    await cluster.pass(7 * minuteMs + 30_000 * cluster.random())
+    expect(await timeHealing(line, near, far)).toBeLessThan(4000)
+  })
+})
+
+describe.for(seedsAtLevel({ gate: 2, full: 10 }))('a backup path (seed %i)', (seed) => {
+  test('takes over before any lamp goes off (invariant 10)', async () => {
+    const { cluster, line, office, branch } = await startSites(seed, { nat: true })
+    const lost = recordLostLamps(office, branch)
+    const { network } = branch
+
+    // A virtual host has one address, so the branch's calls are redirected: the backup address
+    // leads to the head office, and the address that was in use leads nowhere.
+    const [real] = office.node.addresses()
+    const backup = '/ip4/192.0.2.1/tcp/4001'
+    vi.spyOn(office.network, 'addresses').mockReturnValue([real!, backup])
+    await cluster.pass(5000 + 2000 * cluster.random())
+    const redirect = (address: string): string => (address === backup ? real! : backup)
+    const dial = network.dial.bind(network)
+    const probe = network.isListening.bind(network)
+    network.dial = (addresses, ...rest) => dial(addresses.map(redirect), ...rest)
+    network.isListening = (address, ...rest) => probe(redirect(address), ...rest)
+
+    line.isOut = true
+    await waitUntil(cluster, () => network.neighbours.size === 0, minuteMs, 10)
+    line.isOut = false
+
+    await waitUntil(cluster, () => network.neighbours.size === 1, 2000, 10)
+    await cluster.pass(5000)
+    expect(lost).toEqual([])
+  })
+})
+
 describe('a host that has refused connections for ten minutes', () => {
   test('is reached within 2 s of its start if it is configured', async () => {
     const { cluster, office } = await startSites(1, { nat: true })
