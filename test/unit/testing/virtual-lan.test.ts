@@ -58,3 +58,16 @@ describe('a node that stops behind a WAN link', () => {
     await cluster.waitFor(() => onEnd.mock.calls.length > 0, 1000)
   })
 })
+
+describe('a server behind a WAN link', () => {
+  test('reaches a peer that is configured with the port of the application', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'])
+    const options = { listen: ['0.0.0.0:7946'], peers: ['server1:7946'] }
+    const [office, branch] = await addServers(cluster, 2, options)
+
+    await office.node.set('device_state', 'PJSIP/alice', 'INUSE')
+
+    await cluster.waitFor(() => branch.node.get('device_state', 'PJSIP/alice') === 'INUSE')
+  })
+})
