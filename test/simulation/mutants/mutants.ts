@@ -526,5 +526,33 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: 'const overdraftFactor = 1',
       test: { file: 'limits-and-restarts', title: 'fills its share' },
     },
+    {
+      name: 'a host without a route counts as refusing, and so as crashed',
+      invariant: 10,
+      find: "code === 'ECONNREFUSED' ? 'refused' : 'unreachable'",
+      replace: "'refused'",
+      test: { file: 'network/network.test', title: 'a missing route' },
+    },
+    {
+      name: 'a node publishes only to its gossipsub mesh',
+      invariant: 8,
+      find: 'floodPublish: true',
+      replace: 'floodPublish: false',
+      test: { file: 'workarounds.slow', title: 'a peer outside the mesh' },
+    },
+    {
+      name: 'a grafted peer is not added to the gossipsub mesh',
+      invariant: 8,
+      find: 'this.#graftScores.set(peer, 1 + Math.max(0, ...this.#graftScores.values()))',
+      replace: '',
+      test: { file: 'workarounds.slow', title: 'forwards to a grafted peer' },
+    },
+    {
+      name: 'a stalled connection stays open beside a working one',
+      invariant: 1,
+      find: 'if (isStallMasked)',
+      replace: 'if (false)',
+      test: { file: 'workarounds.slow', title: 'closes a stalled connection' },
+    },
   ],
 }

@@ -95,6 +95,14 @@ describe('the libp2p network', () => {
     await expect.poll(() => onGreeting.mock.calls).toEqual([[b.peer, true, expect.any(Number)]])
   })
 
+  it('does not take a missing route for a refusal', async (t) => {
+    const { network } = await startTestPeer(t)
+    // TCP has no route to the broadcast address of the loopback network.
+    const address = '/ip4/127.255.255.255/tcp/4001'
+
+    expect(await network.isRefused(address)).toBe(false)
+  })
+
   it('diagnoses a different cluster key, however the hang-up crosses its writes', async (t) => {
     // The peer needs a process of its own, so that it can hang up between two writes of the dialler.
     const script = `const server = net.createServer((socket) => {

@@ -89,6 +89,18 @@ async function startPair(): Promise<{ a: Peer; b: Peer; connection: Connection }
   return { a, b, connection: await connect(a, b) }
 }
 
+/** Starts a hub whose mesh has six peers, including `author`. The peer `late` is outside it. */
+async function startFullMesh(): Promise<{ author: Peer; hub: Peer; late: Peer }> {
+  const { a: author, b: hub } = await startPair()
+  for (let count = 0; count < 5; count += 1) await connect(await startPeer(), hub)
+  // Wait for the next gossipsub heartbeat, which fills the hub's mesh with these six peers.
+  await sleep(400)
+  const neverGrafts = gossipsub({ globalSignaturePolicy: 'StrictNoSign', D: 0, Dlo: 0, Dout: 0 })
+  const late = await startPeer('ours', neverGrafts)
+  await connect(late, hub)
+  return { author, hub, late }
+}
+
 function publish({ topic, node }: Peer, bytes = 16): void {
   topic.publish(node, Buffer.alloc(bytes, crypto.randomUUID()))
 }
@@ -132,14 +144,16 @@ describe('gossip', () => {
     await expect.poll(() => peers.filter(({ received }) => received.length > 0).length).toBe(14)
   })
 
+  test('sends its own messages to a peer outside the mesh', async () => {
+    const { hub, late } = await startFullMesh()
+
+    publish(hub)
+
+    await expect.poll(() => late.received.length, { timeout: 10_000 }).toBe(1)
+  })
+
   test('forwards to a grafted peer although the mesh is full', async () => {
-    const { a: author, b: hub } = await startPair()
-    for (let count = 0; count < 5; count += 1) await connect(await startPeer(), hub)
-    // Wait for the next gossipsub heartbeat, which fills the hub's mesh with these six peers.
-    await sleep(400)
-    const neverGrafts = gossipsub({ globalSignaturePolicy: 'StrictNoSign', D: 0, Dlo: 0, Dout: 0 })
-    const late = await startPeer('ours', neverGrafts)
-    await connect(late, hub)
+    const { author, hub, late } = await startFullMesh()
 
     hub.topic.graft(late.id)
 
@@ -238,6 +252,17 @@ describe('a libp2p node', () => {
     const isUnusable = (): boolean =>
       second.status === 'open' && !second.streams.some(isOutboundGossip)
     await expect.poll(isUnusable).toBe(false)
+  })
+
+  test('closes a stalled connection only if a second one hides the stall', async () => {
+    const { a, b, connection } = await startPair()
+    a.connections.closeStalled(connection)
+    expect(connection.status).toBe('open')
+
+    await connect(a, b)
+    a.connections.closeStalled(connection)
+
+    await expect.poll(() => a.topic.isNeighbour(b.id), { timeout: 10_000 }).toBe(false)
   })
 
   test('forgets a peer that has left', async () => {
