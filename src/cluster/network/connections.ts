@@ -96,6 +96,17 @@ export class Connections {
     if (isStallMasked) for (const connection of connections) this.close(connection)
   }
 
+  /**
+   * Closes an outgoing connection if an earlier dial has reached the same peer at another address.
+   * If one of two paths failed, the traffic on the other would hide that from the failure detector.
+   */
+  closeIfRedundant(connection: Connection): void {
+    const outgoing = this.node
+      .getConnections(connection.remotePeer)
+      .filter(({ direction, status }) => direction === 'outbound' && status === 'open')
+    if (outgoing.indexOf(connection) > 0) this.close(connection)
+  }
+
   close(connection: Connection): void {
     connection.abort(new Error('replaced or dead'))
   }
