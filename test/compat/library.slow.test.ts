@@ -176,93 +176,104 @@ const calls: Channel<number> = defineChannel({
   rule: 'sum, or longest',
 })
 
-describe('the library interface of 0.2', () => {
-  test('accepts a custom network, store, keys, clock and log', async () => {
-    const clock = new VirtualClock()
-    const lines: string[] = []
-    const write = (fields: object, message: string): void =>
-      void lines.push(message + JSON.stringify(fields))
-    const logger: PinoLike = { error: write, warn: write, info: write, debug: write }
-    const log: Log = pinoLog(logger)
-    const disk = new Map<string, unknown>()
-    const channels: readonly (ChannelOption | ChannelReference)[] = [
-      calls,
-      'device_state',
-      { channel: 'mwi', publish: true, subscribe: true },
-    ]
-    const optionsOf = (name: string): NodeOptions => ({
-      cluster: 'office',
-      entityId: name === 'a' ? '02:00:00:00:00:0A' : '02:00:00:00:00:0b',
-      name,
-      channels,
-      latestDevices: ['Custom:night*'],
-      listen: ['0.0.0.0:0'],
-      peers: [],
-      mdns: false,
-      clusterKey: name === 'a' ? new Uint8Array(32) : [new Uint8Array(32)],
-      heartbeatMs: 500,
-      entriesMax: 1000,
-      log,
-      clock,
-      network: () => new OwnNetwork(clock),
-      storage: async () => new OwnStorage(name === 'a' ? disk : new Map()),
-      identity: () => ownIdentity(`peer-${name}`),
-    })
-    const letRun = async <Result>(promise: Promise<Result>): Promise<Result> => {
-      let isSettled = false
-      void promise.finally(() => (isSettled = true)).catch(() => {})
-      for (let step = 0; !isSettled && step < 2000; step += 1) await clock.advance(10)
-      return promise
-    }
+/** Creates two nodes with a user-supplied network, store, keys, clock and log. */
+function createPair() {
+  OwnNetwork.all.clear()
+  const clock = new VirtualClock()
+  const lines: string[] = []
+  const write = (fields: object, message: string): void =>
+    void lines.push(message + JSON.stringify(fields))
+  const logger: PinoLike = { error: write, warn: write, info: write, debug: write }
+  const log: Log = pinoLog(logger)
+  const disk = new Map<string, unknown>()
+  const channels: readonly (ChannelOption | ChannelReference)[] = [
+    calls,
+    'device_state',
+    { channel: 'mwi', publish: true, subscribe: true },
+  ]
+  const optionsOf = (name: string): NodeOptions => ({
+    cluster: 'office',
+    entityId: name === 'a' ? '02:00:00:00:00:0A' : '02:00:00:00:00:0b',
+    name,
+    channels,
+    latestDevices: ['Custom:night*'],
+    listen: ['0.0.0.0:0'],
+    peers: [],
+    mdns: false,
+    clusterKey: name === 'a' ? new Uint8Array(32) : [new Uint8Array(32)],
+    heartbeatMs: 500,
+    entriesMax: 1000,
+    log,
+    clock,
+    network: () => new OwnNetwork(clock),
+    storage: async () => new OwnStorage(name === 'a' ? disk : new Map()),
+    identity: () => ownIdentity(`peer-${name}`),
+  })
+  const letRun = async <Result>(promise: Promise<Result>): Promise<Result> => {
+    let isSettled = false
+    void promise.finally(() => (isSettled = true)).catch(() => {})
+    for (let step = 0; !isSettled && step < 2000; step += 1) await clock.advance(10)
+    return promise
+  }
 
-    const [a, b] = [createNode(optionsOf('a')), new Node(optionsOf('b'))]
+  const [a, b] = [createNode(optionsOf('a')), new Node(optionsOf('b'))]
+  return { a, b, disk, lines, letRun }
+}
+
+const counts: MailboxCounts = { newMessages: 1, oldMessages: 2 }
+
+/** Starts both nodes, and waits until they have exchanged a few values. */
+async function startPair(pair = createPair()) {
+  const { a, b, letRun } = pair
+  const prepare = (): Promise<void> => a.set('device_state', 'PJSIP/alice', 'INUSE')
+  const startOptions: StartOptions = { signal: new AbortController().signal, prepare }
+  await letRun(a.start(startOptions))
+  await letRun(b.start())
+  const entity: EntityId = a.entity
+  const limit: WaitOptions = { signal: AbortSignal.timeout(60_000) }
+  const state: DeviceState = await letRun(
+    b.until((node) => node.get('device_state', 'PJSIP/alice'), limit),
+  )
+  expect(state).toBe('INUSE')
+
+  const setOptions: SetOptions = { kept: false, time: 1 }
+  await a.set(calls, 'support', 2, setOptions)
+  await a.set(calls, 'kept', 5)
+  await b.set(calls, 'support', 3)
+  await b.set('mwi', '100@default', counts)
+  await letRun(
+    a.until((node) => node.get(calls, 'support') === 5 && node.get('mwi', '100@default')),
+  )
+  return { ...pair, entity, limit }
+}
+
+describe('a node with the custom network, store, keys, clock and log of 0.2', () => {
+  test('is idle before its start', () => {
+    const { a } = createPair()
     const status: NodeStatus = a.status
     expect([status, a.cluster, a.name, a.keyed]).toEqual(['idle', 'office', 'a', true])
-    const seen: { [Name in keyof NodeEvents]: NodeEvents[Name][] } = {
-      change: [],
-      entry: [],
-      member: [],
-      alarm: [],
-    }
-    const onChange = ({ type, detail }: NodeEvent<ChangeEvent>): void =>
-      void (type === 'change' && seen.change.push(detail))
-    b.addEventListener('change', onChange)
-    b.addEventListener('entry', ({ detail }) => void seen.entry.push(detail), {
-      signal: new AbortController().signal,
-    })
-    b.addEventListener('member', ({ detail }) => void seen.member.push(detail), { once: true })
-    b.addEventListener('alarm', ({ detail }) => void seen.alarm.push(detail))
+  })
 
-    const prepare = (): Promise<void> => a.set('device_state', 'PJSIP/alice', 'INUSE')
-    const startOptions: StartOptions = { signal: new AbortController().signal, prepare }
-    await letRun(a.start(startOptions))
-    await letRun(b.start())
-    const entity: EntityId = a.entity
+  test('uses the given keys, network and log', async () => {
+    const { a, entity, lines } = await startPair()
     expect([entity, a.peer, a.addresses()]).toEqual([
       '02:00:00:00:00:0a',
       'peer-a',
       ['/memory/peer-a'],
     ])
-    const limit: WaitOptions = { signal: AbortSignal.timeout(60_000) }
-    const state: DeviceState = await letRun(
-      b.until((node) => node.get('device_state', 'PJSIP/alice'), limit),
-    )
-    expect(state).toBe('INUSE')
+    expect(lines.join('\n')).toContain('joined the cluster office')
+  })
 
-    const setOptions: SetOptions = { kept: false, time: 1 }
-    await a.set(calls, 'support', 2, setOptions)
-    await a.set(calls, 'kept', 5)
-    await b.set(calls, 'support', 3)
-    const counts: MailboxCounts = { newMessages: 1, oldMessages: 2 }
-    await b.set('mwi', '100@default', counts)
-    await letRun(
-      a.until((node) => node.get(calls, 'support') === 5 && node.get('mwi', '100@default')),
-    )
+  test('applies the rules of a channel for persistent and invalid keys', async () => {
+    const { a, disk } = await startPair()
     expect([...disk.keys()]).toContain('entry/calls/kept')
     await expect(a.set(calls, 'bad', 1)).rejects.toMatchObject({
       code: 'invalid-argument' satisfies ErrorCode,
     })
+  })
 
+  test('lists and explains values', async () => {
+    const { a, b, entity } = await startPair()
     const values: ValueView<number>[] = a.list(calls, 'supp*')
     expect(values).toEqual([{ key: 'support', value: 5 }])
     const entries: Iterable<EntryView<number>> = a.entries(calls, 'support')
@@ -294,7 +305,10 @@ describe('the library interface of 0.2', () => {
       1,
       expect.any(String),
     ])
+  })
 
+  test('watches keys', async () => {
+    const { a, b, entity, letRun } = await startPair()
     const watchOptions: WatchOptions<typeof calls> = {
       channel: calls,
       initial: true,
@@ -315,6 +329,12 @@ describe('the library interface of 0.2', () => {
       value: { before: 5, after: 3, by: entity, skipped: 0 },
     })
     await watch.return!()
+  })
+
+  test('describes its members, channels and statistics', async () => {
+    const { a, b, letRun } = await startPair()
+    await a.unset(calls, 'support')
+    await letRun(a.settled())
 
     const [self, other]: MemberView[] = a.members()
     const role: ChannelRole = { channel: 'calls', publish: true, subscribe: true }
@@ -347,7 +367,10 @@ describe('the library interface of 0.2', () => {
       own_connections: 1,
     }
     expect(a.stats()).toMatchObject(stats)
+  })
 
+  test('checks the cluster and measures round trips', async () => {
+    const { a, b, limit, letRun } = await startPair()
     const report: CheckReport = await letRun(a.settled(limit))
     const checked: CheckedMember = { entity: b.entity, name: 'b', verdict: 'agrees', findings: [] }
     expect(report).toMatchObject({ agreed: true, members: [checked], alarms: [] })
@@ -362,15 +385,39 @@ describe('the library interface of 0.2', () => {
       timed!.questionMs.length,
       timed!.changeMs.length,
     ]).toEqual([2, b.entity, 'b', 2, 2])
+  })
 
+  test('changes its peers and entity ID, and stops', async () => {
+    const { a, b, disk, letRun } = await startPair()
     a.usePeers(['10.0.0.7:4001'])
     await a.useEntity(entityIdOf(3))
     expect([a.entity, disk.get('entity')]).toEqual([entityIdOf(3), entityIdOf(3)])
-    b.removeEventListener('change', onChange)
     const stopOptions: StopOptions = { returnMs: 100 }
     await letRun(a.stop(stopOptions))
     await letRun(b[Symbol.asyncDispose]())
     expect(a.status).toBe('stopped')
+  })
+
+  test('emits events', async () => {
+    const pair = createPair()
+    const { b } = pair
+    const seen: { [Name in keyof NodeEvents]: NodeEvents[Name][] } = {
+      change: [],
+      entry: [],
+      member: [],
+      alarm: [],
+    }
+    const onChange = ({ type, detail }: NodeEvent<ChangeEvent>): void =>
+      void (type === 'change' && seen.change.push(detail))
+    b.addEventListener('change', onChange)
+    b.addEventListener('entry', ({ detail }) => void seen.entry.push(detail), {
+      signal: new AbortController().signal,
+    })
+    b.addEventListener('member', ({ detail }) => void seen.member.push(detail), { once: true })
+    b.addEventListener('alarm', ({ detail }) => void seen.alarm.push(detail))
+
+    const { entity } = await startPair(pair)
+    b.removeEventListener('change', onChange)
 
     const change: ChangeEvent = {
       channel: 'device_state',
@@ -391,9 +438,10 @@ describe('the library interface of 0.2', () => {
       expect.objectContaining({ ...entry, time: expect.any(Number) }),
     )
     expect(seen.member).toEqual([expect.objectContaining(member)])
-    expect(lines.join('\n')).toContain('joined the cluster office')
   })
+})
 
+describe('the library interface of 0.2', () => {
   test('keeps the fields and codes of alarms and errors', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b]: VirtualServer[] = await cluster.add(2, { entityId: entityIdOf(9) })

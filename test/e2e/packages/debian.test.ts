@@ -43,6 +43,15 @@ dpkg-deb -Znone --build next earlier.deb`
   await execFileAsync('sh', ['-c', script, 'sh', directory, root, uncompressed])
 }
 
+/** Runs one step of a test whose steps build on each other, and names the step if it fails. */
+async function step(name: string, run: () => Promise<void>): Promise<void> {
+  try {
+    await run()
+  } catch (cause) {
+    throw new Error(`the step "${name}" failed`, { cause })
+  }
+}
+
 describe('the Debian package', () => {
   test(
     'is installed, upgraded, removed and purged on a new system',
@@ -71,123 +80,153 @@ describe('the Debian package', () => {
       const install = (name: string): Promise<string> =>
         system.run(`apt-get install -y /srv/${name}.deb 2>&1 </dev/null`)
 
-      const installation = example('install.md', 'apt install')
-      const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
-      expect(await system.run(first)).toContain('lampfield asterisk setup')
-      expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
-      expect(
-        await system.run(
-          'systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js',
-        ),
-      ).toBe('active\nenabled\nno Node.js')
-      expect(
-        await system.run(
-          'cd / && md5sum --check /var/lib/dpkg/info/lampfield.md5sums --ignore-missing',
-        ),
-      ).toContain('usr/lib/lampfield/node: OK')
-      expect(await system.run('lampfield --version')).toMatch(/^\d+\.\d+\.\d+\nNode\.js 24\./)
-      expect(await system.run('lampfield members; lampfield devices')).toMatch(
-        /02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/,
-      )
+      await step('installs and starts the service', async () => {
+        const installation = example('install.md', 'apt install')
+        const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
+        expect(await system.run(first)).toContain('lampfield asterisk setup')
+        expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
+        expect(await system.run('ls /usr/share/doc/lampfield/control')).toBe(
+          'grafana-dashboard.json',
+        )
+        expect(
+          await system.run(
+            'systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js',
+          ),
+        ).toBe('active\nenabled\nno Node.js')
+        expect(
+          await system.run(
+            'cd / && md5sum --check /var/lib/dpkg/info/lampfield.md5sums --ignore-missing',
+          ),
+        ).toContain('usr/lib/lampfield/node: OK')
+        expect(await system.run('lampfield --version')).toMatch(/^\d+\.\d+\.\d+\nNode\.js 24\./)
+      })
 
-      // Another user must not be able to start a node with the default data directory. That node
-      // would have the same entity ID, and replace the service's states.
-      expect(await system.run("su -s /bin/sh nobody -c 'lampfield start' 2>&1 || true")).toMatch(
-        /\/var\/lib\/lampfield\/store.* cannot be used .*--data-dir/,
-      )
+      await step('reads the data of release 0.1', async () => {
+        expect(await system.run('lampfield members; lampfield devices')).toMatch(
+          /02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/,
+        )
+      })
+
+      await step('keeps other users out of its data directory', async () => {
+        // Another user must not be able to start a node with the default data directory. That node
+        // would have the same entity ID, and replace the service's states.
+        expect(await system.run("su -s /bin/sh nobody -c 'lampfield start' 2>&1 || true")).toMatch(
+          /\/var\/lib\/lampfield\/store.* cannot be used .*--data-dir/,
+        )
+      })
 
       const second = '--data-dir /var/tmp/second'
-      system.spawn(`lampfield ${second} start --name second`)
-      await until(() => system.outputIncludes('lampfield members', 'second'))
-      await system.run('lampfield set Custom:door INUSE')
-      await until(() => system.outputIncludes(`lampfield ${second} get Custom:door`, 'INUSE'))
+      await step('shares states with a second node', async () => {
+        system.spawn(`lampfield ${second} start --name second`)
+        await until(() => system.outputIncludes('lampfield members', 'second'))
+        await system.run('lampfield set Custom:door INUSE')
+        await until(() => system.outputIncludes(`lampfield ${second} get Custom:door`, 'INUSE'))
+      })
+
       const changes = system.spawn(`lampfield ${second} watch --json`)
 
-      await system.run("sed -i 's/^.general.$/&\\nloglevel = debug/' /etc/lampfield/lampfield.conf")
-      expect(await system.run('systemctl reload lampfield || echo refused')).toContain('refused')
-      for (const command of [
-        'lampfield status || true',
-        'journalctl --unit lampfield -p warning',
-      ]) {
-        await expect
-          .poll(() => system.run(command))
-          .toMatch(/lampfield\.conf:\d+: loglevel is unknown/)
-      }
-      await system.run("sed -i '/^loglevel/d' /etc/lampfield/lampfield.conf")
+      await step('refuses to reload an invalid configuration', async () => {
+        await system.run(
+          "sed -i 's/^.general.$/&\\nloglevel = debug/' /etc/lampfield/lampfield.conf",
+        )
+        expect(await system.run('systemctl reload lampfield || echo refused')).toContain('refused')
+        for (const command of [
+          'lampfield status || true',
+          'journalctl --unit lampfield -p warning',
+        ]) {
+          await expect
+            .poll(() => system.run(command))
+            .toMatch(/lampfield\.conf:\d+: loglevel is unknown/)
+        }
+        await system.run("sed -i '/^loglevel/d' /etc/lampfield/lampfield.conf")
+      })
 
       const changeName = "sed -i 's/^.general.$/&\\nname = first/' /etc/lampfield/lampfield.conf"
-      await system.run(`${changeName} && systemctl reload lampfield`)
-      await until(() =>
-        system.outputIncludes('journalctl --unit lampfield', 'the node must be restarted for name'),
-      )
-      await install('next')
-      await until(() => system.outputIncludes('lampfield check --others 1', 'all agree'))
-      await until(() => system.outputIncludes(`lampfield ${second} members`, 'first'))
-      expect(changes(), 'no lamp changes during an upgrade').toBe('')
-
-      await system.run('apt-get remove -y lampfield')
-      await until(() => changes().includes('"after":null'))
-      expect(
-        await system.run(
-          'ls /etc/lampfield /var/lib/lampfield; ls /usr/lib/lampfield 2>&1 || true',
-        ),
-      ).toMatch(/lampfield.conf[^]*No such file/)
-      await system.run('apt-get purge -y lampfield')
-      expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
-
-      // The service user must not be able to make root write to another file by planting a symlink.
-      await system.run(
-        'install -d -o lampfield /etc/lampfield && su -s /bin/sh lampfield -c "ln -s /etc/nologin /etc/lampfield/lampfield.conf"',
-      )
-      await expect(install('first')).rejects.toMatchObject({
-        stdout: expect.stringContaining('lampfield.conf cannot be changed'),
+      await step('is upgraded without changing a lamp', async () => {
+        await system.run(`${changeName} && systemctl reload lampfield`)
+        await until(() =>
+          system.outputIncludes(
+            'journalctl --unit lampfield',
+            'the node must be restarted for name',
+          ),
+        )
+        await install('next')
+        await until(() => system.outputIncludes('lampfield check --others 1', 'all agree'))
+        await until(() => system.outputIncludes(`lampfield ${second} members`, 'first'))
+        expect(changes(), 'no lamp changes during an upgrade').toBe('')
       })
-      expect(await system.run('ls /etc/nologin 2>&1 || apt-get purge -y lampfield')).toContain(
-        'No such file',
-      )
 
-      // Upgrade from 0.2 with an edited configuration file. The 0.2 package prompted in that
-      // situation, which would make this installation fail.
-      await install('earlier')
-      await system.run(changeName)
-      await system.run('lampfield systemd >/etc/systemd/system/lampfield.service')
-      expect(await install('next')).toContain('rm /etc/systemd/system/lampfield.service')
-      expect(await system.run('cat /etc/lampfield/lampfield.conf; ls /etc/lampfield')).toMatch(
-        /\nname = first\n[^]*\nlampfield\.conf$/,
-      )
-      await system.run(
-        'rm /etc/systemd/system/lampfield.service && systemctl daemon-reload && systemctl restart lampfield',
-      )
+      await step('is removed, and then purged', async () => {
+        await system.run('apt-get remove -y lampfield')
+        await until(() => changes().includes('"after":null'))
+        expect(
+          await system.run(
+            'ls /etc/lampfield /var/lib/lampfield; ls /usr/lib/lampfield 2>&1 || true',
+          ),
+        ).toMatch(/lampfield.conf[^]*No such file/)
+        await system.run('apt-get purge -y lampfield')
+        expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
+      })
 
-      // Old versions of systemd lose readiness notifications, so the unit must not depend on them
-      // there.
-      const showServiceType = 'systemctl show --property Type,WatchdogUSec lampfield'
-      const oldSystemctl = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
-      await writeFile(join(debian, 'usr/sbin/systemctl'), oldSystemctl, { mode: 0o755 })
-      expect(
-        await system.run(`dpkg-reconfigure lampfield && ${showServiceType} && lampfield systemd`),
-      ).toMatch(/^Type=simple\nWatchdogUSec=0\n[^]*Type=simple\nNotify/)
-      expect(
+      await step('refuses a symlink as its configuration file', async () => {
+        // Otherwise the service user could make root write to another file.
         await system.run(
-          `rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${showServiceType}`,
-        ),
-      ).toBe('Type=notify\nWatchdogUSec=30s')
+          'install -d -o lampfield /etc/lampfield && su -s /bin/sh lampfield -c "ln -s /etc/nologin /etc/lampfield/lampfield.conf"',
+        )
+        await expect(install('first')).rejects.toMatchObject({
+          stdout: expect.stringContaining('lampfield.conf cannot be changed'),
+        })
+        expect(await system.run('ls /etc/nologin 2>&1 || apt-get purge -y lampfield')).toContain(
+          'No such file',
+        )
+      })
 
-      // A permanent failure, such as a damaged store, must not make systemd restart the daemon in a
-      // tight loop.
-      await system.run(
-        'systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield',
-      )
-      await until(() =>
-        system.outputIncludes(
-          'journalctl --unit lampfield',
-          'the store in /var/lib/lampfield/store is damaged',
-        ),
-      )
-      await setTimeout(2000)
-      expect(await system.run('systemctl show --property NRestarts --value lampfield')).toBe('0')
-      await system.run('apt-get purge -y lampfield')
-      expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
+      await step('keeps an edited configuration of release 0.2', async () => {
+        // The 0.2 package prompted about an edited file, which would make this installation fail.
+        await install('earlier')
+        await system.run(changeName)
+        await system.run('lampfield systemd >/etc/systemd/system/lampfield.service')
+        expect(await install('next')).toContain('rm /etc/systemd/system/lampfield.service')
+        expect(await system.run('cat /etc/lampfield/lampfield.conf; ls /etc/lampfield')).toMatch(
+          /\nname = first\n[^]*\nlampfield\.conf$/,
+        )
+        await system.run(
+          'rm /etc/systemd/system/lampfield.service && systemctl daemon-reload && systemctl restart lampfield',
+        )
+      })
+
+      await step('adapts its unit to the version of systemd', async () => {
+        // Old versions of systemd lose readiness notifications, so the unit must not depend on them
+        // there.
+        const showServiceType = 'systemctl show --property Type,WatchdogUSec lampfield'
+        const oldSystemctl = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
+        await writeFile(join(debian, 'usr/sbin/systemctl'), oldSystemctl, { mode: 0o755 })
+        expect(
+          await system.run(`dpkg-reconfigure lampfield && ${showServiceType} && lampfield systemd`),
+        ).toMatch(/^Type=simple\nWatchdogUSec=0\n[^]*Type=simple\nNotify/)
+        expect(
+          await system.run(
+            `rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${showServiceType}`,
+          ),
+        ).toBe('Type=notify\nWatchdogUSec=30s')
+      })
+
+      await step('is not restarted at once with a damaged store', async () => {
+        // A permanent failure must not make systemd restart the daemon in a tight loop.
+        await system.run(
+          'systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield',
+        )
+        await until(() =>
+          system.outputIncludes(
+            'journalctl --unit lampfield',
+            'the store in /var/lib/lampfield/store is damaged',
+          ),
+        )
+        await setTimeout(2000)
+        expect(await system.run('systemctl show --property NRestarts --value lampfield')).toBe('0')
+        await system.run('apt-get purge -y lampfield')
+        expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
+      })
     },
   )
 
