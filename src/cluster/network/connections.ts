@@ -14,6 +14,8 @@ import { Pinger } from './pings.ts'
 const peerRecordRetentionMs = 10_000
 
 interface ConnectionState {
+  /** When the handshake finished. libp2p's `timeline.open` is when it began, in whole milliseconds. */
+  readonly establishedAt: number
   readonly handshakeMs: number
   readonly pinger: Pinger
 }
@@ -37,7 +39,8 @@ export class Connections {
       const pinger = new Pinger(connection, pingProtocol, telemetry, (roundTripMs) =>
         onAck(peer, roundTripMs),
       )
-      this.#states.set(connection, { handshakeMs: Date.now() - connection.timeline.open, pinger })
+      const handshakeMs = Date.now() - connection.timeline.open
+      this.#states.set(connection, { establishedAt: performance.now(), handshakeMs, pinger })
     })
     node.addEventListener('connection:close', ({ detail: connection }) => {
       this.#closeUnusableSiblings(connection)
@@ -133,7 +136,7 @@ export class Connections {
    * stream when that connection closes. So if the oldest connection has closed and the remaining
    * ones do not carry gossip in both directions, this method closes them too.
    *
-   * The remaining connections can carry the gossip if two handshakes finished out of order. The
+   * The remaining connections can carry the gossip if the peer saw them open in another order. The
    * oldest connection was then unused, and merely timed out after two minutes.
    */
   #closeUnusableSiblings(closed: Connection): void {
@@ -144,7 +147,9 @@ export class Connections {
     const streams = siblings.flatMap((sibling) => sibling.streams)
     const gossipStreams = streams.filter(({ protocol }) => protocol?.startsWith('/meshsub/'))
     const hasBothDirections = new Set(gossipStreams.map(({ direction }) => direction)).size === 2
-    const wasFirst = siblings.every(({ timeline }) => timeline.open >= closed.timeline.open)
+    const establishedAt = (connection: Connection): number =>
+      this.#states.get(connection)?.establishedAt ?? Number.POSITIVE_INFINITY
+    const wasFirst = siblings.every((sibling) => establishedAt(sibling) > establishedAt(closed))
 
     if (wasFirst && !hasBothDirections) for (const sibling of siblings) this.close(sibling)
   }

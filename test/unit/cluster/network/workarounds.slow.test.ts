@@ -341,6 +341,19 @@ describe('a dial', () => {
     expect(connectSocket.mock.results[0]!.value).toMatchObject({ bytesWritten: 0 })
   })
 
+  test('of two addresses at once keeps exactly one connection', async () => {
+    const network = await startNetwork()
+    const peer = await startPeer()
+    const addresses = [await startProxy(peer), await startProxy(peer)]
+    // Both connections often begin in the same millisecond.
+    vi.spyOn(Date, 'now').mockReturnValue(Date.now())
+
+    await Promise.all(addresses.map((address) => network.dial([address])))
+
+    await expect.poll(() => peer.topic.neighbourCount, { timeout: 10_000 }).toBe(1)
+    await expect.poll(() => peer.node.getConnections().length, { timeout: 10_000 }).toBe(1)
+  })
+
   test('reuses the connection to an address', async () => {
     const network = await startNetwork()
     const { node } = await startPeer()
