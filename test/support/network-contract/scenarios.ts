@@ -367,6 +367,12 @@ const failingHosts: Scenario[] = [
     name: 'a host without power is silent, and resets the old connection after its reboot',
     async run(world) {
       const [a, b] = await startConnected(world)
+      // Gossipsub sends a message to build its mesh soon after connecting. If that went unacknowledged,
+      // TCP would retransmit it after the reboot, and so reset the connection too early.
+      await world.sleep(1000)
+      await a.call('greet', b.peer)
+      await a.saw('ack b')
+
       world.powerOff('b')
       await expectSilence(world, a, closedPortOf(b))
       assert.equal(await a.call('probe', b.address, timeoutMs.silent), 'silent')
