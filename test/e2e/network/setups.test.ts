@@ -128,3 +128,18 @@ describe.runIf(canRun)('an application without volumes', () => {
     t.expect(mailbox).toEqual({ newMessages: 2, oldMessages: 0 })
   })
 })
+
+describe.runIf(canRun)('a container that is killed and never returns', () => {
+  test('is forgotten after the configured time', async (t) => {
+    const hosts = createHosts(t, 2)
+    const options = { forgetAfterMs: 1000, peers: ['10.77.0.1'] }
+    const server = await NodeProcess.start(t, { host: hosts[0], ...options })
+    const dataDirectory = join(directory, hosts[1])
+    const killed = await NodeProcess.start(t, { host: hosts[1], dataDirectory, ...options })
+    await expectExchange(t, server, killed)
+
+    killed.signal('SIGKILL')
+
+    await t.expect.poll(() => server.run(({ node }) => node.members().length)).toBe(1)
+  })
+})
