@@ -19,7 +19,7 @@ export interface ListenerOptions {
   /** Removes the listener when the signal is aborted. */
   readonly signal?: AbortSignal | undefined
   /** Whether to remove the listener after its first call. Default: `false`. */
-  readonly once?: boolean
+  readonly once?: boolean | undefined
 }
 
 interface Registration {

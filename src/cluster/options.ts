@@ -41,9 +41,9 @@ export interface ChannelOption {
    */
   readonly channel: ChannelReference
   /** Whether this node can set values in the channel. Default: `true`. */
-  readonly publish?: boolean
+  readonly publish?: boolean | undefined
   /** Whether this node can read and watch the channel's cluster state. Default: `true`. */
-  readonly subscribe?: boolean
+  readonly subscribe?: boolean | undefined
 }
 
 /** Options for `createNode`. The defaults suit a cluster on a single local network. */
@@ -52,40 +52,40 @@ export interface NodeOptions {
    * The cluster name. Nodes form a cluster if they have the same cluster name and cluster key.
    * Default: `lampfield`.
    */
-  readonly cluster?: string
+  readonly cluster?: string | undefined
   /**
    * The permanent ID of this server: six bytes, such as `01:23:45:67:89:ab`. Default: derived from
    * this machine and the data directory, and saved there. With no data directory, new at each
    * start.
    */
-  readonly entityId?: string
+  readonly entityId?: string | undefined
   /** The display name of this node. Default: the host name. */
-  readonly name?: string
+  readonly name?: string | undefined
   /**
    * The directory in which the node saves its entity ID, its persistent entries and the addresses
    * of other nodes. Default: nothing is saved.
    */
-  readonly dataDirectory?: string
+  readonly dataDirectory?: string | undefined
   /** The channels that this node publishes and subscribes to. Default: `device_state` and `mwi`. */
-  readonly channels?: readonly (ChannelOption | ChannelReference)[]
+  readonly channels?: readonly (ChannelOption | ChannelReference)[] | undefined
   /**
    * Patterns, such as `Custom:night*`, for the devices whose most recently written state wins. The
    * states of all other devices are combined by Asterisk's aggregation rules.
    */
-  readonly latestDevices?: readonly string[]
+  readonly latestDevices?: readonly string[] | undefined
   /**
    * The addresses to listen on, written as `10.0.0.7:4001` or as multiaddresses. Discovery uses the
    * same network interfaces. Default: port 4001 on all interfaces, or a free port if 4001 is in
    * use.
    */
-  readonly listen?: readonly string[]
+  readonly listen?: readonly string[] | undefined
   /**
    * The addresses of nodes that multicast DNS cannot discover, written as `pbx2.example.com`,
    * `10.0.0.7:4002` or multiaddresses.
    */
-  readonly peers?: readonly string[]
+  readonly peers?: readonly string[] | undefined
   /** Whether to discover nodes on the local network with multicast DNS. Default: `true`. */
-  readonly mdns?: boolean
+  readonly mdns?: boolean | undefined
   /**
    * The cluster's shared secret, as 32 bytes or 64 hexadecimal digits. Only nodes with the same key
    * can connect. To rotate the key without downtime, pass an array: the first key is used for
@@ -102,7 +102,7 @@ export interface NodeOptions {
    * addresses of members. Default: `everyone`, which raises an alarm if this node has a public
    * address.
    */
-  readonly admit?: 'everyone' | 'known'
+  readonly admit?: 'everyone' | 'known' | undefined
   /**
    * The heartbeat interval in milliseconds, from 100 to 60,000. Use the same value on all nodes.
    * Default: `1000`.
@@ -112,39 +112,39 @@ export interface NodeOptions {
    * detection takes up to 2.5 + max(n, 10) / 4 intervals. Across a WAN link, the timeout is at
    * least 15 seconds.
    */
-  readonly heartbeatMs?: number
+  readonly heartbeatMs?: number | undefined
   /**
    * The maximum number of entries in the cluster, which guards against running out of memory. Once
    * the cluster is above 90% of the limit, nodes that have more than their share cannot add keys.
    * Nodes below their share still can, so a node may have to store up to twice the limit. A member
    * whose own entries exceed the limit is ignored. Default: 250,000.
    */
-  readonly entriesMax?: number
+  readonly entriesMax?: number | undefined
   /**
    * Removes a server from this node's member list, and ends its alarm, once it has been dead for
    * this many milliseconds (at least 1,000). Unlike `forget`, this deletes no value, and the node
    * keeps trying to reach the server. Default: never.
    */
-  readonly forgetAfterMs?: number
+  readonly forgetAfterMs?: number | undefined
   /**
    * The logger, for example `console`. Every connection, sync and status change is logged at the
    * `debug` level. Default: no logging, except that internal errors and lost writes are emitted as
    * process warnings.
    */
-  readonly log?: Log
+  readonly log?: Log | undefined
   /** Replaces the system clock, for tests. */
-  readonly clock?: Clock
+  readonly clock?: Clock | undefined
   /** Replaces the libp2p network, for tests. */
-  readonly network?: () => Network
+  readonly network?: (() => Network) | undefined
   /**
    * Replaces the storage in the data directory, for tests. The node closes the storage when it
    * stops.
    */
-  readonly storage?: () => Promise<Storage>
+  readonly storage?: (() => Promise<Storage>) | undefined
   /** Replaces the key pair and peer ID that the node generates at each start, for tests. */
-  readonly identity?: () => Identity
+  readonly identity?: (() => Identity) | undefined
   /** @internal Overrides how many tombstones are retained per channel, for tests. */
-  readonly deletionsMax?: number
+  readonly deletionsMax?: number | undefined
 }
 
 /** A channel that the node is configured with, and whether it publishes and subscribes to it. */

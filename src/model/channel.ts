@@ -46,37 +46,37 @@ export interface Channel<Value, Summary = Value> {
    * Whether a node saves its own entries, and all lasting values, to disk and restores them after a
    * restart. Pass a function to decide per key. Requires `dataDirectory`. Default: `false`.
    */
-  readonly persistent?: boolean | ((key: string) => boolean)
+  readonly persistent?: boolean | ((key: string) => boolean) | undefined
   /**
    * Whether keys are lasting. A lasting key is a last-writer-wins register: its newest value
    * remains until any node changes or unsets it, even if the node that wrote it is down. The
    * reducer receives only that one entry, so it cannot sum or compare values, and `null` is
    * reserved to mark an unset key. Pass a function to decide per key. Default: `false`.
    */
-  readonly lasting?: boolean | ((key: string) => boolean)
+  readonly lasting?: boolean | ((key: string) => boolean) | undefined
   /**
    * @internal Whether removing a server with `Node.forget` also deletes the values that the server
    * wrote in this channel. Without this, last-writer-wins values stay after their writer is gone.
    * Values that a live server also publishes are not deleted.
    */
-  readonly isForgottenWithServer?: boolean
+  readonly isForgottenWithServer?: boolean | undefined
   /**
    * Returns a message that explains why the validator rejects a value, or `undefined` if the value
    * is valid. `defineChannel` supplies this function when `value` is a schema.
    */
-  readonly valueFault?: (value: unknown) => string | undefined
+  readonly valueFault?: ((value: unknown) => string | undefined) | undefined
   /**
    * Validates a key, and returns an error message or `undefined` if the key is valid. If this
    * function, `lasting` or `persistent` throws for a key, the key is ignored and an alarm is
    * raised. Default: the channel puts no further restrictions on keys.
    */
-  readonly keyFault?: (key: string) => string | undefined
+  readonly keyFault?: ((key: string) => string | undefined) | undefined
   /**
    * A description of any settings that must be the same on all nodes, such as the patterns that
    * select a reducer. `Node.check` reports nodes whose description differs. Default: the name of
    * the reducer.
    */
-  readonly rule?: string
+  readonly rule?: string | undefined
 }
 
 /**
@@ -100,7 +100,7 @@ export interface ChannelDefinition<Value, Summary = Value> extends Omit<
   /** Validates the channel's values: either a type guard, as in `Channel`, or a schema. */
   readonly value: Channel<Value>['value'] | StandardSchema<Value>
   /** Combines the entries for a key, as in `Channel`. Default: the last write wins. */
-  readonly reducer?: Channel<NoInfer<Value>, Summary>['reducer']
+  readonly reducer?: Channel<NoInfer<Value>, Summary>['reducer'] | undefined
 }
 
 /**
@@ -206,7 +206,8 @@ export function defineChannel(definition: ChannelDefinition<unknown>): Channel<u
     throw invalidArgument(`${name} is a built-in channel: use another name`)
   }
   assertArgumentType(`the option value of the channel ${name}`, value, definitionOptionTypes.value)
-  if (validated.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
+  const breaksTies = 'compare' in reducer && reducer.compare !== undefined
+  if (validated.lasting === true && typeof reducer === 'object' && !breaksTies) {
     warnOnce(
       `the channel ${name} is lasting, so its reducer ${reducer.name} gets only the newest value of a key and combines nothing: ` +
         'leave out lasting or the reducer',

@@ -35,14 +35,16 @@ export interface Reducer<Value, Summary = Value> {
   readonly name: string
   /** Computes the cluster state of a key from its entries. */
   reduce(entries: Entries<Value>): Summary
+  // An optional method cannot accept `undefined`, and a plain function type would stop a
+  // `Reducer<number>` from being a `Reducer<unknown>`. So these properties have the types of methods.
   /** Returns one sentence that explains the result, for `Node.explain`. */
-  explain?(entries: Entries<Value>): string
+  explain?: { method(entries: Entries<Value>): string }['method'] | undefined
   /**
    * Breaks the tie between two values of a last-writer-wins (`lasting`) key with the same
    * timestamp. Return a positive number if `a` wins, and a negative one if `b` does. Default: the
    * higher entity ID wins.
    */
-  compare?(a: Value, b: Value): number
+  compare?: { method(a: Value, b: Value): number }['method'] | undefined
 }
 
 /**

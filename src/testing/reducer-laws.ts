@@ -21,7 +21,7 @@ import { entityIdOf } from './virtual-cluster.ts'
 export function assertReducerLaws<Value, Summary>(
   reducer: Reducer<Value, Summary>,
   value: (random: () => number) => Value,
-  { seed, runs = 200 }: { readonly seed: number; readonly runs?: number },
+  { seed, runs = 200 }: { readonly seed: number; readonly runs?: number | undefined },
 ): void {
   const random = seededRandom(seed)
   for (let run = 0; run < runs; run += 1) {

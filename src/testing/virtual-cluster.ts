@@ -77,7 +77,7 @@ export class VirtualCluster {
 
   /**
    * Adds `count` servers, starts a node with the given options on each, and resolves with the new
-   * servers.
+   * servers. An explicit `undefined` for `storage` or `entityId` selects the default of `createNode`.
    */
   async add(count: number, options: NodeOptions = {}): Promise<VirtualServer[]> {
     const added = Array.from({ length: count }, (_, index) => {
@@ -239,7 +239,10 @@ function advanceTimeInStopAndDrain(node: Node, network: VirtualNetwork): void {
 
     // Skip the handoff if the node is killed or suspended, because its timers do not fire and the
     // wait would never end.
-    return stop({ handOverMs: 0, ...(typeof options === 'object' ? options : {}) })
+    return stop({
+      ...(typeof options === 'object' ? options : {}),
+      handOverMs: options?.handOverMs ?? 0,
+    })
   }
 }
 
@@ -307,27 +310,32 @@ export class VirtualServer {
    * Crashes the node, like `kill -9`. With `power: true`, simulates a power failure instead, which
    * leaves the node's connections open at the other end.
    */
-  kill({ power = false }: { readonly power?: boolean } = {}): void {
+  kill({ power = false }: { readonly power?: boolean | undefined } = {}): void {
     this.network.kill(power)
   }
 
   #createNode(): Node {
     const network = new VirtualNetwork(this.cluster.hub, this.name)
     this.network = network
+    const { options } = this
     const node = this.release({
-      name: this.name,
-      clock: network.clock(this),
-      network: () => network,
       storage: async () => this.#createStorage(),
-      identity: () =>
-        (this.#identity =
-          (this.isSetBack ? this.#identity : undefined) ??
-          createVirtualIdentity(this.cluster.random)),
-      ...this.options,
+      ...options,
+      name: options.name ?? this.name,
+      clock: options.clock ?? network.clock(this),
+      network: options.network ?? (() => network),
+      identity: options.identity ?? (() => this.#assignIdentity()),
       log: this.#createLog(),
     })
     advanceTimeInStopAndDrain(node, network)
     return node
+  }
+
+  #assignIdentity(): Identity {
+    if (!this.isSetBack || this.#identity === undefined) {
+      this.#identity = createVirtualIdentity(this.cluster.random)
+    }
+    return this.#identity
   }
 
   #createLog(): Log {

@@ -6,19 +6,19 @@
 /** Options for a simulated WAN link. See `VirtualLan.line`. */
 export interface LineOptions {
   /** The round-trip time of the idle link, in milliseconds. Default: `40`. */
-  readonly roundTripMs?: number
+  readonly roundTripMs?: number | undefined
   /** The bandwidth in each direction. Default: unlimited. */
-  readonly kbitPerSecond?: number
+  readonly kbitPerSecond?: number | undefined
   /**
    * The size of the link's buffer, as the longest time in milliseconds that a packet can be queued.
    * Default: `300`.
    */
-  readonly bufferMs?: number
+  readonly bufferMs?: number | undefined
   /**
    * Whether the site is behind NAT, so that its servers can open connections to other sites but
    * cannot accept connections from them. Default: `false`.
    */
-  readonly nat?: boolean
+  readonly nat?: boolean | undefined
 }
 
 /**

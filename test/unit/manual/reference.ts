@@ -350,6 +350,10 @@ const normalizeSignature = (source: string): string =>
     .replaceAll(/(?<=[^\s{(,=|<])\n\s*(?=\w+\??:)/g, '; ')
     .replaceAll(/\s+/g, ' ')
     .replaceAll(/(?<=\() |,? (?=\))/g, '')
+    // Every optional input accepts `undefined`, so the reference does not repeat that.
+    .replace(/^(\w+\?): \{ method(.*) \}\['method'\] \| undefined$/, '$1$2')
+    .replace(/^(\w+\?: )(?:\((.*)\)|([^(].*)) \| undefined$/, '$1$2$3')
+    .replaceAll(/(?<=\?: \w+) \| undefined/g, '')
     .trim()
 
 const commentOf = (node: ts.Node): string =>

@@ -63,16 +63,63 @@ async function main(): Promise<void> {
 void main()
 `
 
+/** Passes `undefined` for every optional property of each input. */
+const undefinedOptions = `
+import type * as lampfield from 'lampfield'
+import type * as testing from 'lampfield/testing'
+
+type Unset<Input> = { [Key in keyof Input]: {} extends Pick<Input, Key> ? undefined : Input[Key] }
+type Inputs = [
+  lampfield.NodeOptions,
+  lampfield.ChannelOption,
+  lampfield.ChannelDefinition<number>,
+  lampfield.Channel<number>,
+  lampfield.Reducer<number>,
+  lampfield.StartOptions,
+  lampfield.StopOptions,
+  lampfield.SetOptions,
+  lampfield.WatchOptions<'mwi'>,
+  lampfield.LeaderOptions,
+  lampfield.RoundTripOptions,
+  lampfield.ListenerOptions,
+  testing.LineOptions,
+  Parameters<lampfield.Node['entries']>[2],
+  Parameters<testing.VirtualServer['kill']>[0],
+  Parameters<testing.VirtualLan['cut']>[2],
+  Parameters<typeof testing.assertReducerLaws>[2],
+]
+type EachUnset<List> = { [Index in keyof List]: Unset<List[Index]> }
+export const accept = (inputs: EachUnset<Inputs>): Inputs => inputs
+
+export const listen = (node: lampfield.Node, channel?: string) =>
+  node.addEventListener('change', () => {}, { channel })
+export const widen = (reducer: lampfield.Reducer<number>): lampfield.Reducer<unknown> => reducer
+
+// @ts-expect-error The project must have exactOptionalPropertyTypes.
+export const exact: { name?: string } = { name: undefined }
+`
+
 describe('the npm package', () => {
   beforeAll(installTarball, 120_000)
 
   test('compiles and runs in a TypeScript project with "module": "commonjs"', () => {
     writeFileSync(join(directory, 'app/package.json'), '{}')
-    writeFileSync(join(directory, 'app/tsconfig.json'), JSON.stringify({ compilerOptions }))
+    writeFileSync(
+      join(directory, 'app/tsconfig.json'),
+      JSON.stringify({ compilerOptions, files: ['main.ts'] }),
+    )
     writeFileSync(join(directory, 'app/main.ts'), application)
 
     // Compile with TypeScript 6, the last version that has `node10` resolution.
     expect(shell('node_modules/typescript/bin/tsc -p app; node app/main.js')).toBe('idle INUSE\n')
+  })
+
+  test('accepts undefined for optional inputs in a project made by "tsc --init"', () => {
+    mkdirSync(join(directory, 'app/new'))
+    writeFileSync(join(directory, 'app/new/main.mts'), undefinedOptions)
+
+    const tsc = '"$1/node_modules/.bin/tsc"'
+    expect(shell(`cd app/new; ${tsc} --init >/dev/null; ${tsc} --types node`)).toBe('')
   })
 
   // Jest is not a dependency. Like Jest, run the file in a context without the real `process`.

@@ -3,6 +3,7 @@
  * that cannot succeed fails the test.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { NodeOptions } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 
@@ -108,5 +109,18 @@ describe('a virtual cluster', () => {
     const cluster = new VirtualCluster({ seed: 1 })
 
     expect(await cluster.letRun(sleep(1, 'read'))).toBe('read')
+  })
+})
+
+describe('an option that is undefined', () => {
+  test('leaves a server its name, and its virtual clock, network and identity', async () => {
+    const membersWith = async (options: NodeOptions): Promise<unknown> => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [server] = await cluster.add(2, { mdns: false, listen: ['127.0.0.1:0'], ...options })
+      await cluster.pass(1000)
+      return server!.node.members()
+    }
+    const options = { name: undefined, clock: undefined, network: undefined, identity: undefined }
+    expect(await membersWith(options)).toEqual(await membersWith({}))
   })
 })
