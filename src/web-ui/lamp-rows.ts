@@ -3,6 +3,7 @@
  * positions, so that only the visible rows need to be rendered.
  */
 import type { LiveCluster } from './live-cluster.ts'
+import { lookUpDevice, numberOf, technologyPrefixPattern } from './phone-book.ts'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
 
@@ -37,14 +38,6 @@ export interface LampRow {
   /** Index of the row's first device among all devices that pass the filters. */
   readonly firstIndex: number
 }
-
-const technologyPrefixPattern = /^([^/:@]+)[/:](?=.)/
-
-/**
- * Returns the device name without its technology prefix, for the dense view: `PJSIP/100` becomes
- * `100`.
- */
-export const shortNameOf = (device: string): string => device.replace(technologyPrefixPattern, '')
 
 export function layOutRows(
   live: LiveCluster,
@@ -91,7 +84,8 @@ function groupDevicesForView(
     if (view.state !== '' && view.state !== state) continue
 
     const server = live.nameOf(by)
-    if (!search({ names: [device], server, state: value })) continue
+    const names = [device, lookUpDevice(live.states, device)]
+    if (!search({ names, server, state: value })) continue
 
     const kind = technologyPrefixPattern.exec(device)?.[1] ?? 'Other'
     const group = { none: '', server, kind }[view.group]
@@ -103,7 +97,7 @@ function groupDevicesForView(
 }
 
 function denseWidthOf(devices: readonly string[]): number {
-  const longestLabel = devices.reduce((max, device) => Math.max(max, shortNameOf(device).length), 0)
+  const longestLabel = devices.reduce((max, device) => Math.max(max, numberOf(device).length), 0)
   return (
     denseLampMetrics.mark +
     denseLampMetrics.character * Math.min(longestLabel, denseLampMetrics.maxCharacters)

@@ -4,17 +4,11 @@
  */
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import {
-  layOutRows,
-  headingHeight,
-  lastKnownState,
-  rowHeights,
-  shortNameOf,
-  type LampRow,
-} from './lamp-rows.ts'
+import { layOutRows, headingHeight, lastKnownState, rowHeights, type LampRow } from './lamp-rows.ts'
 import type { LiveCluster } from './live-cluster.ts'
 import type { KeyState } from './state-store.ts'
-import { stateColourStyle, StateIcon, IsolatedText } from './marks.tsx'
+import { DisplayName, stateColourStyle, StateIcon, IsolatedText } from './marks.tsx'
+import { lookUpDevice, numberOf } from './phone-book.ts'
 import type { SearchFilter } from './search.ts'
 import type { ViewSettings } from './view.ts'
 import { formatShortTime, stateLabelOf, stateLabels } from './format.ts'
@@ -219,7 +213,8 @@ function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element 
                 <Lamp
                   key={device}
                   device={device}
-                  label={isDense ? shortNameOf(device) : device}
+                  name={lookUpDevice(live.states, device)}
+                  isDense={isDense}
                   lampState={live.states.lampStateOf(device)!}
                   isActive={device === activeDevice}
                   position={[row.firstIndex + index + 1, lampCount]}
@@ -248,7 +243,9 @@ const GroupHeading = ({ group, groupSize, top }: LampRow): JSX.Element => (
 
 interface LampProps {
   readonly device: string
-  readonly label: string
+  /** The name from the phone book, or an empty string. */
+  readonly name: string
+  readonly isDense: boolean
   readonly lampState: KeyState
   readonly isActive: boolean
   /** The lamp's 1-based position and the total number of lamps, for screen readers. */
@@ -258,7 +255,8 @@ interface LampProps {
 
 function Lamp({
   device,
-  label,
+  name,
+  isDense,
   lampState: { value, lastKnownAt },
   isActive,
   position,
@@ -266,6 +264,7 @@ function Lamp({
 }: LampProps): JSX.Element {
   const isLastKnown = lastKnownAt !== undefined
   const text = isLastKnown ? `Last known at ${formatShortTime(lastKnownAt)}` : stateLabelOf(value)
+  const summary = isLastKnown ? `${device}: ${stateLabelOf(value)}. ${text}` : `${device}: ${text}`
   return (
     <div
       role="option"
@@ -277,13 +276,15 @@ function Lamp({
       data-device={device}
       data-state={isLastKnown ? lastKnownState : value}
       style={stateColourStyle(isLastKnown ? undefined : value)}
-      title={isLastKnown ? `${device}: ${stateLabelOf(value)}. ${text}` : `${device}: ${text}`}
+      title={name === '' ? summary : `${name}\n${summary}`}
+      aria-label={isDense && name !== '' ? `${name} ${summary}` : undefined}
       onClick={onClick}
     >
       <StateIcon state={value} />
       <span>
+        {!isDense && <DisplayName name={name} />}
         <b>
-          <IsolatedText>{label}</IsolatedText>
+          <IsolatedText>{isDense ? numberOf(device) : device}</IsolatedText>
         </b>{' '}
         <small>{text}</small>
       </span>

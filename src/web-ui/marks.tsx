@@ -25,3 +25,10 @@ export const IsolatedText = ({ children }: { readonly children: string }): JSX.E
     {children.replaceAll(/[\u061C\u200E\u200F\u202A-\u202E\u2066-\u2069]/g, '\uFFFD')}
   </bdi>
 )
+
+/**
+ * Renders a name from the phone book, in the direction of its script. The name has a line of its
+ * own, so its direction controls cannot affect other text.
+ */
+export const DisplayName = ({ name }: { readonly name: string }): JSX.Element | null =>
+  name === '' ? null : <bdi class="name">{name}</bdi>

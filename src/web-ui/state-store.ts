@@ -55,7 +55,10 @@ export class StateStore {
     channel: Name,
   ): (KeyState<BuiltInValues[Name]> & { readonly key: string })[] {
     const state = this.stateOf(channel)
-    return this.#getSortedKeys(channel, [state]).map((key) => ({ key, ...state.get(key)! }))
+    return this.#getSortedKeys(channel, [state]).map((key) => {
+      const { value, by } = state.get(key)!
+      return { key, value, by }
+    })
   }
 
   get devices(): ReadonlyMap<string, KeyState<DeviceState>> {

@@ -18,7 +18,8 @@ import { DemoServer } from './server.ts'
  * sides change this device and the shared value `demoValueKey`.
  */
 export const demoDevice = 'Custom:lamp'
-export const demoValueKey = 'desk/100'
+// Sorts before the `cidname` values, so that the web UI shows it without scrolling.
+export const demoValueKey = 'agent/100'
 
 /**
  * How long the demo waits for the servers to show a step's result. Nodes normally start within two

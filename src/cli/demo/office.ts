@@ -8,7 +8,17 @@ import type { DeviceState } from '../../model/device-state.ts'
 import { LampfieldError } from '../../model/error.ts'
 import type { DemoServer } from './server.ts'
 
-const phonesPerServer = 12
+/** The names of the phones, for each of the three servers. */
+export const phoneNames: readonly (readonly string[])[] = [
+  ['Reception', 'Director', 'Meeting room', ...nameTeam('Sales', 6), ...nameTeam('Accounts', 3)],
+  ['Help desk', 'Training', 'Kitchen', ...nameTeam('Support', 6), ...nameTeam('Engineer', 3)],
+  ['Warehouse', 'Workshop', 'Gate', ...nameTeam('Dispatch', 6), ...nameTeam('Buyer', 3)],
+]
+
+function nameTeam(role: string, size: number): string[] {
+  return Array.from({ length: size }, (_, index) => `${role} ${index + 1}`)
+}
+
 /**
  * Each server changes the state of one phone per interval, which is slow enough to follow by eye.
  */
@@ -25,16 +35,21 @@ const stateCycle: readonly DeviceState[] = [
   'INUSE',
 ]
 
-/**
- * Reports changing states for one server's phones, numbered from `firstExtension`, until the
- * process exits.
- */
-export async function simulatePhones(
-  { client }: DemoServer,
-  firstExtension: number,
-): Promise<never> {
-  const phones = Array.from({ length: phonesPerServer }, (_, index) => ({
-    device: `PJSIP/${firstExtension + index}`,
+/** Adds one server's phones to the phone book, and starts to simulate their calls. */
+export async function startPhones(server: DemoServer, serverIndex: number): Promise<void> {
+  const devices: string[] = []
+  for (const [index, name] of (phoneNames[serverIndex] ?? []).entries()) {
+    const extension = 100 * (serverIndex + 1) + index + 1
+    await server.client.putValue(`cidname/${extension}`, name)
+    devices.push(`PJSIP/${extension}`)
+  }
+  void simulateCalls(server, devices)
+}
+
+/** Reports changing states for the devices until the process exits. */
+async function simulateCalls({ client }: DemoServer, devices: readonly string[]): Promise<never> {
+  const phones = devices.map((device) => ({
+    device,
     phase: randomInt(stateCycle.length),
   }))
 

@@ -7,7 +7,7 @@ import { createServer, type AddressInfo } from 'node:net'
 import { ReadStream } from 'node:tty'
 import type { Terminal } from '../../user-io/terminal.ts'
 import { DemoCluster, type DemoStep } from './cluster.ts'
-import { simulatePhones } from './office.ts'
+import { startPhones } from './office.ts'
 import { createSteps } from './steps.ts'
 
 const keysHelp = 'Keys: p partitions pbx3, h heals, k kills pbx1, r restarts it, Ctrl-C quits.'
@@ -29,7 +29,7 @@ export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
   await performOrExit(start)
   await performOrExit(set)
   for (const [index, server] of cluster.servers.entries()) {
-    void simulatePhones(server, 100 * (index + 1) + 1)
+    await startPhones(server, index)
     stdout.write(`The web UI of ${server.name} is at ${server.webUiUrl}\n`)
   }
 

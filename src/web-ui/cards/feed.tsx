@@ -5,13 +5,18 @@ import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { StreamedEvent } from '../../api/schemas.ts'
 import { IsolatedText } from '../marks.tsx'
+import { lookUpDevice, lookUpExtension } from '../phone-book.ts'
 import type { Searchable } from '../search.ts'
+import type { StateStore } from '../state-store.ts'
 import { formatTime, formatStatus, formatValue } from '../format.ts'
 import { PagedList, type SearchableCardProps } from './list.tsx'
 
 export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
   const [pausedEvents, setPausedEvents] = useState<readonly StreamedEvent[]>()
-  const events = (pausedEvents ?? live.recentEvents).filter((event) => search(toSearchable(event)))
+  const events = (pausedEvents ?? live.recentEvents).filter((event) => {
+    const item = toSearchable(event)
+    return search({ ...item, names: [...item.names, displayNameOf(event, live.states)] })
+  })
   return (
     <section class="card" id="feed">
       <h2>
@@ -58,6 +63,12 @@ function toSearchable(event: StreamedEvent): Searchable {
   return event.type === 'change'
     ? { names: [event.key], server: event.byName, state: event.after }
     : { names: [event.key], server: event.entityName, state: event.value }
+}
+
+function displayNameOf(event: StreamedEvent, states: StateStore): string {
+  if (event.type === 'alarm' || event.type === 'member') return ''
+  if (event.channel === 'device_state') return lookUpDevice(states, event.key)
+  return event.channel === 'mwi' ? lookUpExtension(states, event.key) : ''
 }
 
 function describeEvent(event: StreamedEvent): JSX.Element {

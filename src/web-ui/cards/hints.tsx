@@ -4,7 +4,8 @@
 import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../model/device-state.ts'
 import { extensionStateOf } from '../../model/hint.ts'
-import { IsolatedText } from '../marks.tsx'
+import { DisplayName, IsolatedText } from '../marks.tsx'
+import { lookUpDevice, lookUpExtension } from '../phone-book.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function HintsCard({
@@ -15,11 +16,14 @@ export function HintsCard({
   const hints = live.hints.map(({ extension, devices }) => {
     const names = devices.map(({ name }) => name)
     const states = names.map((name) => live.states.devices.get(name)?.value)
-    return { extension, names, states }
+    // A hint with several devices, such as a ring group, must not take the name of one member.
+    const deviceName = names.length === 1 ? lookUpDevice(live.states, names[0]!) : ''
+    const displayName = lookUpExtension(live.states, extension) || deviceName
+    return { extension, displayName, names, states }
   })
-  const matching = hints.filter(({ extension, names, states }) =>
+  const matching = hints.filter(({ extension, displayName, names, states }) =>
     search({
-      names: [extension, ...names],
+      names: [extension, displayName, ...names],
       state: combineDeviceStates(states.filter((state) => state !== undefined)),
     }),
   )
@@ -37,8 +41,9 @@ export function HintsCard({
             : 'No hint matches.'
         }
       >
-        {({ extension, names, states }) => (
+        {({ extension, displayName, names, states }) => (
           <li key={extension}>
+            <DisplayName name={displayName} />
             <b>
               <IsolatedText>{extension}</IsolatedText>
             </b>{' '}

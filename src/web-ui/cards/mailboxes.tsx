@@ -3,15 +3,21 @@
  * first.
  */
 import type { JSX } from 'preact'
-import { IsolatedText } from '../marks.tsx'
+import { DisplayName, IsolatedText } from '../marks.tsx'
+import { lookUpExtension } from '../phone-book.ts'
 import { formatValue } from '../format.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Element {
-  const mailboxes = live.states
-    .sortedEntries('mwi')
-    .map(({ key, value, by }) => ({ name: key, counts: value, server: live.nameOf(by) }))
-  const matching = mailboxes.filter(({ name, server }) => search({ names: [name], server }))
+  const mailboxes = live.states.sortedEntries('mwi').map(({ key, value, by }) => ({
+    mailbox: key,
+    name: lookUpExtension(live.states, key),
+    counts: value,
+    server: live.nameOf(by),
+  }))
+  const matching = mailboxes.filter(({ mailbox, name, server }) =>
+    search({ names: [mailbox, name], server }),
+  )
   const withNewMessages = matching.filter(({ counts }) => counts.newMessages > 0)
   const withoutNewMessages = matching.filter(({ counts }) => counts.newMessages === 0)
   return (
@@ -27,10 +33,11 @@ export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Elemen
           mailboxes.length === 0 ? 'No server reports a mailbox.' : 'No mailbox matches.'
         }
       >
-        {({ name, counts, server }) => (
-          <li key={name}>
+        {({ mailbox, name, counts, server }) => (
+          <li key={mailbox}>
+            <DisplayName name={name} />
             <b>
-              <IsolatedText>{name}</IsolatedText>
+              <IsolatedText>{mailbox}</IsolatedText>
             </b>{' '}
             <span>{formatValue('mwi', counts)}</span>{' '}
             <small>

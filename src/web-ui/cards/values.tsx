@@ -13,11 +13,9 @@ export function ValuesCard({
   showNotice,
 }: SearchableCardProps & { readonly showNotice: (message: string) => void }): JSX.Element {
   const [editedValue, setEditedValue] = useState<DatabaseValue>()
-  const values = live.states
-    .sortedEntries('shared_db')
-    .map(({ key, value, by }) => ({ key, value, server: live.nameOf(by) }))
-  const matching = values.filter(({ key, value, server }) =>
-    search({ names: [key, value], server }),
+  const values = live.states.sortedEntries('shared_db')
+  const matching = values.filter(({ key, value, by }) =>
+    search({ names: [key, value], server: live.nameOf(by) }),
   )
 
   return (
@@ -41,7 +39,7 @@ export function ValuesCard({
           values.length === 0 ? 'The cluster has no shared values.' : 'No value matches.'
         }
       >
-        {({ key, value, server }) => (
+        {({ key, value, by }) => (
           <li key={key}>
             <b>
               <IsolatedText>{key}</IsolatedText>
@@ -50,7 +48,7 @@ export function ValuesCard({
               <IsolatedText>{value}</IsolatedText>
             </span>{' '}
             <small>
-              <IsolatedText>{server}</IsolatedText>
+              <IsolatedText>{live.nameOf(by)}</IsolatedText>
               {formatExpiryNote(live.states.expiries.get(key))}
               {live.canWrite && (
                 <>

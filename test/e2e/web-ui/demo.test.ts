@@ -50,6 +50,7 @@ describe('demo --web', () => {
       const pbx1 = await open('pbx1')
       const pbx3 = await open('pbx3')
       await expect.poll(() => pbx1.locator('.lamp[data-device^="PJSIP/"]').count()).toBe(36)
+      await expect.poll(textReader(pbx3, '[data-device="PJSIP/101"]')).toContain('Reception')
 
       demo.stdin.write('p')
       await expectShown(pbx1, 'RINGING', 'Ann')

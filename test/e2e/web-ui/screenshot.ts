@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { chromium } from 'playwright-core'
 import { ApiClient } from '../../../src/api/client/client.ts'
+import { phoneNames } from '../../../src/cli/demo/office.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { cli, startNode, type DaemonProcess } from '../../support/cli.ts'
 import { until } from '../../support/wait.ts'
@@ -55,6 +56,9 @@ try {
     async () =>
       (await cli(['check', '--others', '2', '--data-dir', join(directory, 'pbx1')])).code === 0,
   )
+  for (const [index, name] of phoneNames.flat().entries()) {
+    await clients[0]!.putValue(`cidname/${101 + index}`, name)
+  }
   await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
   for (let number = 101; number <= 136; number += 1) {
     await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, busyPhones[number] ?? 'NOT_INUSE')
