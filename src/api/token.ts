@@ -68,6 +68,6 @@ export function readTokenFile(file: string): string {
     lines.length === 1 ? lines : lines.filter((line) => !/^[#;]/.test(line))
   if (extraLines.length === 0 && tokenPattern.test(token)) return token
   throw unusableFileError(
-    'must have one line of 16 to 512 ASCII characters without spaces: `openssl rand -base64 32` makes such a token',
+    'must have one line of 16 to 512 ASCII characters without spaces: `openssl rand -hex 32` makes such a token',
   )
 }
