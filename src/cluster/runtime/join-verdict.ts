@@ -123,7 +123,7 @@ export function joinStageOf({ sources, unsyncedSources, seeds }: JoinInputs): Jo
   return seeds === 'dialling' || sources.some(isAwaitingDataFrom) ? 'fetching' : 'searching'
 }
 
-const mayStillProvideValues = ({ reach, stage }: JoinSource): boolean =>
+export const mayStillProvideValues = ({ reach, stage }: JoinSource): boolean =>
   reach === 'connected' && stage !== 'searching'
 
 /**

@@ -11,7 +11,7 @@ import {
   type Symptom,
 } from '../../model/condition.ts'
 import type { Cancel } from '../environment.ts'
-import { absenceSymptomsOf } from '../inspection/absences.ts'
+import { absenceSymptomsOf, readinessSymptomsOf } from '../inspection/absences.ts'
 import { toAlarm, alarmSymptomsOf } from '../inspection/alarms.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'
 import { activeIncarnationOf } from '../inspection/members.ts'
@@ -75,8 +75,8 @@ export class Monitor {
 
   /**
    * The number of active alarms whose kind belongs to the public `Alarm` type. That excludes
-   * `server-dead`, `joining` and the daemon's alarms. Informational notes, such as "no other server
-   * was discovered", are not counted either.
+   * `server-dead`, `joining`, `values-missing` and the daemon's alarms. Informational notes, such as
+   * "no other server was discovered", are not counted either.
    */
   get alarmCount(): number {
     const active = [...this.#activeConditions.values()]
@@ -93,6 +93,7 @@ export class Monitor {
   conditions(): Condition[] {
     const pluginSymptoms = [...this.plugins.rules].flatMap((rule) => [...rule()])
     const symptoms = [
+      ...readinessSymptomsOf(this.deps),
       ...absenceSymptomsOf(this.deps),
       ...alarmSymptomsOf(this.deps),
       ...soleRelaySymptomsOf(this.deps),

@@ -117,11 +117,16 @@ describe('an isolated server', () => {
             each.run(({ warnings }) => warnings.filter((text) => text.includes('isolated'))),
           ),
         )
-        return { name, reason, reports, logs }
+        return { name, options, reason, reports, logs }
       })
-      for (const { name, reason, reports, logs } of await Promise.all(pendingResults)) {
+      for (const { name, options, reason, reports, logs } of await Promise.all(pendingResults)) {
         const alarms = [expect.stringMatching(reason)]
-        for (const report of reports) expect(report, name).toMatchObject({ agreed: false, alarms })
+        for (const [index, report] of reports.entries()) {
+          // Only a configured peer of another cluster makes a server lack values. mDNS does not.
+          const isRefusedByPeer = options[index]!.peers?.includes('10.77.0.2') === true
+          const lack = isRefusedByPeer ? [expect.stringContaining('lacks the values')] : []
+          expect(report, name).toMatchObject({ agreed: false, alarms: [...alarms, ...lack] })
+        }
         for (const log of logs) expect(log, name).toEqual(alarms)
       }
     },

@@ -50,6 +50,8 @@ class JoinHistory extends RandomHistory {
 
     wanLink.isOut = this.chance(0.5)
     await this.#expectHandoffOrWarning()
+
+    if (this.chance(0.5)) await this.#joinBehindFailingLink()
   }
 
   async #writeValues({ name, node }: VirtualServer): Promise<void> {
@@ -71,10 +73,7 @@ class JoinHistory extends RandomHistory {
    * the others may have to rely on discovery in their LAN.
    */
   async #addBranch(): Promise<{ branch: VirtualServer[]; wanLink: VirtualLine }> {
-    const names = Array.from(
-      { length: this.pick([1, 2, 3]) },
-      (_, index) => `server${this.servers.length + index + 1}`,
-    )
+    const names = this.#nextNames(this.pick([1, 2, 3]))
     const linkOptions = {
       roundTripMs: this.pick([20, 250, 600]),
       kbitPerSecond: this.pick([128, 512, 10_000]),
@@ -142,6 +141,48 @@ class JoinHistory extends RandomHistory {
         }
       }
     }
+  }
+
+  /**
+   * Adds a second branch, whose WAN link fails soon after each of its servers has completed a
+   * handshake with the head office. The outage outlasts their wait for the first sync.
+   */
+  async #joinBehindFailingLink(): Promise<void> {
+    const names = this.#nextNames(this.pick([2, 3]))
+    const roundTripMs = this.pick([100, 250, 600])
+    const wanLink = this.hub.line(names, { roundTripMs, kbitPerSecond: 512, nat: this.chance(0.5) })
+    this.log('== a branch joins behind a failing link', names, roundTripMs)
+
+    const branch: VirtualServer[] = []
+    for (const name of names) {
+      const options = { ...this.#options, ...this.drawSettings(choices), peers: ['server1'] }
+      branch.push(...(await this.add(1, { ...options, log: this.createNodeLog(name) })))
+      await this.pass(Math.round(3 * roundTripMs * this.random()))
+    }
+    const { neighbours } = this.servers[0]!.network
+    await this.waitFor(() => branch.every(({ node }) => neighbours.has(node.peer)), 30_000)
+    await this.pass(Math.round(6 * roundTripMs * this.random() ** 2))
+
+    this.log('== outage')
+    wanLink.isOut = true
+    const repairAt = this.now + 50_000 + 20_000 * this.random()
+    const isReady = ({ node }: VirtualServer): boolean =>
+      node.hasJoined() && node.readiness.completeness === 'complete'
+
+    while (!branch.every(isReady)) {
+      await this.pass(250)
+      if (wanLink.isOut && this.now >= repairAt) wanLink.isOut = false
+      if (this.now > repairAt + 120_000) this.fail(14, 'the branch is not ready after the outage')
+
+      for (const { name, node } of branch.filter(isReady)) {
+        const missing = [...this.#values.keys()].filter((key) => node.get(db, key) === undefined)
+        if (missing.length > 0) this.fail(19, `${name} is ready without ${missing.length} values`)
+      }
+    }
+  }
+
+  #nextNames(count: number): string[] {
+    return Array.from({ length: count }, (_, index) => `server${this.servers.length + index + 1}`)
   }
 
   /**

@@ -1,0 +1,66 @@
+/**
+ * Tracks the configured peers that refuse this node's cluster key or cluster name. Servers that only
+ * mDNS has found do not count, because separate clusters can share a network.
+ */
+import type { Clock } from '../environment.ts'
+import type { Seed } from '../membership/connectivity/seed.ts'
+import type { Seeds } from '../membership/connectivity/seeds.ts'
+import { hostOf } from '../network/address.ts'
+import type { ConnectFailure } from '../network/network.ts'
+import type { Lack } from './completeness.ts'
+
+/** A peer that has not refused this node for this long is gone. Seeds are dialled more often. */
+const refusalExpiryMs = 60_000
+
+/**
+ * The network needs twice as long as a failed handshake took, and 750 ms more, to find its cause.
+ * On a busy machine the node joins before that, so wait for this many failures, however slow.
+ */
+const diagnosedAfterFailures = 4
+
+export interface RefusalsDependencies {
+  readonly seeds: Pick<Seeds, 'all'>
+  readonly clock: Clock
+}
+
+export class Refusals {
+  readonly #latestBySeed = new WeakMap<Seed, { readonly lack: Lack; readonly expiresAt: number }>()
+
+  constructor(private readonly deps: RefusalsDependencies) {}
+
+  /** A recent refusal by a peer that is still configured, and is not connected. */
+  get current(): Lack | undefined {
+    const refusals = this.#unreachedSeeds().flatMap((seed) => this.#latestBySeed.get(seed) ?? [])
+    return refusals.find(({ expiresAt }) => this.deps.clock.now() < expiresAt)?.lack
+  }
+
+  /** Whether the handshake with a configured peer fails for a reason that is still unknown. */
+  get isDiagnosing(): boolean {
+    return this.#unreachedSeeds().some((seed) => awaitsDiagnosis(seed, this.deps.clock.now()))
+  }
+
+  onConnectFailure({ kind, host }: ConnectFailure): void {
+    if (kind !== 'cluster-key' && kind !== 'cluster-name') return
+
+    const expiresAt = this.deps.clock.now() + refusalExpiryMs
+    for (const seed of this.#unreachedSeeds()) {
+      // A failure names only the host. If the configured port has accepted no connection, the
+      // failure concerns another cluster's node on the same host.
+      if (hostOf(seed.address) === host && seed.hasAccepted) {
+        this.#latestBySeed.set(seed, { lack: { cause: kind, server: host }, expiresAt })
+      }
+    }
+  }
+
+  #unreachedSeeds(): Seed[] {
+    return this.deps.seeds.all.filter(
+      ({ isConfigured, phase }) => isConfigured && phase !== 'reached',
+    )
+  }
+}
+
+/** Returns whether the seed's port answers, but its dials fail for a reason that is still unknown. */
+function awaitsDiagnosis({ phase, failures, deadline }: Seed, now: number): boolean {
+  const isBeingRedialled = failures > 0 && now < deadline
+  return (phase === 'unusable' || isBeingRedialled) && failures < diagnosedAfterFailures
+}
