@@ -169,7 +169,7 @@ export const settingDefinitions = {
       'DURATION',
       'never',
       parseForgetAfterMs,
-      'How long a dead server stays in the member list and raises an alarm, such as 10m. No value is deleted, and a server that returns joins as usual.',
+      'How long a dead server stays in the member list and raises an alarm, such as 10m. No value is deleted, and a server that returns joins as usual. A server that is itself cut off may then show no alarm, but "check --others" detects it.',
     ),
     logLevel: singleSetting(logLevels.join('|'), 'info', oneOf(...logLevels), 'The log level.', {
       isReloadable: true,
