@@ -3,7 +3,14 @@
  * Asterisk. The work is done by three reconcilers, one each for device states, mailboxes and AstDB.
  * See `README.md` for the design, and `link/link.ts` for links and markers.
  */
-import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
+import {
+  every,
+  guardTimers,
+  systemClock,
+  type Cancel,
+  type Clock,
+  type Log,
+} from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
 import { formatConditions, type Symptom } from '../model/condition.ts'
@@ -106,7 +113,10 @@ export class Bridge {
 
   constructor(private readonly options: BridgeOptions) {
     const { node, settings, log, latestDevices = [], entityFixed = false } = options
-    const { clock = systemClock, udp = systemUdp, files = systemFiles } = options
+    const { udp = systemUdp, files = systemFiles } = options
+    const clock = guardTimers(options.clock ?? systemClock, (error) =>
+      node.reportBug('a timer of the bridge', error),
+    )
     this.#clock = clock
 
     const problems = new ProblemTracker(node)

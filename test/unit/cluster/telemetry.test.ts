@@ -1,7 +1,8 @@
 /** Tests the log lines and counters that a node produces when something fails. */
 import type { NodeOptions } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { DeadlineTimer, guardTimers } from '../../../src/cluster/environment.ts'
 import { GossipMessage } from '../../../src/cluster/feed/messages.ts'
 import { forgeUpdate } from '../../support/hostile-member.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
@@ -102,6 +103,36 @@ describe('a bug in a background task', () => {
     await expect(cluster.pass(100)).rejects.toThrow(/RangeError: a bug\n +at /)
     expect(lines).toContain('error internal error in a task, please report it: a bug')
     expect(a.node.stats()['internal_errors']).toBe(1)
+  })
+
+  test.for(['a timer', 'a commit'])('is logged in %s, and the heartbeats go on', async (task) => {
+    const { cluster, lines, a } = await startWithLogCapture()
+    await cluster.pass(10_300)
+    const publish = vi.spyOn(a.network, 'publish').mockImplementationOnce(() => {
+      throw new RangeError('a bug')
+    })
+    if (task === 'a commit') await a.node.set('device_state', 'PJSIP/100', 'INUSE')
+
+    await expect(cluster.pass(1000)).rejects.toThrow('a bug')
+    expect(lines).toContain(`error internal error in ${task}, please report it: a bug`)
+    await cluster.pass(1000)
+    expect(publish.mock.calls.length).toBeGreaterThan(1)
+  })
+
+  test('does not stop a timer whose task sets its own next deadline', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const task = vi.fn<() => void>().mockImplementationOnce(() => {
+      throw new RangeError('a bug')
+    })
+    const timer = new DeadlineTimer(
+      guardTimers(cluster.clock, () => {}),
+      task,
+    )
+    timer.start()
+    timer.wakeBy(0)
+
+    await cluster.pass(5000)
+    expect(task).toHaveBeenCalledTimes(2)
   })
 })
 
