@@ -33,6 +33,46 @@ async function startSite(settings: Partial<AsteriskSettings> = {}) {
   return { cluster, site, other: other!.node }
 }
 
+describe('the responses to first PUBLISH requests', () => {
+  async function startRepeating(requestCount: number) {
+    const { cluster, site } = await startSite()
+    for (let number = 0; number < requestCount; number += 1) {
+      const lines = [
+        'PUBLISH sip:lampfield@127.0.0.1 SIP/2.0',
+        `Via: SIP/2.0/UDP 127.0.0.1:5999;branch=z9hG4bK${number}`,
+        'From: <sip:tool@127.0.0.1>;tag=1',
+        'To: <sip:lampfield@127.0.0.1>',
+        `Call-ID: call${number}`,
+        'CSeq: 1 PUBLISH',
+        'Event: presence',
+        'Content-Length: 0',
+      ]
+      site.receive(`${lines.join('\r\n')}\r\n\r\n`, { host: '127.0.0.1', port: 5999 })
+    }
+    return { cluster, site }
+  }
+
+  test('are repeated only for the last few requests', async () => {
+    const { cluster, site } = await startRepeating(100)
+    const sent: string[] = []
+    site.onEffect = (effect) => sent.push(effect)
+
+    await cluster.pass(60)
+    expect(sent.filter((effect) => effect.startsWith('send SIP/2.0'))).toHaveLength(8)
+  })
+
+  test('report a bug in their timer as an internal error', async () => {
+    const { cluster, site } = await startRepeating(1)
+    site.onEffect = () => {
+      site.onEffect = () => {}
+      throw new RangeError('a bug')
+    }
+
+    await expect(cluster.pass(60)).rejects.toThrow('a bug')
+    expect(cluster.servers[0]!.node.stats()['internal_errors']).toBe(1)
+  })
+})
+
 describe('a SIP request that carries no state', () => {
   function responseStatusesFor(site: VirtualSite, datagram: string): number[] {
     const sent: string[] = []
