@@ -15,6 +15,7 @@ import { createIdentity } from '../../../../src/cluster/network/identity.ts'
 import { Libp2pNetwork } from '../../../../src/cluster/network/libp2p-network.ts'
 import { createLibp2pNode, type Libp2pNode } from '../../../../src/cluster/network/libp2p-node.ts'
 import { limits } from '../../../../src/cluster/network/limits.ts'
+import { protocolsOf } from '../../../../src/cluster/network/protocols.ts'
 import { Telemetry } from '../../../../src/cluster/telemetry.ts'
 import { sleep } from '../../../support/wait.ts'
 
@@ -343,7 +344,7 @@ describe('a dial', () => {
 
   test('of two addresses at once keeps exactly one connection', async () => {
     const network = await startNetwork()
-    const peer = await startPeer()
+    const peer = await startPeer(protocolsOf('ours').topic)
     const addresses = [await startProxy(peer), await startProxy(peer)]
     // Both connections often begin in the same millisecond.
     vi.spyOn(Date, 'now').mockReturnValue(Date.now())
