@@ -4,10 +4,20 @@
  */
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
-import type { Symptom } from '../model/condition.ts'
+import { formatCondition, type Condition, type Symptom } from '../model/condition.ts'
 
 /** Generic remedy for problems whose cause the node cannot determine. */
 export const setupRemedy = 'To check its configuration, run "lampfield asterisk setup".'
+
+/** What to look for when Asterisk refuses the node, by SIP status. */
+export const refusalAdvice = {
+  401: 'Compare username and password in [asterisk] of lampfield.conf with its auth section, normally in pjsip_lampfield.conf.',
+  403: 'Look for an access list or another identify section that matches the node.',
+  404: 'Check that pjsip.conf includes pjsip_lampfield.conf.',
+} as const
+
+export const withSetupRemedy = (advice: string): string => `${advice} ${setupRemedy}`
+
 const startRemedy = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
 const publishRefusedRemedy =
   'Run "lampfield asterisk setup". ' +
@@ -67,12 +77,36 @@ export const problemKinds = {
 export type ProblemKind = keyof typeof problemKinds
 export type Problem = Pick<Symptom, 'message' | 'remedy' | 'severity'>
 
+/** The remedies that a command prints instead of the node's, so that it does not advise itself. */
+const remedyOverrides = {
+  // The setup has just talked to Asterisk, so the advice to start Asterisk would be wrong too.
+  'asterisk setup': new Map([
+    [startRemedy, ''],
+    [setupRemedy, ''],
+    ...Object.values(refusalAdvice).map((advice) => [withSetupRemedy(advice), advice] as const),
+  ]),
+  'asterisk status': new Map([
+    [startRemedy, 'Start Asterisk. If it is running, check that it listens at this address.'],
+  ]),
+}
+
 /**
- * Removes the generic advice to start Asterisk or to run the setup from a problem's message. The
- * setup command uses this, because it has just talked to Asterisk and that advice would be wrong.
+ * Formats a bridge's `problems` for a command that root runs on the node's server. The node's
+ * `conditions`, which releases up to 0.7 lack, have each message and its remedy separately.
  */
-export const stripRemedies = (message: string): string =>
-  message.replace(` ${setupRemedy}`, '').replace(` ${startRemedy}`, '')
+export function formatProblemsFor(
+  command: keyof typeof remedyOverrides,
+  problems: readonly string[],
+  conditions: readonly Condition[] = [],
+): string[] {
+  return problems.map((problem) => {
+    const condition = conditions.find((candidate) => formatCondition(candidate) === problem)
+    if (condition === undefined) return problem
+
+    const remedy = remedyOverrides[command].get(condition.remedy) ?? condition.remedy
+    return formatCondition({ ...condition, remedy })
+  })
+}
 
 export class ProblemTracker {
   readonly #activeProblems = new Map<ProblemKind, Problem>()

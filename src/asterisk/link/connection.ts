@@ -4,7 +4,7 @@
  * mailboxes.
  */
 import type { Clock } from '../../cluster/environment.ts'
-import { setupRemedy, type Problem } from '../problems.ts'
+import { refusalAdvice, setupRemedy, withSetupRemedy, type Problem } from '../problems.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import { formatAddress, type AsteriskSettings } from '../settings.ts'
 import {
@@ -167,16 +167,13 @@ export class AsteriskConnection {
         'restart Asterisk.'
       )
     }
-    if (status === 401 && settings.credentials !== undefined) {
-      return (
-        'Compare username and password in [asterisk] of lampfield.conf with its auth section, ' +
-        `normally in pjsip_lampfield.conf. ${setupRemedy}`
-      )
+    if (
+      status === 403 ||
+      status === 404 ||
+      (status === 401 && settings.credentials !== undefined)
+    ) {
+      return withSetupRemedy(refusalAdvice[status])
     }
-    if (status === 403) {
-      return `Look for an access list or another identify section that matches the node. ${setupRemedy}`
-    }
-    if (status === 404) return `Check that pjsip.conf includes pjsip_lampfield.conf. ${setupRemedy}`
     return setupRemedy
   }
 }

@@ -3,7 +3,7 @@
  * that a state has travelled to Asterisk and back.
  */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
-import { stripRemedies } from '../../../asterisk/problems.ts'
+import { formatProblemsFor } from '../../../asterisk/problems.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { ApiClient } from '../../../api/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
@@ -44,7 +44,7 @@ export async function verifyRoundTrip(
     )
   }
   await pollUntil(isDecided, timeoutMs, signal)
-  return lastObservation.problems.map(stripRemedies)
+  return lastObservation.problems
 }
 
 async function observeBridge(client: ApiClient, settings: AsteriskSettings): Promise<Observation> {
@@ -54,7 +54,13 @@ async function observeBridge(client: ApiClient, settings: AsteriskSettings): Pro
     if (sipListen !== plannedAddress) {
       return { problems: [`The node listens at ${sipListen}, and not at ${plannedAddress}.`] }
     }
-    if (problems.length > 0) return { problems, isRefused: link === 'refused' }
+    if (problems.length > 0) {
+      const { conditions } = await client.node()
+      return {
+        problems: formatProblemsFor('asterisk setup', problems, conditions),
+        isRefused: link === 'refused',
+      }
+    }
     return { problems: roundTrip ? [] : ['Asterisk has not reported its states.'] }
   } catch (error) {
     if (!(error instanceof LampfieldError)) throw error
