@@ -39,7 +39,9 @@ export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[
   const devices = entriesOf(node, 'device_state')
   const mailboxes = entriesOf(node, 'mwi')
   const phones = new PhoneIndex(node, devices)
-  const isSelected = ({ key, counted }: EntryView): boolean => counted && (onlyKey ?? key) === key
+  const reportingServers = findReportingServers(node, devices)
+  const isSelected = ({ key, counted, entity }: EntryView): boolean =>
+    counted && (onlyKey ?? key) === key && reportingServers.has(entity)
 
   const lampWarnings = devices.filter(isSelected).flatMap((entry) => {
     const { ofPhone, family, number = '' } = featureLampPattern.exec(entry.key)?.groups ?? {}
@@ -100,6 +102,23 @@ export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[
   })
 
   return [...lampWarnings, ...mailboxWarnings].slice(0, maxWarnings)
+}
+
+/**
+ * Returns the servers that currently report their devices. A server that is down lacks all its
+ * phones, which must not be taken for deleted extensions. Having a device is not proof enough,
+ * because shared switches outlive their server.
+ */
+function findReportingServers(node: Node, devices: readonly EntryView[]): Set<EntityId> {
+  const serversWithDevices = new Set(
+    devices.filter(({ counted }) => counted).map(({ entity }) => entity),
+  )
+  const runningServers = node
+    .members()
+    .filter(({ status }) => status === 'self' || status === 'alive')
+    .filter(({ facts }) => facts['asterisk'] !== 'silent')
+    .map(({ entity }) => entity)
+  return new Set(runningServers.filter((entity) => serversWithDevices.has(entity)))
 }
 
 /** An index of which phone numbers are configured and reachable on which servers. */
