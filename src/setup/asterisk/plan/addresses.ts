@@ -155,7 +155,8 @@ class AddressPlanner {
 
     const localAddress = { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port }
     const asterisk = source === undefined ? localAddress : settings.asterisk
-    const hasOtherTransport = [...usable, ...this.#runningTransports].some(
+    // A transport that an earlier setup added does not count, because this plan removes it.
+    const hasOtherTransport = usable.some(
       (other) => other !== best && isIPv6(other.host) === isIPv6(best.host),
     )
     return hasOtherTransport ? { asterisk, transport: best.name } : { asterisk }
