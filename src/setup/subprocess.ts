@@ -1,6 +1,5 @@
 /** Runs external programs, in particular Asterisk's console (`asterisk -rx`). */
 import { spawn } from 'node:child_process'
-import { stripVTControlCharacters } from 'node:util'
 import { CommandError } from '../user-io/command-error.ts'
 
 /**
@@ -8,6 +7,33 @@ import { CommandError } from '../user-io/command-error.ts'
  * phones.
  */
 export const consoleTimeoutMs = 30_000
+
+/** Searched after `PATH`, from which cron and Debian's `su` omit the directory of Asterisk. */
+const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin']
+
+/**
+ * Matches a terminal's control sequence. Node's `stripVTControlCharacters` also takes the byte 0x9B
+ * for the start of a sequence, although it occurs in UTF-8 letters such as `ě`.
+ */
+// oxlint-disable-next-line no-control-regex -- A sequence begins with ESC.
+const controlSequencePattern = /\u001B\[[\d;?]*[A-Za-z]/g
+
+export class AsteriskNotFoundError extends CommandError {
+  constructor() {
+    super(
+      'the program asterisk is not in PATH: install Asterisk first, and run this command as root',
+    )
+  }
+}
+
+export class ConsoleTimeoutError extends CommandError {
+  constructor(
+    readonly command: string,
+    readonly timeoutMs: number,
+  ) {
+    super(`Asterisk runs, but its console does not answer "${command}": restart Asterisk`)
+  }
+}
 
 export type ProgramResult =
   | { readonly kind: 'exited'; readonly code: number | null; readonly output: string }
@@ -23,8 +49,11 @@ export function runProgram(
   args: readonly string[],
   timeoutMs: number,
 ): Promise<ProgramResult> {
+  const path = [process.env['PATH'] || '/usr/bin:/bin', ...systemDirectories].join(':')
+
   return new Promise((resolve) => {
     const child = spawn(program, args, {
+      env: { ...process.env, PATH: path },
       stdio: ['ignore', 'pipe', 'pipe'],
       detached: true,
       timeout: timeoutMs,
@@ -37,7 +66,7 @@ export function runProgram(
     }
     child.on('error', (error) => resolve({ kind: 'not-started', error }))
     child.on('close', (code) => {
-      const output = stripVTControlCharacters(chunks.join(''))
+      const output = chunks.join('').replaceAll(controlSequencePattern, '')
       resolve(child.killed ? { kind: 'timed-out' } : { kind: 'exited', code, output })
     })
   })
@@ -53,16 +82,13 @@ export async function runAsteriskCommand(
 ): Promise<string> {
   const result = await runProgram('asterisk', ['-rx', command], timeoutMs)
   if (result.kind === 'exited' && result.code === 0) return result.output
-  throw new CommandError(describeFailure(command, result))
-}
-
-function describeFailure(command: string, result: ProgramResult): string {
-  if (result.kind === 'timed-out') {
-    return `Asterisk runs, but its console does not answer "${command}": restart Asterisk`
-  }
+  if (result.kind === 'timed-out') throw new ConsoleTimeoutError(command, timeoutMs)
   if (result.kind === 'not-started' && result.error.code === 'ENOENT') {
-    return 'the program asterisk is not in PATH: install Asterisk first, and run this command as root'
+    throw new AsteriskNotFoundError()
   }
+
   const detail = result.kind === 'exited' ? result.output.trim() : result.error.message
-  return `the Asterisk console, which needs root, did not run "${command}": ${detail}`
+  throw new CommandError(
+    `the Asterisk console, which needs root, did not run "${command}": ${detail}`,
+  )
 }

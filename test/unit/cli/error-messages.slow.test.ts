@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process'
 import {
   chmodSync,
   chownSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   openSync,
@@ -136,6 +137,10 @@ describe('a mistake at the command line', () => {
   })
 
   test('asterisk setup without Asterisk says to install it', async (t) => {
+    t.skip(
+      ['/usr/sbin/asterisk', '/usr/local/sbin/asterisk'].some(existsSync),
+      'Asterisk is installed',
+    )
     vi.stubEnv('PATH', directory)
     t.onTestFinished(() => void vi.unstubAllEnvs())
     writeFileSync(configFile, '')
