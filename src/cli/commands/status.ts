@@ -6,7 +6,7 @@ import { formatProblemLine, severityOf } from '../../user-io/severity.ts'
 import { formatCount, formatDuration, colourize, type Output } from '../../user-io/terminal.ts'
 import { query, type CommandContext, type Command } from '../command.ts'
 import { deriveConditionsFor07 } from './compat-0.7.ts'
-import { fetchBridgeStatus, findSetupConditions } from './health.ts'
+import { fetchBridgeStatus, inspectSetup } from './health.ts'
 
 /** The data behind `lampfield status`, which `--json` prints as is. */
 interface StatusReport {
@@ -35,6 +35,7 @@ interface StatusReport {
   readonly notes: readonly string[]
   /**
    * The same problems as in `alarms` and `notes`, as objects with a kind, a severity and a remedy.
+   * An inspection that could not run is not a problem, and appears only in `notes`.
    */
   readonly conditions: readonly Condition[]
 }
@@ -69,9 +70,10 @@ async function readStatus(context: CommandContext): Promise<StatusReport> {
     left: namesWithStatus('left'),
   }
 
+  const setup = await inspectSetup(node, bridge, context)
   const conditions = [
     ...(node.conditions ?? deriveConditionsFor07(node, members)),
-    ...(await findSetupConditions(node, bridge, context)),
+    ...setup.conditions,
   ]
   const notes = formatConditions(conditions.filter(({ severity }) => severity === 'note'))
   const alarms = formatConditions(conditions.filter(({ severity }) => severity !== 'note'))
@@ -91,7 +93,7 @@ async function readStatus(context: CommandContext): Promise<StatusReport> {
     values: keyCountOf('shared_db'),
     page: self?.page ?? node.page ?? null,
     alarms,
-    notes,
+    notes: [...notes, ...setup.unchecked],
     conditions,
   }
 }

@@ -3,12 +3,16 @@
  * causes of problems that can only be found by inspecting the local Asterisk and its files.
  */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
+import { formatProblemsFor } from '../../asterisk/problems.ts'
+import { formatAddress } from '../../asterisk/settings.ts'
 import type { ApiClient } from '../../api/client/client.ts'
 import type { Symptom } from '../../model/condition.ts'
-import { LampfieldError } from '../../model/error.ts'
+import { LampfieldError, messageOf } from '../../model/error.ts'
 import { CommandError } from '../../user-io/command-error.ts'
-import type { Flags } from '../../daemon/configuration/configuration.ts'
+import { readDataDirectory, type Flags } from '../../daemon/configuration/configuration.ts'
 import type { PlannedChange } from '../files/draft.ts'
+import { AsteriskNotFoundError, ConsoleTimeoutError } from '../subprocess.ts'
+import { checkAbandonedEndpoint } from './check/abandoned-endpoint.ts'
 import { checkHintSpelling } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'
 import { corosyncMessage } from './check/old-mechanisms.ts'
@@ -30,6 +34,11 @@ const consoleTimeoutMs = 5000
  * node's SIP requests. The node retries every few seconds, so the explanation is always recent.
  */
 const logLookbackBytes = 50_000
+
+const bridgeOffRemedy =
+  'Run "lampfield asterisk setup", and keep the lines that it adds to lampfield.conf. To disconnect Asterisk instead, add --undo.'
+
+const isRoot = (): boolean => process.getuid?.() === 0
 
 export interface AsteriskStatus extends BridgeStatus {
   /** One message for each inspection that had no result. Absent if there is none. */
@@ -53,18 +62,21 @@ export async function readAsteriskStatus(
     const causes = [...problems, ...unchecked]
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
+  const nodeProblems = isRoot()
+    ? formatProblemsFor('asterisk status', status.problems, (await client.node()).conditions)
+    : status.problems
 
   // Look for connection problems and misspelled hints concurrently. If Asterisk hangs, the user
   // then waits for one console timeout instead of two.
   const [connection, hints] = await Promise.all([
     diagnose(status, flags, env),
-    tryInspect(async () => {
+    tryInspect(status, async () => {
       const { settings } = new NodeConf(flags, env)
       return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
     }),
   ])
-  const problems = [...connection.problems, ...hints.problems, ...status.problems]
-  const unchecked = [...connection.unchecked, ...hints.unchecked]
+  const problems = [...connection.problems, ...hints.problems, ...nodeProblems]
+  const unchecked = [...new Set([...connection.unchecked, ...hints.unchecked])]
   return { ...status, problems, ...(unchecked.length > 0 && { unchecked }) }
 }
 
@@ -76,17 +88,50 @@ export async function findSetupAdvice(
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
-): Promise<Symptom[]> {
-  if (status?.connected !== true || flags['node'] !== undefined) return []
+): Promise<{ symptoms: Symptom[]; unchecked: readonly string[] }> {
+  if (status?.connected === false || flags['node'] !== undefined) {
+    return { symptoms: [], unchecked: [] }
+  }
+
+  if (status === undefined) {
+    const { problems, unchecked } = await diagnoseMissingBridge(flags, env)
+    const alarm = { kind: 'setup', severity: 'alarm', remedy: bridgeOffRemedy } as const
+    return { symptoms: problems.map((message) => ({ ...alarm, message })), unchecked }
+  }
 
   const [setup, corosync] = await Promise.all([
     diagnose(status, flags, env),
     diagnoseCorosync(status),
   ])
-  return [
-    ...setup.problems.map((message): Symptom => ({ kind: 'setup', message, remedy: '' })),
-    ...corosync.problems.map((message): Symptom => ({ kind: 'corosync', message })),
-  ]
+  return {
+    symptoms: [
+      ...setup.problems.map((message): Symptom => ({ kind: 'setup', message, remedy: '' })),
+      ...corosync.problems.map((message): Symptom => ({ kind: 'corosync', message })),
+    ],
+    unchecked: [...new Set([...setup.unchecked, ...corosync.unchecked])],
+  }
+}
+
+function diagnoseMissingBridge(flags: Flags, env: NodeJS.ProcessEnv): Promise<Inspection> {
+  return tryInspect(undefined, async () => {
+    const nodeConf = new NodeConf(flags, env)
+    if (isConfOfOtherNode(nodeConf, undefined, flags, env)) return []
+    return checkAbandonedEndpoint(nodeConf, consoleTimeoutMs)
+  })
+}
+
+/**
+ * Whether `--data-dir` selects a second node on this machine, while the configuration file
+ * describes the bridge of the first.
+ */
+function isConfOfOtherNode(
+  { isOff, settings }: NodeConf,
+  status: BridgeStatus | undefined,
+  flags: Flags,
+  env: NodeJS.ProcessEnv,
+): boolean {
+  const hasOtherBridge = !isOff && formatAddress(settings.sipListen) !== status?.sipListen
+  return hasOtherBridge && readDataDirectory(flags, env) !== readDataDirectory({}, env)
 }
 
 /**
@@ -94,9 +139,9 @@ export async function findSetupAdvice(
  * stops, the module deletes the states that the node has sent to Asterisk. There is no warning in
  * `observe` mode, because the node then sends no states.
  */
-function diagnoseCorosync({ mode }: BridgeStatus): Promise<Inspection> {
-  return tryInspect(async () => {
-    const isHarmful = mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
+function diagnoseCorosync(status: BridgeStatus): Promise<Inspection> {
+  return tryInspect(status, async () => {
+    const isHarmful = status.mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
     return isHarmful ? [corosyncMessage] : []
   })
 }
@@ -106,25 +151,45 @@ function diagnose(
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<Inspection> {
-  return tryInspect(() => diagnoseConnection(status, new NodeConf(flags, env)))
+  return tryInspect(status, async () => {
+    const nodeConf = new NodeConf(flags, env)
+    if (status !== undefined && isConfOfOtherNode(nodeConf, status, flags, env)) return []
+
+    return diagnoseConnection(status, nodeConf).catch((error: unknown) => {
+      // The setup has run here, so Asterisk is installed, but in an unusual directory.
+      const isInstalled = error instanceof AsteriskNotFoundError && nodeConf.isSetUp
+      throw isInstalled ? new CommandError('the program asterisk is not in PATH') : error
+    })
+  })
 }
 
-/**
- * Runs a function that looks for problems in the local Asterisk. Reports nothing if Asterisk
- * or the configuration cannot be inspected, which is normal without root.
- */
-async function tryInspect(inspect: () => Promise<string[]>): Promise<Inspection> {
+/** Runs a function that looks for problems in the local Asterisk, or says why it could not run. */
+async function tryInspect(
+  status: BridgeStatus | undefined,
+  inspect: () => Promise<string[]>,
+): Promise<Inspection> {
   try {
     return { problems: await inspect(), unchecked: [] }
   } catch (error) {
-    if (error instanceof IncompleteListingError) return { problems: [], unchecked: [error.message] }
-
     const isExpected = error instanceof LampfieldError || error instanceof CommandError
-    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') {
-      return { problems: [], unchecked: [] }
-    }
-    throw error
+    if (!isExpected && (error as NodeJS.ErrnoException).code !== 'EACCES') throw error
+    return { problems: [], unchecked: describeFailedInspection(error, status) }
   }
+}
+
+function describeFailedInspection(error: unknown, status: BridgeStatus | undefined): string[] {
+  if (error instanceof IncompleteListingError) return [error.message]
+  if (error instanceof ConsoleTimeoutError) {
+    return [
+      `could not check "${error.command}", because Asterisk's console took more than ${error.timeoutMs / 1000} seconds`,
+    ]
+  }
+
+  // There is nothing to inspect if Asterisk is stopped, or in another container or machine.
+  if (status?.connected !== true || error instanceof AsteriskNotFoundError) return []
+
+  const reason = isRoot() ? messageOf(error).replaceAll('\n', '; ') : 'run this command as root'
+  return [`could not check the configuration of Asterisk: ${reason}`]
 }
 
 async function diagnoseConnection(
@@ -138,13 +203,15 @@ async function diagnoseConnection(
 
   const running = await inspectAsterisk(consoleTimeoutMs)
   const plan = await planSetup(running, nodeConf, { boundAddress: status?.sipListen })
-  const { blockers, possibleCauses } = plan.findings
+  const steps = describeNeededSteps(plan, nodeConf, { isHealthy })
+  // A file that this user cannot write is no problem while no change is needed.
+  const harmlessBlockers = steps.length === 0 ? plan.draft.blockers : []
+  const blockers = plan.findings.blockers.filter((blocker) => !harmlessBlockers.includes(blocker))
   if (blockers.length > 0) return blockers
 
   const natProblems = isHealthy ? [] : await checkLoopback(plan.settings)
   if (natProblems.length > 0) return natProblems
 
-  const steps = describeNeededSteps(plan, nodeConf, { isHealthy })
   if (steps.length > 0) {
     const again = nodeConf.isSetUp ? ' again' : ''
     return [`"lampfield asterisk setup" must run${again}. Its plan: ${steps.join('. ')}.`]
@@ -152,7 +219,10 @@ async function diagnoseConnection(
 
   if (status?.link !== 'refused') return []
   const logTail = await LogTail.open(plan.pbx, logLookbackBytes)
-  return [...logTail.findExcerpts([nodeConf.settings.sipListen.host]), ...possibleCauses]
+  return [
+    ...logTail.findExcerpts([nodeConf.settings.sipListen.host]),
+    ...plan.findings.possibleCauses,
+  ]
 }
 
 function describeNeededSteps(

@@ -409,7 +409,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     for (const [command, lostLine] of [
       ['module show', 'res_pjsip_publish_asterisk'],
       ['pjsip list endpoints', 'lampfield\\|Objects found'],
-      ['dialplan show', 'Hangup'],
+      ['dialplan show', 'Answer'],
     ] as const) {
       expect(await repeatedCommands(command, lostLine)).toBe(command)
     }
@@ -425,6 +425,43 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(await runWithExitCode('lampfield asterisk status')).toMatch(
       /pjsip.conf: add "permit=127.0.0.70" to \[strict\][^]*exit 1$/,
     )
+  })
+
+  describe('in daily operation', () => {
+    const fromCron = (command: string): Promise<string> =>
+      runWithExitCode(`PATH=/usr/local/bin:/usr/bin:/bin lampfield ${command}`)
+
+    beforeAll(async () => {
+      await resetServer({ 'pjsip.conf': phones })
+      await server.run('lampfield asterisk setup --yes')
+    })
+
+    test('finds Asterisk without /usr/sbin in PATH', async () => {
+      expect(await fromCron('asterisk setup --dry-run')).toBe('No file needs a change.\nexit 0')
+    })
+
+    test('needs one run after the first UDP transport was added', async () => {
+      await server.run(`echo '${transport('udp', '0.0.0.0:5062')}' >>/etc/asterisk/pjsip.conf`)
+      await server.console('module reload res_pjsip.so')
+      await server.run('lampfield asterisk setup --yes')
+
+      expect(await runWithExitCode('lampfield asterisk status')).toMatch(/exit 0$/)
+      await expectStatesReplicate()
+    })
+
+    test('is requested by check and status once a template has erased its lines, until --undo', async () => {
+      await server.run(': >/etc/lampfield/lampfield.conf; systemctl restart')
+      for (const command of ['check', 'status']) {
+        await expect
+          .poll(() => fromCron(command))
+          .toMatch(/alarm: .*bridge of this node is off[^]*exit 1$/)
+      }
+
+      await server.run('lampfield asterisk setup --undo')
+      for (const command of ['check', 'status']) {
+        await expect.poll(() => fromCron(command)).toMatch(/exit 0$/)
+      }
+    })
   })
 
   test('repairs an Asterisk that a duplicate include and a port conflict have broken', async () => {

@@ -1,3 +1,5 @@
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -7,6 +9,7 @@ import { cli, startNode, type CliResult, type DaemonProcess } from '../../suppor
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
 import { sipPublicationConfig } from '../../support/pbx/plain-asterisk.ts'
+import { NodeWithApi } from '../../support/served-node.ts'
 import { until } from '../../support/wait.ts'
 
 const sitesDirectory = makeTempDirectory()
@@ -161,6 +164,24 @@ describe('asterisk setup with a scripted console', () => {
       })
       expect(files()).toEqual(before)
     }
+  })
+
+  test.each(['Vojtěch', 'Л1', 'Voilà'])('recognises the endpoint %s in a listing', async (name) => {
+    const { pathTo, setup } = makeSite('')
+    writeFileSync(pathTo('etc/pjsip.conf'), `${transport}[${name}]\ntype=endpoint\n`)
+    writeFileSync(pathTo('console/pjsip list endpoints'), ` Endpoint:  ${name}\u001B[0m\n`)
+    expect(await setup(['--dry-run'])).toMatchObject({ code: 0, err: '' })
+  })
+
+  test('says that --undo cannot check queue members while the node is down', async () => {
+    const { pathTo, setup } = makeSite(transport)
+    writeFileSync(
+      pathTo('console/queue show'),
+      'sales has 0 calls\n  PJSIP/200 (ringinuse enabled)\n',
+    )
+    expect((await setup(['--undo', '--dry-run'])).out).toContain(
+      'could not check for queue members',
+    )
   })
 
   test('adds its include to pjsip_custom.conf on FreePBX', async () => {
@@ -337,23 +358,93 @@ describe('a listing from which a busy Asterisk drops rows', () => {
   })
 
   test('is a note of asterisk status, and no problem', async () => {
-    const sipPort = await freePort()
-    const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
-    asterisk.ownStates.set('PJSIP/100', 'INUSE')
-    await asterisk.start()
-    onTestFinished(() => asterisk.kill())
-    const { pathTo } = makeSite('[local]\ntype=transport\n', asterisk.port)
-    writeFileSync(
-      pathTo('etc/lampfield.conf'),
-      `[asterisk]\nmode = bridge\nsip_listen = ${sipPort}\nasterisk = 127.0.0.1:${asterisk.port}\n`,
-    )
+    const { pathTo, run } = await startConnectedSite()
     writeFileSync(pathTo('replies/dialplan show'), `echo "${pickupListing}"`)
-    const node = await startNode(pathTo('data'), ['--config', pathTo('etc/lampfield.conf')])
-    onTestFinished(async () => void (await node.stop()))
 
-    const status = () => cli(['asterisk', 'status', '--data-dir', pathTo('data')])
-    await expect.poll(async () => (await status()).code).toBe(0)
-    expect((await status()).out).toMatch(/^note: could not check "dialplan show"/m)
+    expect(await run('asterisk status')).toMatchObject(
+      passWithNote('could not check "dialplan show"'),
+    )
+  })
+})
+
+/** Starts a node that is connected to a scripted Asterisk, and waits until it is healthy. */
+async function startConnectedSite() {
+  const sipPort = await freePort()
+  const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
+  asterisk.ownStates.set('PJSIP/100', 'INUSE')
+  await asterisk.start()
+  onTestFinished(() => asterisk.kill())
+
+  const { pathTo } = makeSite(transport, asterisk.port)
+  writeFileSync(
+    pathTo('etc/lampfield.conf'),
+    `[asterisk]\nmode = bridge\nsip_listen = ${sipPort}\nasterisk = 127.0.0.1:${asterisk.port}\n`,
+  )
+  const node = await startNode(pathTo('data'), ['--config', pathTo('etc/lampfield.conf')])
+  onTestFinished(async () => void (await node.stop()))
+
+  const run = (command: string): Promise<CliResult> =>
+    cli([...command.split(' '), '--data-dir', pathTo('data')])
+  await expect.poll(() => run('status')).toMatchObject({ code: 0 })
+  return { asterisk, pathTo, run }
+}
+
+const passWithNote = (note: string) => ({ code: 0, out: expect.stringContaining(`note: ${note}`) })
+
+describe('an inspection that cannot run', () => {
+  test.for([
+    ['is slow', 'exec sleep 60', 'could not check "'],
+    ['refuses', 'exit 1', 'could not check the configuration of Asterisk'],
+  ] as const)('is a note of each command if the console %s', async ([, script, note]) => {
+    const { pathTo, run } = await startConnectedSite()
+    writeFileSync(pathTo('bin/asterisk'), `#!/bin/sh\n${script}\n`)
+
+    const results = await Promise.all(['asterisk status', 'status', 'check'].map(run))
+    for (const result of results) expect(result).toMatchObject(passWithNote(note))
+  })
+})
+
+describe('asterisk status while Asterisk is down', () => {
+  test('advises running it as root only to other users', async () => {
+    const { asterisk, run } = await startConnectedSite()
+    const output = async (): Promise<string> => (await run('asterisk status')).out
+    asterisk.kill()
+
+    await expect.poll(output).toContain('Start Asterisk')
+    expect((await output()).includes('"lampfield asterisk status"')).toBe(process.getuid?.() !== 0)
+  })
+})
+
+describe('a node without a bridge', () => {
+  test('fails check and status only if Asterisk has an endpoint that no node serves', async () => {
+    const { pathTo } = makeSite('#tryinclude pjsip_lampfield.conf\n')
+    await using served = await NodeWithApi.start('second')
+    const exitCodes = (): Promise<number[]> =>
+      Promise.all(
+        ['check', 'status'].map(
+          async (command) => (await cli([command, '--data-dir', served.directory])).code,
+        ),
+      )
+    const publishTo = (address: string): void =>
+      writeFileSync(
+        pathTo('etc/pjsip_lampfield.conf'),
+        `[lampfield-devicestate]\nserver_uri=sip:lampfield@${address}\n`,
+      )
+    await expect.poll(exitCodes).toEqual([0, 0])
+
+    publishTo('node.invalid:5070')
+    expect(await exitCodes(), 'a node on another machine').toEqual([0, 0])
+
+    const socket = createSocket('udp4').unref()
+    await once(socket.bind(0, '127.0.0.1'), 'listening')
+    publishTo(`127.0.0.1:${socket.address().port}`)
+    expect(await exitCodes(), 'another node on this machine').toEqual([0, 0])
+
+    await once(socket.close(), 'close')
+    expect(await exitCodes(), 'no node').toEqual([1, 1])
+
+    writeFileSync(pathTo('bin/asterisk'), '#!/bin/sh\nexit 1\n')
+    expect(await exitCodes(), 'no access to the console').toEqual([0, 0])
   })
 })
 

@@ -99,8 +99,9 @@ export async function inspectAsterisk(firstCommandTimeoutMs?: number): Promise<R
  * Whether Asterisk has a PJSIP endpoint with this name. The endpoint is queried by name, because
  * `pjsip list endpoints` can omit database endpoints if sorcery.conf configures a `memory_cache`.
  */
-export async function hasEndpoint(name: string): Promise<boolean> {
-  return /^ Endpoint: {2}[^<]/m.test(await runAsteriskCommand(`pjsip show endpoint "${name}"`))
+export async function hasEndpoint(name: string, timeoutMs?: number): Promise<boolean> {
+  const output = await runAsteriskCommand(`pjsip show endpoint "${name}"`, timeoutMs)
+  return /^ Endpoint: {2}[^<]/m.test(output)
 }
 
 /**
