@@ -1,7 +1,7 @@
 /**
  * An application that runs as three workers of `node:cluster`, as with `pm2 start -i 3`. Each worker
  * has a node with the options in the first argument, and adds 10 to a sum. The primary process sends
- * the test the latest sum of each worker, and replaces the workers when it receives a message.
+ * the test each worker's latest sum and exit code, and takes the commands `reload` and `disconnect`.
  */
 import cluster, { type Worker } from 'node:cluster'
 import { once } from 'node:events'
@@ -28,11 +28,11 @@ async function reload(): Promise<void> {
     worker.process.kill('SIGINT')
     await once(worker, 'exit')
   }
-  process.send!('reloaded')
 }
 
 if (cluster.isPrimary) {
-  process.on('message', () => void reload())
+  process.on('message', (command) => void (command === 'reload' ? reload() : cluster.disconnect()))
+  cluster.on('exit', (_, exitCode) => process.send!(exitCode))
   await Promise.all([startWorker(), startWorker(), startWorker()])
 } else {
   const slots = defineChannel({ name: 'slots', value: isFiniteNumber, reducer: sumReducer })
@@ -41,8 +41,9 @@ if (cluster.isPrimary) {
   await node.set(slots, 'free', 10)
 
   const timer = setInterval(() => process.send!(node.get(slots, 'free'), () => {}), 100)
-  process.once('SIGINT', () => {
+  const stop = (): void => {
     clearInterval(timer)
     void node.stop().then(() => process.exit())
-  })
+  }
+  process.once('SIGINT', stop).once('disconnect', stop)
 }

@@ -101,7 +101,7 @@ export class Connections {
 
   /**
    * Closes an outgoing connection if an earlier dial has reached the same peer at another address.
-   * If one of two paths failed, the traffic on the other would hide that from the failure detector.
+   * With two connections, the traffic on one path would hide the failure of the other.
    */
   closeIfRedundant(connection: Connection): void {
     const outgoing = this.node

@@ -9,16 +9,18 @@ import { createServer, type AddressInfo } from 'node:net'
 import { portOf, withoutPort } from './address.ts'
 
 /**
- * In a worker, adds a free port on each of the given hosts. A fixed port stays open and comes first,
- * because firewalls, port forwards and the `peers` of other nodes name it.
+ * In a worker, adds a free port on each of the given hosts, which replaces port 0. A fixed port
+ * stays open and comes first, because firewalls, port forwards and the `peers` of other nodes name it.
  */
 export async function withWorkerPort(listen: readonly string[]): Promise<readonly string[]> {
   if (!cluster.isWorker) return listen
 
-  const port = await findFreePort()
-  const shared = listen.filter((address) => portOf(address) !== 0)
-  const hosts = [...new Set(listen.map(withoutPort))]
-  return [...shared, ...hosts.map((host) => `${host}/tcp/${port}`)]
+  const addresses = listen.filter((address) => portOf(address) !== 0)
+  // Each host gets another port, because a wildcard address overlaps with the specific ones.
+  for (const host of new Set(listen.map(withoutPort))) {
+    addresses.push(`${host}/tcp/${await findFreePort()}`)
+  }
+  return addresses
 }
 
 async function findFreePort(): Promise<number> {

@@ -3,7 +3,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import type { NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
-import { createHosts } from '../../support/lan.ts'
+import { createHosts, ip } from '../../support/lan.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { hasJoined, NodeProcess } from '../../support/servers.ts'
 
@@ -16,14 +16,10 @@ function startApplication(t: TestContext, host: string, options: NodeOptions) {
   })
   t.onTestFinished(() => void primary.kill('SIGKILL'))
 
-  const application = {
-    sums: [] as number[],
-    isReloaded: false,
-    reload: () => primary.send('reload'),
-  }
-  primary.on('message', (message: number[] | 'reloaded') => {
-    if (message === 'reloaded') application.isReloaded = true
-    else application.sums = message
+  const application = { primary, sums: [] as number[], exitCodes: [] as number[] }
+  primary.on('message', (message: number[] | number) => {
+    if (Array.isArray(message)) application.sums = message
+    else application.exitCodes.push(message)
   })
   return application
 }
@@ -31,13 +27,25 @@ function startApplication(t: TestContext, host: string, options: NodeOptions) {
 describe.runIf(hasPrerequisites('root', 'ip', 'nft'))('the workers of node:cluster', () => {
   test.for<[string, NodeOptions]>([
     ['the default options', {}],
-    ['port 0', { listen: ['0.0.0.0:0'] }],
+    ['port 0', { listen: ['0.0.0.0:0', '127.0.0.1:0'] }],
     ['one interface', { listen: ['10.77.0.1:4001'] }],
   ])('find each other with %s', async ([, options], t) => {
     const [host] = createHosts(t, 1)
     const application = startApplication(t, host, options)
 
     await expect.poll(() => application.sums).toEqual([30, 30, 30])
+  })
+
+  test('meet on a host with many addresses, and stop after they have disconnected', async (t) => {
+    const [host] = createHosts(t, 1)
+    for (let number = 11; number <= 16; number += 1)
+      ip(`-n ${host} address add 10.77.0.${number}/24 dev eth0`)
+    const application = startApplication(t, host, {})
+    await expect.poll(() => application.sums).toEqual([30, 30, 30])
+
+    application.primary.send('disconnect')
+
+    await expect.poll(() => application.exitCodes).toEqual([0, 0, 0])
   })
 
   test('are reached at their fixed port after a reload, if a firewall allows no other', async (t) => {
@@ -49,8 +57,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft'))('the workers of node:clust
     const application = startApplication(t, host, options)
     await expect.poll(() => application.sums).toEqual([30, 30, 30])
 
-    application.reload()
-    await expect.poll(() => application).toMatchObject({ isReloaded: true, sums: [30, 30, 30] })
+    application.primary.send('reload')
+    await expect.poll(() => application.exitCodes).toEqual([0, 0, 0])
+    await expect.poll(() => application.sums).toEqual([30, 30, 30])
 
     const server = await NodeProcess.start(t, { host: otherHost, ...options })
     await expect.poll(() => server.run(hasJoined, 4)).toBe(true)

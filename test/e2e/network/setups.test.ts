@@ -53,9 +53,10 @@ describe.runIf(canRun).concurrent('a branch', () => {
     const office = await NodeProcess.start(t, { host: officeHost })
     const branch = await NodeProcess.start(t, { host, peers })
     await expectExchange(t, office, branch)
-    await t.expect.poll(pathsInUse, { timeout: 15_000 }).toHaveLength(1)
+    let paths: string[] = []
+    await t.expect.poll(() => (paths = pathsInUse()), { timeout: 15_000 }).toHaveLength(1)
 
-    const [failed] = pathsInUse()
+    const [failed] = paths
     setFirewall(officeHost, `ip daddr ${failed} drop`)
     setFirewall(host, `tcp dport 4001 drop; ip saddr ${failed} drop`)
     await expectExchange(t, office, branch)

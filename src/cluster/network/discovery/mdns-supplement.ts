@@ -172,7 +172,10 @@ export class MdnsSupplement {
     const ownAddresses = this.options.addresses()
     const interfaces = allInterfaces.flatMap((iface) => {
       const hosts = iface.infos.map(({ address }) => address)
-      const addresses = ownAddresses.filter((address) => hosts.includes(hostOf(address)))
+      // Keep the ports of each host together, so that a full packet does not omit a worker's own port.
+      const addresses = [...new Set(ownAddresses.map(hostOf))]
+        .filter((host) => hosts.includes(host))
+        .flatMap((host) => ownAddresses.filter((address) => hostOf(address) === host))
       return addresses.length > 0 ? [{ ...iface, addresses }] : []
     })
 

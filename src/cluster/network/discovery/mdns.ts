@@ -115,7 +115,7 @@ export class Mdns implements Startable {
     const discovery = createMdns({
       addressManager: decorate(addressManager, { getAddresses }),
       logger,
-    })
+    }) as PeerDiscovery & Startable
 
     // Workaround: listen to the library directly, because libp2p's `peer:discovery` event fires
     // only once per peer, and not again after a partition.
@@ -127,7 +127,17 @@ export class Mdns implements Startable {
       }
     })
     this.#discovery = discovery
-    return discovery
+
+    // Workaround: when a worker disconnects, `node:cluster` closes the library's socket, and the
+    // library then fails to close it again.
+    const stop = async (): Promise<void> => {
+      try {
+        await discovery.stop()
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== 'ERR_SOCKET_DGRAM_NOT_RUNNING') throw error
+      }
+    }
+    return decorate(discovery, { stop })
   }
 
   /**
