@@ -25,6 +25,8 @@ export interface RefusalsDependencies {
 
 export class Refusals {
   readonly #latestBySeed = new WeakMap<Seed, { readonly lack: Lack; readonly expiresAt: number }>()
+  /** The seeds whose handshakes fail because no node is behind the port, as with Docker's proxy. */
+  readonly #seedsWithoutNode = new WeakSet<Seed>()
 
   constructor(private readonly deps: RefusalsDependencies) {}
 
@@ -36,19 +38,22 @@ export class Refusals {
 
   /** Whether the handshake with a configured peer fails for a reason that is still unknown. */
   get isDiagnosing(): boolean {
-    return this.#unreachedSeeds().some((seed) => awaitsDiagnosis(seed, this.deps.clock.now()))
+    return this.#unreachedSeeds()
+      .filter((seed) => !this.#seedsWithoutNode.has(seed))
+      .some((seed) => awaitsDiagnosis(seed, this.deps.clock.now()))
   }
 
   onConnectFailure({ kind, host }: ConnectFailure): void {
-    if (kind !== 'cluster-key' && kind !== 'cluster-name') return
+    if (kind === 'port-taken') return
 
     const expiresAt = this.deps.clock.now() + refusalExpiryMs
     for (const seed of this.#unreachedSeeds()) {
       // A failure names only the host. If the configured port has accepted no connection, the
       // failure concerns another cluster's node on the same host.
-      if (hostOf(seed.address) === host && seed.hasAccepted) {
-        this.#latestBySeed.set(seed, { lack: { cause: kind, server: host }, expiresAt })
-      }
+      if (hostOf(seed.address) !== host || !seed.hasAccepted) continue
+
+      if (kind === 'no-node') this.#seedsWithoutNode.add(seed)
+      else this.#latestBySeed.set(seed, { lack: { cause: kind, server: host }, expiresAt })
     }
   }
 

@@ -1,0 +1,37 @@
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { Seed } from '../../../../src/cluster/membership/connectivity/seed.ts'
+import { Refusals } from '../../../../src/cluster/runtime/refusals.ts'
+
+const host = '10.0.0.1'
+
+function failHandshake() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const seed = new Seed(`/ip4/${host}/tcp/4001`, 0)
+  seed.isConfigured = true
+  seed.onDialStarted(0)
+  seed.onResponse(0)
+  seed.onDialFailed('unusable', 0)
+  return { cluster, refusals: new Refusals({ seeds: { all: [seed] }, clock: cluster.clock }) }
+}
+
+describe('a configured peer whose handshake fails', () => {
+  test('delays a new cluster only until its port turns out to have no node', () => {
+    const { refusals } = failHandshake()
+    expect(refusals.isDiagnosing).toBe(true)
+
+    refusals.onConnectFailure({ kind: 'no-node', host })
+    expect(refusals.isDiagnosing).toBe(false)
+    expect(refusals.current).toBeUndefined()
+  })
+
+  test('counts as refusing for a minute after its last refusal', async () => {
+    const { cluster, refusals } = failHandshake()
+    refusals.onConnectFailure({ kind: 'cluster-key', host })
+
+    await cluster.pass(59_000)
+    expect(refusals.current).toEqual({ cause: 'cluster-key', server: host })
+    await cluster.pass(2000)
+    expect(refusals.current).toBeUndefined()
+  })
+})
