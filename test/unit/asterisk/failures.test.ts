@@ -36,6 +36,8 @@ async function startSite(settings: Partial<AsteriskSettings> = {}) {
 describe('the responses to first PUBLISH requests', () => {
   async function startRepeating(requestCount: number) {
     const { cluster, site } = await startSite()
+    site.asterisk.kill()
+    await cluster.pass(100)
     for (let number = 0; number < requestCount; number += 1) {
       const lines = [
         'PUBLISH sip:lampfield@127.0.0.1 SIP/2.0',
