@@ -56,9 +56,10 @@ export function runProgram(
       env: { ...process.env, PATH: path },
       stdio: ['ignore', 'pipe', 'pipe'],
       detached: true,
-      timeout: timeoutMs,
-      killSignal: 'SIGKILL',
     })
+    // If the program is missing, the `timeout` option of `spawn` keeps this process alive until it
+    // expires.
+    const timer = setTimeout(() => child.kill('SIGKILL'), timeoutMs).unref()
 
     const chunks: string[] = []
     for (const stream of [child.stdout, child.stderr]) {
@@ -66,6 +67,7 @@ export function runProgram(
     }
     child.on('error', (error) => resolve({ kind: 'not-started', error }))
     child.on('close', (code) => {
+      clearTimeout(timer)
       const output = chunks.join('').replaceAll(controlSequencePattern, '')
       resolve(child.killed ? { kind: 'timed-out' } : { kind: 'exited', code, output })
     })
