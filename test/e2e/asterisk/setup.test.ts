@@ -449,6 +449,16 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       await expectStatesReplicate()
     })
 
+    test('is not requested for a file that cannot be written but needs no change', async (t) => {
+      // The plan would correct this port, which does not matter while the link works.
+      const file = '/etc/lampfield/lampfield.conf'
+      await server.run(`sed 's/:5062/:5063/' ${file} >/run/conf; mount --bind /run/conf ${file}`)
+      t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
+
+      expect(await fromCron('asterisk setup --dry-run')).toContain('cannot be changed')
+      expect(await fromCron('asterisk status')).toMatch(/exit 0$/)
+    })
+
     test('is requested by check and status once a template has erased its lines, until --undo', async () => {
       await server.run(': >/etc/lampfield/lampfield.conf; systemctl restart')
       for (const command of ['check', 'status']) {

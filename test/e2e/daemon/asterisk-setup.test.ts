@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { run as runCli } from '../../../src/cli/program.ts'
 import { NodeConf } from '../../../src/setup/asterisk/inspect/node-conf.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type DaemonProcess } from '../../support/cli.ts'
@@ -419,10 +420,13 @@ describe('a node without a bridge', () => {
   test('fails check and status only if Asterisk has an endpoint that no node serves', async () => {
     const { pathTo } = makeSite('#tryinclude pjsip_lampfield.conf\n')
     await using served = await NodeWithApi.start('second')
+    const env = { LAMPFIELD_CONFIG: pathTo('etc/lampfield.conf') }
+    const program: typeof runCli = (args, terminal) => runCli(args, { ...terminal, env })
     const exitCodes = (): Promise<number[]> =>
       Promise.all(
         ['check', 'status'].map(
-          async (command) => (await cli([command, '--data-dir', served.directory])).code,
+          async (command) =>
+            (await cli([command, '--data-dir', served.directory], '', { program })).code,
         ),
       )
     const publishTo = (address: string): void =>
@@ -442,6 +446,17 @@ describe('a node without a bridge', () => {
 
     await once(socket.close(), 'close')
     expect(await exitCodes(), 'no node').toEqual([1, 1])
+
+    const configureBridgeOf = (directory: string): void =>
+      writeFileSync(
+        env.LAMPFIELD_CONFIG,
+        `[general]\ndata_dir = ${directory}\n[asterisk]\nmode = bridge\n`,
+      )
+    configureBridgeOf(pathTo('data'))
+    expect(await exitCodes(), 'a stopped node with another data directory').toEqual([0, 0])
+
+    configureBridgeOf(served.directory)
+    expect(await exitCodes(), 'this node, before its restart').toEqual([1, 1])
 
     writeFileSync(pathTo('bin/asterisk'), '#!/bin/sh\nexit 1\n')
     expect(await exitCodes(), 'no access to the console').toEqual([0, 0])
