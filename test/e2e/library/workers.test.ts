@@ -38,8 +38,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft'))('the workers of node:clust
 
   test('meet on a host with many addresses, and stop after they have disconnected', async (t) => {
     const [host] = createHosts(t, 1)
-    for (let number = 11; number <= 16; number += 1)
+    for (let number = 11; number <= 16; number += 1) {
       ip(`-n ${host} address add 10.77.0.${number}/24 dev eth0`)
+    }
     const application = startApplication(t, host, {})
     await expect.poll(() => application.sums).toEqual([30, 30, 30])
 
