@@ -64,6 +64,6 @@ export function findDuplicatePhonesWarning(
     duplicates.length > maxNamesShown ? ` and ${duplicates.length - maxNamesShown} more` : ''
   return (
     `${names.join(', ')}${moreSuffix} can be reached on several servers (${serverList}). If these are different phones, each server shows the calls ` +
-    'and messages of the other: give them different numbers. If they are trunks, add them to devices_local (on FreePBX, rename them).'
+    'and messages of the other: give them different numbers. If they are trunks, add them to devices_local (on FreePBX, begin their names with a letter).'
   )
 }

@@ -16,7 +16,7 @@ export async function withWorkerPort(listen: readonly string[]): Promise<readonl
   if (!cluster.isWorker) return listen
 
   const addresses = listen.filter((address) => portOf(address) !== 0)
-  // Each host gets another port, because a wildcard address overlaps with the specific ones.
+  // Each host gets a different port, because a wildcard address overlaps with the specific ones.
   for (const host of new Set(listen.map(withoutPort))) {
     addresses.push(`${host}/tcp/${await findFreePort()}`)
   }
