@@ -268,8 +268,9 @@ describe
           events.flatMap(({ type, detail }) => (type === 'alarm' ? detail.phase : [])),
         ),
       ).toEqual(['begun'])
-      t.expect(await branch.run(({ warnings }) => warnings)).toEqual([
+      t.expect(await branch.run(({ warnings }) => warnings.toSorted())).toEqual([
         t.expect.stringMatching(/10\.77\.0\.1.* MTU/),
+        t.expect.stringContaining('This node lacks the values'),
       ])
       t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
     })
