@@ -14,9 +14,9 @@ const refusalExpiryMs = 60_000
 
 /**
  * The network needs twice as long as a failed handshake took, and 750 ms more, to find its cause.
- * On a busy machine the node joins before that, so wait for this many failures, however slow.
+ * On a busy machine the node joins before that, so wait for this many handshakes, however slow.
  */
-const diagnosedAfterFailures = 4
+const diagnosedAfterHandshakes = 4
 
 export interface RefusalsDependencies {
   readonly seeds: Pick<Seeds, 'all'>
@@ -65,7 +65,8 @@ export class Refusals {
 }
 
 /** Returns whether the seed's port answers, but its dials fail for a reason that is still unknown. */
-function awaitsDiagnosis({ phase, failures, deadline }: Seed, now: number): boolean {
+function awaitsDiagnosis(seed: Seed, now: number): boolean {
+  const { phase, failures, failedHandshakes, deadline } = seed
   const isBeingRedialled = failures > 0 && now < deadline
-  return (phase === 'unusable' || isBeingRedialled) && failures < diagnosedAfterFailures
+  return (phase === 'unusable' || isBeingRedialled) && failedHandshakes < diagnosedAfterHandshakes
 }

@@ -5,19 +5,24 @@ import { Refusals } from '../../../../src/cluster/runtime/refusals.ts'
 
 const host = '10.0.0.1'
 
-function failHandshake() {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const seed = new Seed(`/ip4/${host}/tcp/4001`, 0)
-  seed.isConfigured = true
+function failHandshake(seed: Seed): void {
   seed.onDialStarted(0)
   seed.onResponse(0)
   seed.onDialFailed('unusable', 0)
-  return { cluster, refusals: new Refusals({ seeds: { all: [seed] }, clock: cluster.clock }) }
+}
+
+function configurePeer() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const seed = new Seed(`/ip4/${host}/tcp/4001`, 0)
+  seed.isConfigured = true
+  const refusals = new Refusals({ seeds: { all: [seed] }, clock: cluster.clock })
+  return { cluster, seed, refusals }
 }
 
 describe('a configured peer whose handshake fails', () => {
   test('delays a new cluster only until its port turns out to have no node', () => {
-    const { refusals } = failHandshake()
+    const { seed, refusals } = configurePeer()
+    failHandshake(seed)
     expect(refusals.isDiagnosing).toBe(true)
 
     refusals.onConnectFailure({ kind: 'no-node', host })
@@ -25,8 +30,22 @@ describe('a configured peer whose handshake fails', () => {
     expect(refusals.current).toBeUndefined()
   })
 
+  test('is awaited for four handshakes, even if its port was closed at first', () => {
+    const { seed, refusals } = configurePeer()
+    seed.onDialFailed('unanswered', 0)
+    seed.onProbeFailed('refused', seed.responseTimeoutMs, 0)
+    expect(refusals.isDiagnosing).toBe(false)
+
+    const isAwaited = Array.from({ length: 4 }, () => {
+      failHandshake(seed)
+      return refusals.isDiagnosing
+    })
+    expect(isAwaited).toEqual([true, true, true, false])
+  })
+
   test('counts as refusing for a minute after its last refusal', async () => {
-    const { cluster, refusals } = failHandshake()
+    const { cluster, seed, refusals } = configurePeer()
+    failHandshake(seed)
     refusals.onConnectFailure({ kind: 'cluster-key', host })
 
     await cluster.pass(59_000)
