@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
@@ -96,6 +96,25 @@ const networks: Readonly<Record<string, (host: string) => void>> = {
   },
 }
 
+const dialsSecondHost = ({ peers = [] }: NodeProcessOptions): boolean => peers.includes('10.77.0.2')
+
+/**
+ * Starts the servers together, except that a configured peer starts first. A server whose peer is
+ * not running yet becomes the first of a new cluster, and then lacks no values.
+ */
+async function startServers(
+  t: TestContext,
+  hosts: readonly string[],
+  options: readonly NodeProcessOptions[],
+): Promise<NodeProcess[]> {
+  const start = (index: number): Promise<NodeProcess> =>
+    NodeProcess.start(t, { host: hosts[index]!, mdns: true, ...options[index] })
+  if (!dialsSecondHost(options[0]!)) return Promise.all(options.map((_, index) => start(index)))
+
+  const peer = await start(1)
+  return [await start(0), peer]
+}
+
 describe('an isolated server', () => {
   test.for(Object.entries(networks))(
     'logs the cause once within 10 s, %s',
@@ -104,11 +123,7 @@ describe('an isolated server', () => {
       const pendingResults = cases.map(async ([name, options, reason, prepare]) => {
         const { hosts } = new Lan(t, 2)
         for (const host of hosts) for (const step of [network, prepare]) step?.(host)
-        const servers = await Promise.all(
-          options.map((each, index) =>
-            NodeProcess.start(t, { host: hosts[index]!, mdns: true, ...each }),
-          ),
-        )
+        const servers = await startServers(t, hosts, options)
         await sleep(9500)
         const reports = await Promise.all(servers.map((each) => each.run(runCheck)))
         await sleep(5000)
@@ -123,8 +138,9 @@ describe('an isolated server', () => {
         const alarms = [expect.stringMatching(reason)]
         for (const [index, report] of reports.entries()) {
           // Only a configured peer of another cluster makes a server lack values. mDNS does not.
-          const isRefusedByPeer = options[index]!.peers?.includes('10.77.0.2') === true
-          const lack = isRefusedByPeer ? [expect.stringContaining('lacks the values')] : []
+          const lack = dialsSecondHost(options[index]!)
+            ? [expect.stringContaining('lacks the values')]
+            : []
           expect(report, name).toMatchObject({ agreed: false, alarms: [...alarms, ...lack] })
         }
         for (const log of logs) expect(log, name).toEqual(alarms)
