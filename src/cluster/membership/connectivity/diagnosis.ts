@@ -49,7 +49,7 @@ export type Isolation =
 
 export interface ConnectivityDiagnosisOptions {
   readonly memberlist: Memberlist
-  readonly seeds: Pick<Seeds, 'progress' | 'unanswered' | 'hasFailed'>
+  readonly seeds: Pick<Seeds, 'progress' | 'unanswered' | 'hasFailed' | 'of'>
   readonly network: Pick<Network, 'addresses'>
   readonly clock: Clock
   /** Whether this node searches for other nodes on the local network. */
@@ -192,9 +192,11 @@ export class ConnectivityDiagnosis {
       const { status, contact } = member
       const isAnnounced =
         (status === 'unheard' || status === 'dead') && now < contact.announcedUntil
-      return (
-        isAnnounced && now > contact.wantedSince + unreachableAfterMs && seeds.hasFailed(member)
-      )
+      if (!isAnnounced || !seeds.hasFailed(member)) return false
+
+      // After a failed handshake, give the network time to find a cause such as the cluster key.
+      const unusableSince = seeds.of(member).map((seed) => seed.unusableSince)
+      return now > Math.max(contact.wantedSince, ...unusableSince) + unreachableAfterMs
     })
   }
 

@@ -6,7 +6,7 @@ import type { MemberEvent, Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { findRemoteAsteriskProblems } from '../../../../src/asterisk/problems.ts'
-import { silentLog } from '../../../../src/cluster/environment.ts'
+import { silentLog, sleep } from '../../../../src/cluster/environment.ts'
 import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 
@@ -139,6 +139,46 @@ describe('the alarm for a firewall', () => {
     expect(b.node.conditions().map(({ message }) => message)).toContain(
       'This server is isolated. 10.0.0.1:4001 was discovered but cannot be reached.',
     )
+  })
+
+  /** Returns the successive alarms of a lone node that discovers a server whose handshakes fail. */
+  async function watchFailingHandshakes(timing: { handshakeMs: number; diagnosisMs?: number }) {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [{ node, network }] = await addServers(cluster, 1)
+    await cluster.pass(10_000)
+    const handlers = network.handlers!
+    const diagnose = async (delayMs: number): Promise<void> => {
+      await sleep(cluster.clock, delayMs)
+      handlers.onObstacle!({ kind: 'cluster-key', host: '10.0.0.2' })
+    }
+    network.isListening = async () => true
+    network.dial = async (_addresses, _peer, _responseMs, onResponse) => {
+      onResponse!()
+      await sleep(cluster.clock, timing.handshakeMs)
+      if (timing.diagnosisMs !== undefined) void diagnose(timing.diagnosisMs)
+      return undefined
+    }
+
+    const alarms: (string | undefined)[] = []
+    for (let elapsedMs = 0; elapsedMs < 100_000; elapsedMs += 250) {
+      handlers.onDiscover('peer-2', ['/ip4/10.0.0.2/tcp/4001'])
+      await cluster.pass(250)
+      const alarm = node.conditions().find(({ kind }) => kind === 'alone')?.message
+      if (alarm !== alarms.at(-1)) alarms.push(alarm)
+    }
+    return alarms
+  }
+
+  test('is not raised while the failure of a slow handshake is being diagnosed', async () => {
+    expect(await watchFailingHandshakes({ handshakeMs: 2000, diagnosisMs: 2750 })).toEqual([
+      expect.stringContaining('10.0.0.2 has a different cluster key'),
+    ])
+  })
+
+  test('stays raised if the firewall lets connections open and drops their data', async () => {
+    expect(await watchFailingHandshakes({ handshakeMs: 40_000 })).toEqual([
+      expect.stringContaining('was discovered but cannot be reached'),
+    ])
   })
 })
 
