@@ -175,11 +175,31 @@ function* entriesOfTheDeadDisappear(world: World, { kind, viewer }: Observation)
       const ageMs = world.now - knownToHaveEndedAt(world, viewer, id, shown)
       const isStale =
         ageMs > maxStaleMs && ageMs > maxStaleMs + farTimeoutMs(world, viewer, shown.server)
-      if (isStale && world.sameEntityServers(shown.server).length === 0) {
+      if (!isStale || awaitsRestartingRelay(world, viewer, shown.server)) continue
+
+      if (world.sameEntityServers(shown.server).length === 0) {
         yield `${describePublication({ id, publication: shown })} has ended, and is still shown`
       }
     }
   }
+}
+
+/**
+ * Returns whether rule 5 of the failure detector applies: the viewer has heard of the server only
+ * through a relay, whose planned restart may explain the silence. The server's entries may then stay
+ * for as long as those of the relay.
+ */
+function awaitsRestartingRelay(
+  world: World,
+  viewer: TrackedServer,
+  server: TrackedServer,
+): boolean {
+  const member = viewer.node.idleComponents?.memberlist.find(server.virtual.network.peer)
+  if (member?.health.verdict.reason !== 'relay-restarts') return false
+
+  return world.servers
+    .filter((relay) => relay !== viewer && relay !== server)
+    .some(({ heldUntil, endedAt }) => heldUntil > endedAt && world.now < heldUntil + maxStaleMs)
 }
 
 /**
