@@ -89,6 +89,22 @@ async function startEarlierServer(
   return system
 }
 
+/** Starts two servers at a time. More would starve each other, and the tests that run beside. */
+async function startEarlierServers(
+  t: TestContext,
+  hosts: readonly string[],
+): Promise<DebianSystem[]> {
+  const systems: DebianSystem[] = []
+  for (let first = 0; first < hosts.length; first += 2) {
+    const indexes = [first, first + 1].filter((index) => index < hosts.length)
+    const starts = indexes.map((index) =>
+      startEarlierServer(t, hosts[index]!, index + 1, releases[index]!),
+    )
+    systems.push(...(await Promise.all(starts)))
+  }
+  return systems
+}
+
 /**
  * Restarts the service once with a 10 s delay, so that it announces a longer downtime for the
  * upgrade.
@@ -130,13 +146,11 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
   () => {
     test(
       `changes none of ${lampCount} lamps, nor does a restart under load`,
-      { timeout: 900_000 },
+      { timeout: 300_000 * (1 + releases.length) },
       async (t) => {
         await buildPackages()
         const { hosts } = new Lan(t, releases.length)
-        const systems = await Promise.all(
-          hosts.map((host, index) => startEarlierServer(t, host, index + 1, releases[index]!)),
-        )
+        const systems = await startEarlierServers(t, hosts)
         for (const system of systems) {
           await expect
             .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))

@@ -99,7 +99,15 @@ export class DebianSystem {
 
   /** Runs a shell command in the system and returns its output. Rejects if the command fails. */
   async run(command: string): Promise<string> {
-    return (await execFileAsync('nsenter', [...this.#nsenterArgs, command], { env })).stdout.trim()
+    try {
+      const { stdout } = await execFileAsync('nsenter', [...this.#nsenterArgs, command], { env })
+      return stdout.trim()
+    } catch (error) {
+      // The message has only standard error, but the setup reports its findings on standard output.
+      const failure = error as Error & { stdout?: string }
+      failure.message += failure.stdout ?? ''
+      throw failure
+    }
   }
 
   /** Returns whether a shell command succeeds and prints the given text. */
