@@ -195,7 +195,7 @@ export class FailureDetector implements VerdictContext {
     if (isNewEvidence) this.#recordEvidence(health, now, aliveAt)
     else if (goodbye === undefined) return
 
-    if (!health.isConnected) health.path = this.#evidencePathVia(from, health)
+    if (!health.isConnected) health.path = this.#evidencePathVia(from, health, now)
     const isRestart = goodbye?.kind === 'restarts'
     health.restartDeadline = isRestart ? health.lastEvidenceAt + goodbye.withinMs : undefined
     if (health.status === 'unheard') {
@@ -236,10 +236,10 @@ export class FailureDetector implements VerdictContext {
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
       if (isRefuted || isAccuserAcrossWan) continue
 
-      if (!health.isConnected && !health.isAccused) {
-        health.path = this.#evidencePathVia(from, health)
-      }
       const now = this.#detectorClock.advance()
+      if (!health.isConnected && !health.isAccused) {
+        health.path = this.#evidencePathVia(from, health, now)
+      }
       this.#accuse(member, { accuser: author, now, suspectAt: now })
     }
   }
@@ -383,11 +383,14 @@ export class FailureDetector implements VerdictContext {
     health.restartGraceEndsBy = now + Math.max(deadAfterMs, wanTimeoutRangeMs.max)
   }
 
-  #evidencePathVia(neighbour: string, health: Health): EvidencePath {
+  #evidencePathVia(neighbour: string, health: Health, now: number): EvidencePath {
     if (neighbour === health.peer) return { kind: 'disconnected' }
 
     const relay = this.memberlist.find(neighbour)?.health
-    return relay === undefined ? { kind: 'unknown' } : { kind: 'relayed', relay }
+    if (relay === undefined) return { kind: 'unknown' }
+
+    const mayBeStale = this.#detectorClock.recentStallMs(now) > this.timeoutsOf(health).deadAfterMs
+    return { kind: 'relayed', relay, mayBeStale }
   }
 
   #recordTraffic(member: Member, now: number): void {

@@ -9,8 +9,11 @@ export type EvidencePath =
   | { readonly kind: 'connected'; readonly timing: ConnectionTiming }
   /** The latest evidence came over a direct connection to the member, which has since closed. */
   | { readonly kind: 'disconnected' }
-  /** `relay` delivered the member's latest heartbeat, or else the first suspicion of the member. */
-  | { readonly kind: 'relayed'; readonly relay: Health }
+  /**
+   * `relay` delivered the member's latest heartbeat, or else the first suspicion of the member.
+   * `mayBeStale` is true if that message may have waited in a socket buffer during a long stall.
+   */
+  | { readonly kind: 'relayed'; readonly relay: Health; readonly mayBeStale?: boolean }
   | { readonly kind: 'unknown' }
 
 /**

@@ -114,7 +114,7 @@ function findDeferral(
     relay.lastSyncStartedAt >= (distance.kind === 'far' ? deadAt - syncMs : suspectAt)
   // A suspect relay may be reconnecting.
   const canRespond = relay.isDirect || relay.status === 'suspect'
-  if (!hasResponded && canRespond) {
+  if (!hasResponded && canRespond && !hasSiteResponded(member, context, suspectAt)) {
     const { deadAfterMs } = timeoutsOf(relay, context.distanceOf(relay), context.heartbeatMs)
     return { reason: 'relay-has-not-answered', until: deadAt + deadAfterMs }
   }
@@ -126,6 +126,22 @@ function findDeferral(
     return { reason: 'outage-beyond-relay', until: deadAt + outageGraceMs }
   }
   return undefined
+}
+
+/**
+ * Returns whether a near neighbour has responded in place of a near member's far relay.
+ *
+ * A long stall closes this node's LAN connections, while heartbeats still queue up on a WAN
+ * connection. They make a far neighbour the relay, although it may be unreachable by now. Waiting for
+ * it would keep a dead member for a whole WAN timeout.
+ */
+function hasSiteResponded(member: Health, context: VerdictContext, suspectAt: number): boolean {
+  const { path } = member
+  if (path.kind !== 'relayed' || path.mayBeStale !== true) return false
+
+  const isNear = ({ timing }: Health): boolean => timing?.isNear === true
+  if (!isNear(member) || isNear(path.relay)) return false
+  return context.others().some((other) => isNear(other) && other.lastSyncStartedAt >= suspectAt)
 }
 
 /**

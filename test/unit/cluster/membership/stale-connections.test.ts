@@ -98,3 +98,55 @@ describe("a delayed message from a server's previous incarnation", () => {
     expect(request).toHaveBeenCalledTimes(4)
   })
 })
+
+describe('heartbeats that a far server relayed while this node was suspended', () => {
+  /** Returns when the viewer has been suspended for so long that its near neighbours have hung up. */
+  async function suspendViewer(siteSize: 2 | 3, suspendedMs: number, roundTripMs: number) {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const line = cluster.hub.line([`server${siteSize + 1}`], { roundTripMs })
+    const [viewer, near] = await addServers(cluster, siteSize)
+    await addServers(cluster, 1, { peers: ['server1', 'server2'] })
+    await near.node.set('device_state', 'PJSIP/100', 'INUSE')
+    await cluster.pass(30_000)
+
+    cluster.hub.pause(viewer.name)
+    await cluster.pass(suspendedMs)
+    const shownState = () => viewer.node.get('device_state', 'PJSIP/100')
+    return { cluster, line, viewer, near, shownState }
+  }
+
+  test('do not keep a server alive that its site has lost', async () => {
+    const { cluster, line, viewer, near, shownState } = await suspendViewer(3, 8000, 60)
+    near.kill({ power: true })
+    await cluster.pass(2000)
+    line.isOut = true
+    await cluster.pass(4000)
+    cluster.hub.resume(viewer.name)
+    expect(shownState()).toBe('INUSE')
+
+    await cluster.pass(5500)
+    expect(shownState()).toBeUndefined()
+  })
+
+  test.for([
+    { siteSize: 2, roundTripMs: 60, outageMs: 6000 },
+    { siteSize: 3, roundTripMs: 60, outageMs: 6000 },
+    { siteSize: 2, roundTripMs: 1000, outageMs: 0 },
+    { siteSize: 3, roundTripMs: 1000, outageMs: 0 },
+  ] as const)('keep a live server that now needs a relay: %o', async (conditions) => {
+    const { siteSize, roundTripMs, outageMs } = conditions
+    const suspension = await suspendViewer(siteSize, 20_000, roundTripMs)
+    const { cluster, line, viewer, near, shownState } = suspension
+    const onChange = vi.fn()
+    viewer.node.addEventListener('change', onChange)
+
+    cluster.hub.cut(viewer.name, near.name)
+    cluster.hub.resume(viewer.name)
+    line.isOut = outageMs > 0
+    await cluster.pass(outageMs)
+    line.isOut = false
+    await cluster.pass(20_000)
+    expect(shownState()).toBe('INUSE')
+    expect(onChange).not.toHaveBeenCalled()
+  })
+})
