@@ -187,7 +187,7 @@ function* entriesOfTheDeadDisappear(world: World, { kind, viewer }: Observation)
 /**
  * Returns whether rule 5 of the failure detector applies: the viewer has heard of the server only
  * through a relay, whose planned restart may explain the silence. The server's entries may then stay
- * for as long as those of the relay.
+ * until the relay is due back.
  */
 function awaitsRestartingRelay(
   world: World,
@@ -197,9 +197,11 @@ function awaitsRestartingRelay(
   const member = viewer.node.idleComponents?.memberlist.find(server.virtual.network.peer)
   if (member?.health.verdict.reason !== 'relay-restarts') return false
 
-  return world.servers
-    .filter((relay) => relay !== viewer && relay !== server)
-    .some(({ heldUntil, endedAt }) => heldUntil > endedAt && world.now < heldUntil + maxStaleMs)
+  const { path } = member.health
+  return world.servers.some(
+    ({ heldPeer, heldUntil }) =>
+      path.kind === 'relayed' && path.relay.peer === heldPeer && world.now < heldUntil + maxStaleMs,
+  )
 }
 
 /**

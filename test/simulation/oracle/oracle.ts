@@ -67,6 +67,7 @@ export class Oracle {
       viewer !== server && world.isSettled(viewer, server)
     server.heldUntil = world.now + returnMs
     server.heldFor = returnMs > 0 ? world.servers.filter(mustKeepStates) : []
+    server.heldPeer = returnMs > 0 ? server.virtual.network.peer : undefined
     server.status = 'down'
     server.endedAt = world.now
     this.#checkInvariants({ kind: 'ended', viewer: server })

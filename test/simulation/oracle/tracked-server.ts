@@ -63,6 +63,8 @@ export class TrackedServer {
    */
   heldUntil = 0
   heldFor: readonly TrackedServer[] = []
+  /** The peer ID of the incarnation that `heldUntil` applies to. */
+  heldPeer: string | undefined
   /** The times at which this server set or withdrew a burst of per-call devices. */
   readonly burstTimes: number[] = []
   readonly published = new Map<string, Publication[]>()
