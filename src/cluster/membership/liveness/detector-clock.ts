@@ -18,6 +18,9 @@ const timerSlackMs = 100
  */
 const maxReconnectGraceMs = 2500
 
+/** About how long a node needs to work through the gossip that queued up during a long stall. */
+const backlogReadMs = 500
+
 /** Minimum interval between two runs of the failure detector's periodic check. */
 const minTaskIntervalMs = 20
 
@@ -123,6 +126,12 @@ export class DetectorClock {
   recentStallMs(now: number): number {
     const { lengthMs, reconnectGraceEndsAt } = this.#lastStall
     return now < reconnectGraceEndsAt ? lengthMs : 0
+  }
+
+  /** Returns the length of the last stall while its queued gossip is being read, and otherwise 0. */
+  backlogAgeMs(now: number): number {
+    const { lengthMs, endedAt } = this.#lastStall
+    return now < endedAt + backlogReadMs ? lengthMs : 0
   }
 
   /** Converts a past time from the monotonic clock to this clock. */

@@ -389,7 +389,7 @@ export class FailureDetector implements VerdictContext {
     const relay = this.memberlist.find(neighbour)?.health
     if (relay === undefined) return { kind: 'unknown' }
 
-    const mayBeStale = this.#detectorClock.recentStallMs(now) > this.timeoutsOf(health).deadAfterMs
+    const mayBeStale = this.#detectorClock.backlogAgeMs(now) > this.timeoutsOf(health).deadAfterMs
     return { kind: 'relayed', relay, mayBeStale }
   }
 

@@ -128,6 +128,22 @@ describe('heartbeats that a far server relayed while this node was suspended', (
     expect(shownState()).toBeUndefined()
   })
 
+  test('do not discredit the relay once it has delivered a fresh heartbeat', async () => {
+    const { cluster, line, viewer, near } = await suspendViewer(3, 4000, 60)
+    // Two virtual machines resume on a host from which only the far server is reachable.
+    cluster.hub.pause('server3')
+    await cluster.pass(4000)
+    for (const name of [viewer.name, 'server3']) {
+      cluster.hub.cut(near.name, name)
+      cluster.hub.resume(name)
+    }
+    await cluster.pass(1700)
+
+    line.isOut = true
+    await cluster.pass(5000)
+    expect(viewer.node.get('device_state', 'PJSIP/100')).toBe('INUSE')
+  })
+
   test.for([
     { siteSize: 2, roundTripMs: 60, outageMs: 6000 },
     { siteSize: 3, roundTripMs: 60, outageMs: 6000 },
