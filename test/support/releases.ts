@@ -13,6 +13,7 @@ export const revisions = {
   '0.9': '438307e',
   '1.0': '9d0aad11',
   '1.1': 'eadd0b48',
+  '1.2': '2fdbb87c',
 } as const
 export type Release = keyof typeof revisions
 
