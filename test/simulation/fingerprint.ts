@@ -1,8 +1,9 @@
 /**
- * Hashes everything that the nodes of a simulated history do: messages, dials, disk writes and
- * events, with timestamps. A pure refactoring of the engine leaves the hash unchanged.
+ * Hashes the gossip, sync requests, dials, probes, disk writes, events and readiness of the nodes in
+ * a simulated history, with timestamps. A pure refactoring of the engine leaves the hash unchanged.
  */
 import { createHash } from 'node:crypto'
+import type { Node } from '../../src/cluster/node.ts'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 
@@ -14,6 +15,7 @@ const hashedCalls = [
   'graft',
   'disconnect',
   'isRefused',
+  'isListening',
 ] as const
 
 /**
@@ -28,6 +30,8 @@ const hashedEventFields = {
 
 export class Fingerprint {
   #hash = createHash('sha1')
+  /** The node on each network, and the readiness that was last hashed for it. */
+  readonly #nodes = new WeakMap<VirtualNetwork, { node: Node; readiness?: string }>()
 
   /**
    * Instruments all virtual clusters in this process. `onAction` receives each line that is hashed.
@@ -35,13 +39,7 @@ export class Fingerprint {
   constructor(readonly onAction: (line: string) => void) {
     for (const call of hashedCalls) this.#watchCall(call)
     this.#watchServers()
-
-    // Disable simulated work time. It is charged per clock read, so a refactoring that reads the
-    // clock less often would change the hash.
-    const { clock } = VirtualNetwork.prototype
-    VirtualNetwork.prototype.clock = function (machine) {
-      return clock.call(this, Object.create(machine, { workMs: { value: 0 } }))
-    }
+    this.#watchClocks()
   }
 
   /** Returns the hash of all actions since the previous call, and starts a new hash. */
@@ -68,7 +66,40 @@ export class Fingerprint {
     }
   }
 
+  #watchClocks(): void {
+    const sampleReadiness = this.#sampleReadiness.bind(this)
+    const { clock: createClock } = VirtualNetwork.prototype
+    VirtualNetwork.prototype.clock = function (machine) {
+      // Disable simulated work time. It is charged per clock read, so a refactoring that reads the
+      // clock less often would change the hash.
+      const clock = createClock.call(this, Object.create(machine, { workMs: { value: 0 } }))
+      return {
+        ...clock,
+        // Readiness has no event. A node updates it from timers, so sample it after each one.
+        after: (delayMs, task) =>
+          clock.after(delayMs, () => {
+            task()
+            sampleReadiness(this)
+          }),
+      }
+    }
+  }
+
+  #sampleReadiness(network: VirtualNetwork): void {
+    const watched = this.#nodes.get(network)
+    if (watched?.node.status !== 'running') return
+
+    // The nodes of earlier releases have no `readiness`.
+    const { hasJoined, readiness }: Partial<Node> = watched.node
+    const details = [hasJoined, readiness?.isReadable, readiness?.completeness]
+    if (details.join() === watched.readiness) return
+
+    watched.readiness = details.join()
+    this.#add(network, 'readiness', details)
+  }
+
   #watchServers(): void {
+    const nodes = this.#nodes
     const add = this.#add.bind(this)
     const { start } = VirtualServer.prototype
     VirtualServer.prototype.start = function (options, onCreate) {
@@ -77,6 +108,7 @@ export class Fingerprint {
         return Map.prototype.set.call(this.disk, name, value)
       }
       return start.call(this, options, (node) => {
+        nodes.set(this.network, { node })
         for (const [name, fields] of Object.entries(hashedEventFields)) {
           node.addEventListener(
             name as keyof typeof hashedEventFields,
