@@ -1,6 +1,6 @@
 /** The commands that read and change the voicemail counts behind MWI lamps. */
 import { maxMessageCount, parseMailbox } from '../../model/mailbox.ts'
-import { parseWholeNumber } from '../../daemon/configuration/settings.ts'
+import { parseWholeNumber } from '../../daemon/configuration/value-parsers.ts'
 import { formatTable } from '../../user-io/terminal.ts'
 import { alias, command, query, type Command } from '../command.ts'
 

@@ -8,13 +8,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { readTextFile, stripQuotes, type TextFile } from '../../user-io/text-file.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { parseConf, type ConfEntry, type ConfigProblem } from './conf-file.ts'
-import {
-  removedSettings,
-  settingDefinitions,
-  type RawValue,
-  type Setting,
-  type Settings,
-} from './settings.ts'
+import type { RawValue, Setting } from './setting-builders.ts'
+import { removedSettings, settingDefinitions, type Settings } from './settings.ts'
 
 /**
  * Path of the configuration file that is used unless the user names another one. This file does not

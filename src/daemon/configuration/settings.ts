@@ -1,55 +1,35 @@
-/** Defines every setting of the daemon, and the parsers for their values. */
-import { accessSync, constants, existsSync } from 'node:fs'
+/** Defines every setting of the daemon. */
+import { existsSync } from 'node:fs'
 import { homedir, hostname } from 'node:os'
-import { dirname, join, resolve } from 'node:path'
-import type { Address, AsteriskSettings } from '../../asterisk/settings.ts'
-import {
-  parseAddress,
-  parseListenAddress,
-  parsePeerAddress,
-} from '../../cluster/network/address.ts'
+import { join } from 'node:path'
+import type { AsteriskSettings } from '../../asterisk/settings.ts'
+import { parseListenAddress, parsePeerAddress } from '../../cluster/network/address.ts'
 import { logLevels } from '../../cluster/environment.ts'
-import { parseDurationMs } from '../../user-io/duration.ts'
-import { readSecretFile, stripQuotes } from '../../user-io/text-file.ts'
+import { readSecretFile } from '../../user-io/text-file.ts'
 import type { HttpOptions } from '../../api/token.ts'
 import { eventChannelNames } from '../../model/built-in-channels.ts'
 import { normalizeDeviceName } from '../../model/device-name.ts'
 import { parseEntityId } from '../../model/entity-id.ts'
-import { invalidArgument, LampfieldError } from '../../model/error.ts'
-import { parseHint, type Hint } from '../../model/hint.ts'
-import { nameErrorMessage } from '../../model/name.ts'
 import { userFeatures } from '../../model/user-features.ts'
 import { readClusterKeys } from './cluster-key.ts'
-import type { ConfigProblem } from './conf-file.ts'
-
-/** The definition of one setting: its documentation, its default and its parser. */
-export interface Setting<Value> {
-  /** The name shown in place of the value in help texts, such as `HOST:PORT`. */
-  readonly placeholder: string
-  /** The default value, as it would be written in the configuration file. */
-  readonly defaultText: string
-  /** The description of the setting. Its first sentence is also the help text of the flag. */
-  readonly help: string
-  readonly isList: boolean
-  /** Whether a running daemon can apply the setting in a reload. The others need a restart. */
-  readonly isReloadable: boolean
-  readonly read: (rawValues: readonly RawValue[], errors: ConfigProblem[]) => Value
-}
-
-/**
- * An unparsed setting value and its source: `FILE:LINE`, a flag, an environment variable or
- * `default`.
- */
-export interface RawValue {
-  readonly text: string
-  readonly source: string
-}
-
-/**
- * Parses one setting value, or throws a `LampfieldError`. Relative paths are resolved against
- * `directory`.
- */
-type ValueParser<Value> = (text: string, directory: string) => Value
+import { listSetting, repeatedSetting, singleSetting, type Setting } from './setting-builders.ts'
+import {
+  oneOf,
+  parseBoolean,
+  parseForgetAfterMs,
+  parseHintSetting,
+  parseHttpUrl,
+  parseIpAddress,
+  parsePattern,
+  parseProgramPath,
+  parseRegex,
+  parseShortName,
+  parseSipAddress,
+  parseUserSetting,
+  parseWholeNumber,
+  resolvePath,
+  undefinedIf,
+} from './value-parsers.ts'
 
 /**
  * The single source of truth for all settings. The flags, environment variables, file keys, sample
@@ -383,194 +363,6 @@ export function httpOptionsOf({ general }: Settings): HttpOptions | undefined {
   return http === undefined ? undefined : { ...http, tokenFile, readTokenFile }
 }
 
-function singleSetting<Value>(
-  placeholder: string,
-  defaultText: string,
-  parse: ValueParser<Value>,
-  help: string,
-  { isReloadable = false } = {},
-): Setting<Value> {
-  return {
-    placeholder,
-    defaultText,
-    help,
-    isList: false,
-    isReloadable,
-    read(rawValues, errors) {
-      for (const { source } of rawValues.slice(1)) {
-        errors.push({ source, sentence: 'this is set a second time: keep one line' })
-      }
-      // The result is undefined if parsing failed, but callers check `errors` before relying on it.
-      return parseEach(rawValues.slice(0, 1), parse, errors)[0] as Value
-    },
-  }
-}
-
-/** Defines a list setting that is repeated in the file, with one item per line. */
-function repeatedSetting<Item>(
-  placeholder: string,
-  defaultText: string,
-  parse: ValueParser<Item>,
-  help: string,
-  { isReloadable = false } = {},
-): Setting<readonly Item[]> {
-  const isItem = ({ text }: RawValue): boolean =>
-    text !== 'none' && (text !== 'auto' || defaultText !== 'auto')
-  return {
-    placeholder,
-    defaultText,
-    help,
-    isList: true,
-    isReloadable,
-    read: (rawValues, errors) => parseEach(rawValues.filter(isItem), parse, errors),
-  }
-}
-
-/**
- * Defines a list setting whose items are separated by commas or spaces, or by repeating the line.
- */
-function listSetting<Item>(
-  placeholder: string,
-  defaultText: string,
-  parse: ValueParser<Item>,
-  help: string,
-  { isReloadable = false } = {},
-): Setting<readonly Item[]> {
-  const setting = repeatedSetting(placeholder, defaultText, parse, help, { isReloadable })
-  const splitItems = ({ text, source }: RawValue): RawValue[] =>
-    text.split(/[\s,]+/).map((item) => ({ text: stripQuotes(item), source }))
-  return {
-    ...setting,
-    read: (rawValues, errors) => setting.read(rawValues.flatMap(splitItems), errors),
-  }
-}
-
-function parseEach<Item>(
-  rawValues: readonly RawValue[],
-  parse: ValueParser<Item>,
-  errors: ConfigProblem[],
-): Item[] {
-  return rawValues.flatMap(({ text, source }) => {
-    try {
-      if (text === '') throw invalidArgument('the value is missing')
-      // Pass the directory against which relative paths are resolved. `source` is `FILE:LINE` for a
-      // value from the configuration file, so `dirname` yields that file's directory. For a flag or
-      // an environment variable, it yields the current directory.
-      return [parse(text, dirname(source))]
-    } catch (error) {
-      if (!(error instanceof LampfieldError)) throw error
-      errors.push({ source, sentence: error.message })
-      return []
-    }
-  })
-}
-
-function undefinedIf<Value>(
-  keyword: string,
-  parse: ValueParser<Value>,
-): ValueParser<Value | undefined> {
-  return (text, directory) => (text === keyword ? undefined : parse(text, directory))
-}
-
-function oneOf<Word extends string>(...allowed: readonly Word[]): ValueParser<Word> {
-  return (text) => {
-    const choice = allowed.find((candidate) => candidate === text.toLowerCase())
-    if (choice === undefined) {
-      throw invalidArgument(`"${text}" is not valid here: use ${allowed.join(', ')}`)
-    }
-    return choice
-  }
-}
-
-/** Parses a boolean, accepting the same words for yes and no as Asterisk does. */
-function parseBoolean(text: string): boolean {
-  return /^(yes|true|y|t|1|on)$/.test(
-    oneOf('yes', 'true', 'y', 't', '1', 'on', 'no', 'false', 'n', 'f', '0', 'off')(text, ''),
-  )
-}
-
-function parseHttpUrl(text: string): string {
-  if (/^https?:\/\//i.test(text) && URL.canParse(text)) return text
-  throw invalidArgument(`"${text.slice(0, 60)}" is not a URL such as https://pbx1.example.com/`)
-}
-
-/** Parses a whole number from `min` to `max` inclusive, or throws an `invalid-argument` error. */
-export function parseWholeNumber(text: string, min: number, max: number): number {
-  if (/^\d{1,10}$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)
-  throw invalidArgument(`"${text}" is not a whole number from ${min} to ${max}`)
-}
-
-function parseForgetAfterMs(text: string): number | undefined {
-  if (text.toLowerCase() === 'never') return undefined
-
-  const ms = parseDurationMs(text)
-  if (ms === 0) throw invalidArgument(`"${text}" is too short: use at least 1s, or never`)
-  return ms
-}
-
-function parseShortName(text: string): string {
-  const errorMessage = nameErrorMessage(text, 64)
-  if (errorMessage !== undefined) {
-    throw invalidArgument(`"${text.slice(0, 64)}" is not valid here: ${errorMessage}`)
-  }
-  return text
-}
-
-function parsePattern(text: string): string {
-  const errorMessage = nameErrorMessage(text)
-  if (errorMessage !== undefined) {
-    throw invalidArgument(
-      `"${text.slice(0, 64)}" is not a pattern such as Custom:night*: ${errorMessage}`,
-    )
-  }
-  return text
-}
-
-/** Resolves a path against `directory`, expanding a leading `~/` to the home directory. */
-export function resolvePath(text: string, directory: string): string {
-  return text.startsWith('~/') ? join(homedir(), text.slice(2)) : resolve(directory, text)
-}
-
-/**
- * Parses a `hint` setting: `EXTENSION[@CONTEXT], DEVICES`. As in Asterisk's dialplan, an omitted
- * context means `default`.
- */
-function parseHintSetting(text: string): readonly [extension: string, hint: Hint] {
-  const withoutQuotes = text.replaceAll(/["“”]/g, '')
-  const [, extension, context = '@default', devices = ''] =
-    /^([^\s@,]+)(@[^\s@,]+)?\s*,(.+)$/.exec(withoutQuotes) ?? []
-  const hint = parseHint(devices)
-  if (extension !== undefined && hint.devices.length + hint.presence.length > 0) {
-    return [extension + context, hint]
-  }
-  throw invalidArgument(
-    `"${text.slice(0, 80)}" is not a hint such as 1234@default, PJSIP/alice&Custom:door`,
-  )
-}
-
-function parseUserSetting(text: string): readonly [number: string, devices: readonly string[]] {
-  const [, number, phones = ''] = /^(\d+)\s*,(.+)$/.exec(text.replaceAll(/["“”]/g, '')) ?? []
-  const { devices } = parseHint(phones)
-  if (number !== undefined && devices.length > 0) return [number, devices]
-  throw invalidArgument(
-    `"${text.slice(0, 80)}" is not a number and its phones, such as 200, DAHDI/1&PJSIP/5001`,
-  )
-}
-
-function parseProgramPath(text: string, directory: string): string {
-  const file = resolvePath(text, directory)
-  try {
-    accessSync(file, constants.X_OK)
-    return file
-  } catch (cause) {
-    throw new LampfieldError(
-      'invalid-argument',
-      `${file} is not a program that this user can run: give its full path, without arguments`,
-      { cause },
-    )
-  }
-}
-
 /**
  * Returns the default data directory. This is the system service's directory if it exists or if the
  * user is root, and a per-user directory otherwise. systemd passes the service's directory in
@@ -589,61 +381,4 @@ function defaultDataDirectory(): string {
 
 export function userDataDirectory(): string {
   return join(homedir(), '.local/state/lampfield')
-}
-
-/**
- * JavaScript equivalents of the POSIX character classes, for use inside brackets. Letters are
- * listed only in lower case, because filters match case-insensitively.
- */
-const posixClasses: Readonly<Record<string, string>> = {
-  alnum: 'a-z0-9',
-  alpha: 'a-z',
-  blank: ' \\t',
-  digit: '0-9',
-  lower: 'a-z',
-  punct: '!-\\/:-@\\[-`{-~',
-  space: '\\s',
-  upper: 'a-z',
-  xdigit: '0-9a-f',
-}
-
-/**
- * Parses a POSIX regular expression as used in Asterisk's filters, such as `^PJSIP/[[:digit:]]+$`.
- * A class with only one pair of brackets, `[:digit:]`, is a common mistake and is accepted too.
- */
-function parseRegex(text: string): RegExp {
-  const source = text.replaceAll(/\[(?:\[:[a-z]+:\]|[^\]])+\]/g, (bracketExpression) =>
-    (/^\[:[a-z]+:\]$/.test(bracketExpression)
-      ? `[${bracketExpression}]`
-      : bracketExpression
-    ).replaceAll(/\[:([a-z]+):\]/g, (posixClass, name: string) => posixClasses[name] ?? posixClass),
-  )
-  try {
-    return new RegExp(source, 'i')
-  } catch (error) {
-    throw invalidArgument((error as Error).message)
-  }
-}
-
-/** Parses an `IP:PORT` address for HTTP or SIP. A bare port number means that port on 127.0.0.1. */
-function parseIpAddress(text: string): Address {
-  const hostAndPort = /^\d{1,5}$/.test(text) ? `127.0.0.1:${text}` : text
-  if (!/:\d{1,5}$|^\//.test(hostAndPort)) {
-    throw invalidArgument(
-      `"${text.slice(0, 60)}" is not an address: write an IP address and a port, such as 127.0.0.1:8090`,
-    )
-  }
-  const [, protocol, host = '', , port] = parseAddress(hostAndPort).split('/')
-  if (protocol?.startsWith('ip') !== true && host !== 'localhost') {
-    throw invalidArgument(`"${text}" has a name: write an IP address, such as 127.0.0.1:8090`)
-  }
-  return { host: host === 'localhost' ? '127.0.0.1' : host, port: Number(port) }
-}
-
-/** Parses a SIP address. Host names are allowed, because containers reach each other by name. */
-function parseSipAddress(text: string): Address {
-  const [, host, port] = /^(?!localhost:)([a-z][\w.-]*):(\d{1,5})$/i.exec(text) ?? []
-  return host === undefined
-    ? parseIpAddress(text)
-    : { host, port: parseWholeNumber(port!, 1, 65_535) }
 }

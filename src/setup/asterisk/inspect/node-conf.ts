@@ -13,7 +13,8 @@ import {
   type Flags,
   type SettingView,
 } from '../../../daemon/configuration/configuration.ts'
-import { bridgeSettingsOf, resolvePath } from '../../../daemon/configuration/settings.ts'
+import { bridgeSettingsOf } from '../../../daemon/configuration/settings.ts'
+import { resolvePath } from '../../../daemon/configuration/value-parsers.ts'
 import { Draft } from '../../files/draft.ts'
 import { createdFileMarker, isMarked } from '../marks.ts'
 
