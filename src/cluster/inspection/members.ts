@@ -9,7 +9,7 @@ import type { HealthVerdict } from '../membership/liveness/health.ts'
 import { isStandby, type DescribedMember, type Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Alarm, ChannelView, MemberStatus, MemberView } from '../views.ts'
-import { alarmsOf } from './alarms.ts'
+import { alarmsOf } from './alarms/alarms.ts'
 import type { InspectedNode } from './inspected.ts'
 
 /**

@@ -6,16 +6,16 @@
  *
  * Keys are hashed into _slots_, and the nodes first compare one checksum per slot.
  */
-import type { ClusterState } from '../../model/cluster-state.ts'
-import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
-import { digestSlotOf } from '../../model/state-digest.ts'
+import type { ClusterState } from '../../../model/cluster-state.ts'
+import { ChecksumDifferences } from '../../../model/crdt/checksum-differences.ts'
+import { digestSlotOf } from '../../../model/state-digest.ts'
 import {
   runStateQuery,
   maxQuerySlots,
   maxQueryValueLength,
   type StateQuery,
   type StateQueryResult,
-} from '../replication/sync/state-query.ts'
+} from '../../replication/sync/state-query.ts'
 import type { Finding } from './findings.ts'
 
 /** The maximum number of differing keys that are reported per channel. */

@@ -6,12 +6,12 @@
  * takes several samples. A feed counts as equal once both copies have reached the length that the
  * longer one had in the first sample.
  */
-import type { MerkleTree } from '../../model/crdt/merkle-tree.ts'
-import { ChecksumDifferences } from '../../model/crdt/checksum-differences.ts'
-import type { SyncResponse } from '../feed/messages.ts'
-import type { DescribedMember } from '../membership/member.ts'
+import type { MerkleTree } from '../../../model/crdt/merkle-tree.ts'
+import { ChecksumDifferences } from '../../../model/crdt/checksum-differences.ts'
+import type { SyncResponse } from '../../feed/messages.ts'
+import type { DescribedMember } from '../../membership/member.ts'
 import type { Finding } from './findings.ts'
-import type { InspectedNode } from './inspected.ts'
+import type { InspectedNode } from '../inspected.ts'
 
 type RemoteFeedState = SyncResponse['feeds'][number]
 

@@ -3,12 +3,12 @@
  * has a connection over which no states arrive. `ConnectivityDiagnosis` works out the causes, and
  * this file turns them into messages for the administrator.
  */
-import type { Condition, Symptom } from '../../model/condition.ts'
-import type { IsolationCause } from '../membership/connectivity/diagnosis.ts'
-import { formatMember } from '../membership/member.ts'
-import { formatPeerAddress, portOf } from '../network/address.ts'
-import type { Alarm } from '../views.ts'
-import type { InspectedNode } from './inspected.ts'
+import type { Condition, Symptom } from '../../../model/condition.ts'
+import type { IsolationCause } from '../../membership/connectivity/diagnosis.ts'
+import { formatMember } from '../../membership/member.ts'
+import { formatPeerAddress, portOf } from '../../network/address.ts'
+import type { Alarm } from '../../views.ts'
+import type { InspectedNode } from '../inspected.ts'
 
 export type AlarmSymptom = Symptom & Omit<Alarm, 'sentence'>
 

@@ -3,11 +3,11 @@
  * not joined yet or lacks the values, a server is dead or missing, or all other servers have left
  * the cluster. `lampfield status` shows them alongside the alarms from `alarms.ts`.
  */
-import type { Symptom } from '../../model/condition.ts'
-import { shellQuote } from '../../model/name.ts'
-import type { Description } from '../membership/description.ts'
-import type { InspectedNode } from './inspected.ts'
-import { statusReasonOf } from './members.ts'
+import type { Symptom } from '../../../model/condition.ts'
+import { shellQuote } from '../../../model/name.ts'
+import type { Description } from '../../membership/description.ts'
+import type { InspectedNode } from '../inspected.ts'
+import { statusReasonOf } from '../members.ts'
 
 export function* readinessSymptomsOf({ readiness }: InspectedNode): Generator<Symptom> {
   const { waitingFor, lack } = readiness

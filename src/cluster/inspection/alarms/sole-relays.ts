@@ -1,8 +1,8 @@
 /** Reports each sole relay as a note, with the servers that depend on it. */
-import type { Symptom } from '../../model/condition.ts'
-import { formatMember, serverIdOf } from '../membership/member.ts'
-import { findSoleRelays } from '../membership/topology.ts'
-import type { InspectedNode } from './inspected.ts'
+import type { Symptom } from '../../../model/condition.ts'
+import { formatMember, serverIdOf } from '../../membership/member.ts'
+import { findSoleRelays } from '../../membership/topology.ts'
+import type { InspectedNode } from '../inspected.ts'
 
 const maxNames = 3
 

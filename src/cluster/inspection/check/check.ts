@@ -3,24 +3,24 @@
  * node's data with the data of each neighbour. Other servers are reported as unreachable, unless
  * they have left the cluster.
  */
-import { conditionKinds, formatConditions } from '../../model/condition.ts'
-import type { EntityId } from '../../model/entity-id.ts'
-import { sleep } from '../environment.ts'
-import { isLive } from '../membership/liveness/health.ts'
+import { conditionKinds, formatConditions } from '../../../model/condition.ts'
+import type { EntityId } from '../../../model/entity-id.ts'
+import { sleep } from '../../environment.ts'
+import { isLive } from '../../membership/liveness/health.ts'
 import {
   isDescribed,
   isStandby,
   formatMember,
   type DescribedMember,
   type Member,
-} from '../membership/member.ts'
-import { limits } from '../network/limits.ts'
-import { feedLengthIn } from '../replication/sync/client.ts'
-import type { CheckedMember, CheckReport } from '../views.ts'
-import { readinessSymptomsOf } from './absences.ts'
-import { alarmSymptomsOf } from './alarms.ts'
+} from '../../membership/member.ts'
+import { limits } from '../../network/limits.ts'
+import { feedLengthIn } from '../../replication/sync/client.ts'
+import type { CheckedMember, CheckReport } from '../../views.ts'
+import { readinessSymptomsOf } from '../alarms/absences.ts'
+import { alarmSymptomsOf } from '../alarms/alarms.ts'
 import { isHarmless, isClusterStateDifference, describeFinding, type Finding } from './findings.ts'
-import type { InspectedNode } from './inspected.ts'
+import type { InspectedNode } from '../inspected.ts'
 import { ReplicaComparison } from './replica-comparison.ts'
 import { StateComparison } from './state-comparison.ts'
 

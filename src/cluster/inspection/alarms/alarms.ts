@@ -4,21 +4,21 @@
  * and yields one symptom per problem found. Dead servers are detected in `absences.ts`, and the
  * daemon adds rules of its own.
  */
-import { formatCondition } from '../../model/condition.ts'
-import type { EntityId } from '../../model/entity-id.ts'
-import { findEntityConflicts } from '../membership/election/conflicts.ts'
-import { missingPartnerOf } from '../membership/election/pair.ts'
+import { formatCondition } from '../../../model/condition.ts'
+import type { EntityId } from '../../../model/entity-id.ts'
+import { findEntityConflicts } from '../../membership/election/conflicts.ts'
+import { missingPartnerOf } from '../../membership/election/pair.ts'
 import {
   clockOffsetOf,
   isDescribed,
   formatMember,
   type DescribedMember,
-} from '../membership/member.ts'
-import { hostOf } from '../network/address.ts'
-import { isPrivateAddress } from '../network/admission.ts'
-import type { Alarm } from '../views.ts'
+} from '../../membership/member.ts'
+import { hostOf } from '../../network/address.ts'
+import { isPrivateAddress } from '../../network/admission.ts'
+import type { Alarm } from '../../views.ts'
 import { connectivityAlarms, type AlarmSymptom } from './connectivity-alarms.ts'
-import type { InspectedNode } from './inspected.ts'
+import type { InspectedNode } from '../inspected.ts'
 
 /**
  * The largest clock offset between two servers that raises no alarm. A smaller offset may be just a
