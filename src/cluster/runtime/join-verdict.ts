@@ -1,6 +1,6 @@
 /**
  * Decides whether a starting node has joined. The decision is a pure function of the facts that
- * `readiness.ts` gathers. The rules are listed under "Readiness" in `src/README.md`.
+ * `readiness.ts` gathers. The rules are listed under "Joining" in this folder's `README.md`.
  *
  * Completing a sync with a neighbour is not enough, because that neighbour may not have the
  * cluster's values yet either. For example:

@@ -48,7 +48,7 @@ export class Reporter {
 
   /**
    * Writes a debug line with a member's new status and the failure detector's reason.
-   * `src/README.md` lists the reasons.
+   * `membership/liveness/README.md` lists the reasons.
    */
   reportVerdict(member: Member): void {
     const { status, reason } = member.health.verdict

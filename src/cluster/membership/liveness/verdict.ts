@@ -1,7 +1,7 @@
 /**
  * Decides whether a member is alive, suspect or dead. The decision is a pure function of the time
  * and of the members' `Health`. The rule numbers in the comments below are the rows of the failure
- * detection table in `src/README.md`.
+ * detection table in this folder's `README.md`.
  */
 import { handshakeRoundTrips } from '../../network/limits.ts'
 import { isLive, type Health, type DeferralReason, type Verdict } from './health.ts'

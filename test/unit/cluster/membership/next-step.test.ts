@@ -1,4 +1,4 @@
-/** Tests each row of the table under "Reconnecting" in `src/README.md`. */
+/** Tests each row of the table in `src/cluster/membership/connectivity/README.md`. */
 import { describe, expect, test } from 'vitest'
 import { ProbeBudget } from '../../../../src/cluster/membership/connectivity/probe-budget.ts'
 import { nextStepOf, Seed } from '../../../../src/cluster/membership/connectivity/seed.ts'

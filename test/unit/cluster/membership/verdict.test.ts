@@ -1,4 +1,4 @@
-/** Checks each row of the failure detector's table of verdicts in `src/README.md`. */
+/** Checks each row of the table of verdicts in `src/cluster/membership/liveness/README.md`. */
 import { describe, expect, test } from 'vitest'
 import { Health, type Challenge } from '../../../../src/cluster/membership/liveness/health.ts'
 import { ConnectionTiming } from '../../../../src/cluster/membership/liveness/connection-timing.ts'

@@ -1,4 +1,4 @@
-/** Tests each row of the second table under "Readiness" in `src/README.md`. */
+/** Tests each row of the table under "Completeness" in `src/cluster/runtime/README.md`. */
 import { describe, expect, test } from 'vitest'
 import {
   nextCompleteness,
