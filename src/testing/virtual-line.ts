@@ -72,6 +72,12 @@ export class VirtualLine {
   forwardsTo: string | undefined
   /** @internal The address at which other sites see the hosts of this site, if it has NAT. */
   publicIp = ''
+  /**
+   * @internal When the router last forgot all connections, as it does when it restarts or gets a new
+   * address. It drops their packets from then on, and answers those in the direction `resets` with a
+   * TCP reset. New connections work.
+   */
+  forgotten: { readonly at: number; readonly resets?: Direction | undefined } | undefined
   readonly roundTripMs: number
   readonly nat: boolean
   readonly #bytesPerMs: number
@@ -112,6 +118,7 @@ export class VirtualLine {
   }
 }
 
-type Direction = 'up' | 'down'
+/** Packets that leave the site travel `up`. */
+export type Direction = 'up' | 'down'
 /** The WAN links that a packet crosses between two hosts, each with the direction of travel. */
 export type Route = readonly (readonly [VirtualLine, Direction])[]

@@ -16,7 +16,7 @@ const retransmission = { minMs: 200, maxMs: 120_000, maxCount: 15 }
 /** The time after which TCP first retransmits a SYN packet. Each further wait is twice as long. */
 const synTimeoutMs = 1000
 
-/** @internal One direction between two hosts. */
+/** @internal One direction of a connection between two hosts. */
 export class Path {
   readonly #route: Route
 
@@ -24,6 +24,7 @@ export class Path {
     readonly lan: VirtualLan,
     readonly from: VirtualHost,
     readonly to: VirtualHost,
+    private readonly openedAt: number = lan.clock.now(),
   ) {
     this.#route = lan.route(from.name, to.name)
   }
@@ -37,10 +38,14 @@ export class Path {
     return this.isLocal && !this.lan.isFaithful
   }
 
-  /** What a partition or an outage currently does with packets, if there is one. */
+  /** What a partition, an outage or a router currently does with packets, if they do not pass. */
   get fault(): FirewallAction | undefined {
     if (this.lan.drops(this.from.name, this.to.name)) return 'drop'
     for (const [wanLink] of this.#route) if (wanLink.isOut) return wanLink.outage
+    for (const [{ forgotten }, direction] of this.#route) {
+      if (forgotten === undefined || forgotten.at <= this.openedAt) continue
+      return forgotten.resets === direction ? 'reset' : 'drop'
+    }
     return undefined
   }
 
@@ -58,7 +63,7 @@ export class Path {
   }
 
   reverse(): Path {
-    return new Path(this.lan, this.to, this.from)
+    return new Path(this.lan, this.to, this.from, this.openedAt)
   }
 
   /**

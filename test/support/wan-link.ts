@@ -6,6 +6,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import type { Readable, Writable } from 'node:stream'
+import type { Direction } from '../../src/testing/virtual-line.ts'
 import { ip, type Lifetime } from './lan.ts'
 
 export interface WanLinkOptions {
@@ -58,6 +59,7 @@ export class WanLink {
   readonly host: string = `lampfield-${randomUUID()}`
   readonly #number = (linkCount += 1)
   readonly address: string = `10.78.${this.#number}.2`
+  readonly #device = `line${this.#number}`
   /** Set this to simulate an outage, during which all packets are dropped. */
   isOut = false
   /** Extra delay that is added to the round-trip time. */
@@ -65,15 +67,22 @@ export class WanLink {
   /** The bytes carried in each direction, including IP and TCP headers. */
   readonly bytes = { up: 0, down: 0 }
 
-  private constructor(readonly options: WanLinkOptions) {}
+  /** Gives each fault a new connection mark or public address. */
+  #faultCount = 0
+
+  private constructor(
+    readonly options: WanLinkOptions,
+    private readonly router: string,
+  ) {}
 
   static async open(
     lifetime: Lifetime,
     router: string,
     options: WanLinkOptions = {},
   ): Promise<WanLink> {
-    const link = new WanLink(options)
-    const [{ host, address }, device] = [link, `line${link.#number}`]
+    const link = new WanLink(options, router)
+    const { host, address } = link
+    const device = link.#device
     ip(`netns add ${host}`)
     lifetime.onTestFinished(() => ip(`netns delete ${host}`))
     const relayProcesses = [host, router].map((namespace) =>
@@ -122,7 +131,74 @@ export class WanLink {
     return stop
   }
 
-  #forwardPackets(direction: 'up' | 'down', from: Readable, to: Writable): void {
+  /**
+   * Makes the router drop the packets of all open TCP connections, as a firewall does that has lost
+   * its table. It answers those in the direction `resets` with a TCP reset. New connections work.
+   */
+  forgetConnections(resets?: Direction): void {
+    this.#faultCount += 1
+    const isUnknown = `meta l4proto tcp ct mark != ${this.#faultCount}`
+    const verdictOf = (direction: Direction): string =>
+      direction === resets ? 'reject with tcp reset' : 'drop'
+    this.#setRules('forgotten', [
+      `tcp flags & (syn | ack) == syn ct mark set ${this.#faultCount}`,
+      `iifname ${this.#device} ${isUnknown} ${verdictOf('up')}`,
+      `oifname ${this.#device} ${isUnknown} ${verdictOf('down')}`,
+      'ct state invalid drop',
+    ])
+  }
+
+  /** Gives a branch behind NAT a new public address. No host answers at the old one. */
+  changePublicAddress(): void {
+    this.#faultCount += 1
+    ip(`-n ${this.router} address flush dev eth0`)
+    ip(`-n ${this.router} address add 10.77.0.${100 + this.#faultCount}/24 dev eth0`)
+  }
+
+  /** Gives the branch and a host of the head office a second address each, and returns the two. */
+  addBackupPath(officeHost: string): readonly [office: string, branch: string] {
+    const office = '10.77.0.99'
+    const branch = `10.78.${this.#number}.3`
+    ip(`-n ${officeHost} address add ${office}/24 dev eth0`)
+    ip(`-n ${this.host} address add ${branch}/32 dev ${this.#device}`)
+    ip(`-n ${this.router} route add ${branch} dev ${this.#device}`)
+    return [office, branch]
+  }
+
+  /** Blocks the path to one address of the head office. */
+  failPathTo(address: string, verdict: 'drop' | 'reject' = 'drop'): void {
+    this.#setRules('failed_path', [`ip daddr ${address} ${verdict}`, `ip saddr ${address} drop`])
+  }
+
+  restorePaths(): void {
+    this.#setRules('failed_path', [])
+  }
+
+  /** Makes the router refuse new connections to the branch. */
+  rejectDials(): void {
+    const isDial = `oifname ${this.#device} tcp flags & (syn | ack) == syn`
+    this.#setRules('dials', [`${isDial} reject with tcp reset`])
+  }
+
+  /** Returns the address of the head office to which the branch has a TCP connection. */
+  connectedAddress(): string {
+    const command = ['netns', 'exec', this.host, 'ss', '-Htn', 'state', 'established']
+    return /10\.77\.0\.\d+/.exec(execFileSync('ip', command, { encoding: 'utf8' }))![0]
+  }
+
+  /** Replaces the rules of a chain that filters the packets which the router forwards. */
+  #setRules(name: string, rules: readonly string[]): void {
+    const chain = `ip ${this.#device} ${name}`
+    const commands = [
+      `add table ip ${this.#device}`,
+      `add chain ${chain} { type filter hook forward priority 0; }`,
+      `flush chain ${chain}`,
+      ...rules.map((rule) => `add rule ${chain} ${rule}`),
+    ]
+    inHost(this.router, 'nft', commands.join('; '))
+  }
+
+  #forwardPackets(direction: Direction, from: Readable, to: Writable): void {
     const { roundTripMs = 40, kbitPerSecond = 100_000, bufferMs = 300, mtu = 1500 } = this.options
     const queue: { readonly packet: Buffer; readonly at: number }[] = []
     let [unparsed, busyUntil] = [Buffer.alloc(0), 0]

@@ -43,6 +43,11 @@ export interface Description {
    * Set only in a cluster with WAN links.
    */
   readonly lineMs?: number
+  /**
+   * Whether the node closes a neighbour's old connection when that neighbour reconnects. A node
+   * before 1.3 keeps sending into the old one, so reconnecting early would delay the recovery.
+   */
+  readonly failsOver?: boolean
 }
 
 export interface DescribedChannel extends ChannelRole {
@@ -94,6 +99,7 @@ const fieldValidators: Readonly<Record<keyof Description, Validator>> = {
   heartbeatMs: optional(Number.isFinite),
   site: optional(isString),
   lineMs: optional(Number.isFinite),
+  failsOver: optional(isBoolean),
 }
 
 /**

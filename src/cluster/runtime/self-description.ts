@@ -51,7 +51,7 @@ export interface SelfDescriptionDependencies {
   readonly memberlist: Memberlist
   readonly departures: Pick<Departures, 'locallyForgottenPeers'>
   readonly knownServers: Pick<KnownServers, 'partner'>
-  readonly network: Pick<Network, 'addresses' | 'observedAddresses'>
+  readonly network: Pick<Network, 'addresses' | 'observedAddresses' | 'isServing'>
   readonly replica: Pick<Replica, 'setOwnEntry'>
   readonly gossip: Pick<Gossip, 'commitSoon'>
 }
@@ -137,6 +137,7 @@ export class SelfDescription {
       ...(role.isStandby && { isStandby: true }),
       ...(partner !== undefined && { partner }),
       heartbeatMs,
+      ...(network.isServing !== undefined && { failsOver: true }),
       ...(neighbours !== undefined && { neighbours }),
       ...describeSite(memberlist.self, memberlist.live()),
       ...(locallyForgottenPeers.length > 0 && { forgets: locallyForgottenPeers }),

@@ -46,8 +46,12 @@ const sampleSizes = [1, 4, 16]
 const keysOf = <Key extends string>(table: Record<Key, unknown>) => Object.keys(table) as Key[]
 const measures = keysOf(worstAcceptable)
 
+/** A LAN has no router that could forget its connections. */
+const networksFor = (scenario: ComparisonCase['scenario']) =>
+  keysOf(networks).filter((network) => network !== 'lan' || scenario !== 'router-forgets')
+
 export const cases: readonly ComparisonCase[] = keysOf(scenarios).flatMap((scenario) =>
-  keysOf(networks).flatMap((network) =>
+  networksFor(scenario).flatMap((network) =>
     loads.flatMap((load) =>
       absences.map((absence) => {
         const name = `${scenario} ${network} ${load} ${absence}`

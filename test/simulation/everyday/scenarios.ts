@@ -84,6 +84,20 @@ export const scenarios = {
     run.startMeasuring()
     cluster.hub.heal()
   },
+
+  /** The router of the last server restarts or gets a new address. */
+  async 'router-forgets'(run) {
+    await run.establishCluster()
+    const { servers, cluster } = run
+    await cluster.pass(2000 * cluster.random())
+    run.startMeasuring()
+
+    const resets = cluster.random() < 0.5 ? 'up' : undefined
+    for (const [line] of cluster.hub.route(servers.at(-1)!.name, servers[0]!.name)) {
+      line.forgotten = { at: cluster.clock.now(), resets }
+    }
+    for (const server of servers) await run.writeValues(server, 20)
+  },
 } satisfies Record<string, (run: ScenarioRun) => Promise<void>>
 
 async function runJob(run: ScenarioRun, workMs?: number): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Generates random histories of a head office and its branches, whose WAN links can be slow,
- * saturated or down. Run them with `npm run simulate -- --sites`.
+ * saturated or down, or forget their connections. Run them with `npm run simulate -- --sites`.
  */
 import type { VirtualLine, VirtualServer } from 'lampfield/testing'
 import { RandomHistory, type Violation } from './random-history.ts'
@@ -72,6 +72,7 @@ class SitesHistory extends RandomHistory {
     'short outages': (wanLink) => this.#shortOutages(wanLink),
     'a backup begins or ends': (wanLink) => this.#toggleBackup(wanLink),
     'a long outage': (wanLink) => this.#longOutage(wanLink),
+    'a router forgets its connections': (wanLink) => this.#forgetConnections(wanLink),
     'a planned restart': (_, server) => this.#restart(server),
     'a power failure or a crash': (_, server) => this.#crash(server),
     'a process is suspended': (_, server) => this.#suspend(server),
@@ -215,6 +216,13 @@ class SitesHistory extends RandomHistory {
     wanLink.isOut = true
     await this.#expectDropped(isAcross)
     wanLink.isOut = false
+  }
+
+  async #forgetConnections(wanLink: VirtualLine): Promise<void> {
+    const resets = this.pick([undefined, 'up', 'down'] as const)
+    this.log('resets:', resets)
+    wanLink.forgotten = { at: this.now, resets }
+    await this.#passWithLoad(documentedTimes.farMs)
   }
 
   async #restart(server: VirtualServer): Promise<void> {

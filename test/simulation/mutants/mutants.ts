@@ -541,6 +541,27 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       test: { file: 'workarounds.slow', title: 'a peer outside the mesh' },
     },
     {
+      name: 'gossip stays on a connection that the neighbour has replaced',
+      invariant: 10,
+      find: 'if (connections.length === 1) return',
+      replace: 'return',
+      test: { file: 'workarounds.slow', title: 'that the peer has replaced' },
+    },
+    {
+      name: 'a running neighbour with a silent connection is taken for frozen',
+      invariant: 23,
+      find: 'if (!this.seeds.canFailOver(neighbour, seed)) return false',
+      replace: 'return false',
+      test: { file: 'failover.slow', title: 'that its router drops' },
+    },
+    {
+      name: 'a neighbour that reconnects is checked for a crash',
+      invariant: 10,
+      find: 'if (isReconnecting) return',
+      replace: '',
+      test: { file: 'failover.slow', title: 'has not crashed if it reconnects' },
+    },
+    {
       name: 'a grafted peer is not added to the gossipsub mesh',
       invariant: 8,
       find: 'this.#graftScores.set(peer, 1 + Math.max(0, ...this.#graftScores.values()))',

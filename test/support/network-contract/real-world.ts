@@ -4,7 +4,7 @@
  */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import type { FirewallAction } from '../../../src/testing/virtual-line.ts'
+import type { Direction, FirewallAction } from '../../../src/testing/virtual-line.ts'
 import { bundle } from '../bundle.ts'
 import { ip, Lan, type Lifetime } from '../lan.ts'
 import { sleep } from '../wait.ts'
@@ -52,7 +52,7 @@ class RealWorld extends World {
   readonly #processes: { readonly host: HostName; readonly child: ChildProcess }[] = []
   readonly #cutHosts = new Set<LanHost>()
   readonly #poweredOffHosts = new Set<HostName>()
-  #farIp: string | undefined
+  #link: WanLink | undefined
 
   private constructor(
     private readonly layout: Layout,
@@ -71,13 +71,9 @@ class RealWorld extends World {
   }
 
   async #addLink({ nat, ...options }: NonNullable<Layout['link']>): Promise<void> {
-    const { host, address } = await WanLink.open(
-      this.lifetime,
-      this.#namespaces.get('router')!,
-      options,
-    )
+    this.#link = await WanLink.open(this.lifetime, this.#namespaces.get('router')!, options)
+    const { host, address } = this.#link
     this.#namespaces.set('far', host)
-    this.#farIp = address
     if (nat === undefined) return
 
     this.#setRule('router', 'masq', 'nat hook postrouting', `ip saddr ${address} masquerade`)
@@ -138,6 +134,10 @@ class RealWorld extends World {
     this.#setRule('router', 'outage', 'filter hook forward', rule)
   }
 
+  forgetConnections(resets?: Direction): void {
+    this.#link!.forgetConnections(resets)
+  }
+
   /** Moves the network interface to a new namespace, whose kernel knows no connection. */
   powerOff(host: LanHost): void {
     const oldNamespace = this.#namespaces.get(host)!
@@ -177,7 +177,7 @@ class RealWorld extends World {
   #writeHostsFile(namespace: string): void {
     const directory = `/etc/netns/${namespace}`
     const lines = lanHosts.map((host) => `${lanIpOf(host)} ${host}\n`)
-    const farIp = this.layout.link?.nat === 'forwarded' ? routerIp : this.#farIp
+    const farIp = this.layout.link?.nat === 'forwarded' ? routerIp : this.#link?.address
     if (farIp !== undefined) lines.push(`${farIp} far\n`)
 
     mkdirSync(directory, { recursive: true })

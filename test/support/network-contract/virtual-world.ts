@@ -3,7 +3,7 @@ import { seededRandom, VirtualClock } from 'lampfield/testing'
 import { sleep } from '../../../src/cluster/environment.ts'
 import { createIdentity } from '../../../src/cluster/network/identity.ts'
 import { VirtualLan } from '../../../src/testing/virtual-lan.ts'
-import type { FirewallAction, VirtualLine } from '../../../src/testing/virtual-line.ts'
+import type { Direction, FirewallAction, VirtualLine } from '../../../src/testing/virtual-line.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { callDriver, Driver, type NetworkEvent } from './driver.ts'
 import type { Scenario } from './scenarios.ts'
@@ -69,6 +69,10 @@ class VirtualWorld extends World {
   setOutage(action: FirewallAction | undefined): void {
     this.#link.isOut = action !== undefined
     this.#link.outage = action ?? 'drop'
+  }
+
+  forgetConnections(resets?: Direction): void {
+    this.#link.forgotten = { at: this.now(), resets }
   }
 
   powerOff(host: LanHost): void {

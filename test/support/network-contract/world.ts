@@ -3,7 +3,7 @@
  * _world_ has the hosts `a`, `b` and `c` on one LAN, and the host `far` behind a WAN link.
  */
 import assert from 'node:assert/strict'
-import type { FirewallAction } from '../../../src/testing/virtual-line.ts'
+import type { Direction, FirewallAction } from '../../../src/testing/virtual-line.ts'
 import type { Driver, DriverMethod, NetworkEvent } from './driver.ts'
 
 export const lanHosts = ['a', 'b', 'c'] as const
@@ -44,6 +44,8 @@ export abstract class World {
   abstract setLinkFirewall(action: FirewallAction | undefined): void
   /** Begins or ends an outage of the WAN link. */
   abstract setOutage(action: FirewallAction | undefined): void
+  /** Makes the router of the WAN link forget all connections. See `VirtualLine.forgotten`. */
+  abstract forgetConnections(resets?: Direction): void
   /** Ends all nodes of a host without a packet. Starting a node there turns the host on again. */
   abstract powerOff(host: LanHost): void
   protected abstract spawn(
