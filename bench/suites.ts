@@ -23,6 +23,7 @@ import { scale } from './suites/cost/scale.ts'
 import { versus } from './suites/cost/versus.ts'
 import { cuts } from './suites/recovery/cuts.ts'
 import { death } from './suites/recovery/death.ts'
+import { failover } from './suites/recovery/failover.ts'
 import { healing } from './suites/recovery/healing.ts'
 import { loss } from './suites/recovery/loss.ts'
 import { outages } from './suites/recovery/outages.ts'
@@ -63,6 +64,7 @@ export const extraSuites: Suites = {
 export const slowSuites: Suites = {
   headline,
   outages,
+  failover,
   'tcp-loss': tcpLoss,
   cost,
   footprint,
@@ -93,6 +95,7 @@ export const publishedSuites: Readonly<Record<string, PublishOptions>> = {
   real: { hasPlot: true },
   healing: { hasPlot: true },
   outages: {},
+  failover: {},
   discovery: {},
   'tcp-loss': {},
   scale: {},

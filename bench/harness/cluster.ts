@@ -13,7 +13,10 @@ export const settleMs = 1000
 
 export type Usage = CommandResult<'usage'>
 
-export interface ClusterOptions extends Pick<ParticipantOptions, 'group' | 'mdns'> {
+export interface ClusterOptions extends Pick<
+  ParticipantOptions,
+  'group' | 'mdns' | 'backupAddresses'
+> {
   /** Name of the product to benchmark. Defaults to the Lampfield library. */
   readonly product?: string
 }

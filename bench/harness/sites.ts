@@ -20,6 +20,8 @@ export interface Sites extends AsyncDisposable {
   readonly link: WanLink
   /** Starts a bulk upload, like an off-site backup, that saturates the branch's uplink. */
   startBackup(): Promise<unknown>
+  /** Returns a second address of the office and of the branch, whose path can fail separately. */
+  addBackupPath(): readonly [office: string, branch: string]
 }
 
 export async function openSites(options: LinkOptions): Promise<Sites> {
@@ -32,6 +34,7 @@ export async function openSites(options: LinkOptions): Promise<Sites> {
     branch: new NamespaceHost(link.address, link.host),
     link,
     startBackup: () => link.saturateUpload(cleanup, hosts[0]!, officeAddress),
+    addBackupPath: () => link.addBackupPath(hosts[0]!),
     [Symbol.asyncDispose]: () => cleanup[Symbol.asyncDispose](),
   }
 }

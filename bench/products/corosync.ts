@@ -23,11 +23,14 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
   supportsBursts: true,
   reportsFailure: messages === 'single',
 
-  async join({ addresses, directory }, onValue) {
+  async join({ addresses, backupAddresses, directory }, onValue) {
     const key = join(directory, 'key')
     const configuration = join(directory, 'corosync.conf')
     writeFileSync(key, Buffer.alloc(128, 'bench'))
-    writeFileSync(configuration, formatConfiguration(addresses, key))
+    const nodes = addresses.map((address, number) =>
+      formatNode(number, address, backupAddresses?.[number]),
+    )
+    writeFileSync(configuration, formatConfiguration(nodes, key))
 
     // Give each corosync daemon its own lock file, shared memory and state directory. These mounts
     // are private to the worker's mount namespace.
@@ -54,11 +57,17 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
 export const corosync: Product = corosyncWith('single')
 export const corosyncPacked: Product = corosyncWith('packed')
 
+function formatNode(number: number, address: string, backupAddress: string | undefined): string {
+  const lines = [`nodeid: ${number + 1}`, `name: node${number}`, `ring0_addr: ${address}`]
+  if (backupAddress !== undefined) lines.push(`ring1_addr: ${backupAddress}`)
+  return `  node {\n    ${lines.join('\n    ')}\n  }`
+}
+
 /**
  * Returns a corosync.conf with the default tuning, except that real-time priority is off, because
  * the benchmark is not permitted to use it.
  */
-const formatConfiguration = (addresses: readonly string[], key: string): string => `totem {
+const formatConfiguration = (nodes: readonly string[], key: string): string => `totem {
   version: 2
   cluster_name: bench
   transport: knet
@@ -74,6 +83,6 @@ logging {
   to_syslog: no
 }
 nodelist {
-${addresses.map((address, number) => `  node {\n    ring0_addr: ${address}\n    nodeid: ${number + 1}\n    name: node${number}\n  }`).join('\n')}
+${nodes.join('\n')}
 }
 `

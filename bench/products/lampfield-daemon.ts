@@ -36,6 +36,7 @@ export const lampfieldDaemon: Product = {
 async function startDaemon({
   number,
   addresses,
+  backupAddresses = [],
   directory,
   executable,
   daemonEnvironment,
@@ -44,7 +45,8 @@ async function startDaemon({
   const configuration = `${directory}/lampfield.conf`
   const settings = ['[general]', `name = node${number}`, 'key_file = key', 'log_level = error']
   if (mdns === false) settings.push('mdns = no')
-  if (mdns !== true) settings.push(...addresses.slice(0, number).map((peer) => `peer = ${peer}`))
+  const peers = [...addresses.slice(0, number), ...backupAddresses.slice(0, number)]
+  if (mdns !== true) settings.push(...peers.map((peer) => `peer = ${peer}`))
   writeFileSync(configuration, `${settings.join('\n')}\n`)
   writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 

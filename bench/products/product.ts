@@ -16,6 +16,8 @@ export interface ParticipantOptions {
   readonly address: string
   /** The addresses of all participants, indexed by participant number. */
   readonly addresses: readonly string[]
+  /** A second address of each participant, for the Lampfield daemon and corosync. */
+  readonly backupAddresses?: readonly string[]
   /** The port on which each Lampfield participant listens, indexed by participant number. */
   readonly ports: readonly number[]
   /** The address of the central server, if the product has one. */
