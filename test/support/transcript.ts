@@ -1,0 +1,183 @@
+/**
+ * Records the decoded messages and the events of a virtual cluster as text. Times, pings, idle
+ * heartbeats and syncs that transfer nothing are left out, so that a change of timing rarely
+ * changes a transcript.
+ */
+import { onTestFinished, vi } from 'vitest'
+import { parseEntry } from '../../src/cluster/feed/entry.ts'
+import { descriptionKey } from '../../src/cluster/feed/feed.ts'
+import {
+  GossipMessage,
+  LastingItems,
+  PassedOn,
+  SyncRequest,
+  SyncResponse,
+  type LastingItem,
+  type Message,
+} from '../../src/cluster/feed/messages.ts'
+import { Segment } from '../../src/cluster/feed/segment.ts'
+import type { NetworkHandlers } from '../../src/cluster/network/network.ts'
+import type { Node } from '../../src/cluster/node.ts'
+import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
+
+/** An update is decoded last, because that needs all earlier updates of its feed. */
+type Line = string | { readonly peer: string; readonly updateNumber: number }
+
+const labelWidth = 15
+const indent = ' '.repeat(labelWidth + 2)
+
+export class Transcript {
+  #lines: Line[] = []
+  readonly #namesByPeer = new Map<string, string>()
+  readonly #updatesByPeer = new Map<string, Uint8Array[]>()
+
+  /** Records every virtual network that starts during the current test. */
+  constructor() {
+    const { start, publish } = VirtualNetwork.prototype
+    const watchHandlers = this.#watchHandlers.bind(this)
+    const addGossip = this.#addGossip.bind(this)
+
+    vi.spyOn(VirtualNetwork.prototype, 'start').mockImplementation(function (
+      this: VirtualNetwork,
+      identity,
+      handlers,
+    ) {
+      return start.call(this, identity, watchHandlers(this.name, identity.peerId, handlers))
+    })
+    vi.spyOn(VirtualNetwork.prototype, 'publish').mockImplementation(function (
+      this: VirtualNetwork,
+      data,
+    ) {
+      addGossip(this, GossipMessage.decode(data))
+      publish.call(this, data)
+    })
+    onTestFinished(() => void vi.restoreAllMocks())
+  }
+
+  watchEvents(name: string, node: Node): void {
+    node.addEventListener('change', ({ detail: { key, after } }) => {
+      this.#add(
+        name,
+        after === undefined ? `drops ${key}` : `shows ${key} = ${JSON.stringify(after)}`,
+      )
+    })
+    node.addEventListener('member', ({ detail: { name: member, to } }) => {
+      if (member !== name && to !== 'suspect') this.#add(name, `considers ${member} ${to}`)
+    })
+  }
+
+  /** Discards the lines that were recorded while the scenario was set up. */
+  begin(title: string): void {
+    this.#lines = [
+      `# ${title}`,
+      '# "npm run manual" records this file, without pings, idle heartbeats and empty syncs.',
+    ]
+  }
+
+  comment(...lines: string[]): void {
+    this.#lines.push('', ...lines.map((line) => `# ${line}`))
+  }
+
+  format(): string {
+    const changesByPeer = new Map(
+      [...this.#updatesByPeer].map(([peer, updates]) => [peer, formatUpdates(updates)]),
+    )
+    const lines = this.#lines.map((line) => {
+      if (typeof line === 'string') return line
+
+      const { peer, updateNumber } = line
+      const changes = changesByPeer.get(peer)![updateNumber]
+      return `${indent}update ${updateNumber} of ${this.#nameOf(peer)}: ${changes}`
+    })
+    return `${lines.join('\n')}\n`
+  }
+
+  #watchHandlers(name: string, ownPeer: string, handlers: NetworkHandlers): NetworkHandlers {
+    this.#namesByPeer.set(ownPeer, name)
+    this.#updatesByPeer.set(ownPeer, [])
+    return {
+      ...handlers,
+      onConnect: (peer, ...details) => {
+        this.#add(name, `is connected to ${this.#nameOf(peer)}`)
+        handlers.onConnect(peer, ...details)
+      },
+      onRequest: (peer, data) => {
+        const parts = [...handlers.onRequest(peer, data)]
+        this.#addSync(this.#nameOf(peer), name, SyncRequest.decode(data), parts)
+        return parts
+      },
+    }
+  }
+
+  #addGossip({ name, neighbours }: VirtualNetwork, message: Message): void {
+    if (message.updates.length === 0) return
+
+    this.#add(
+      `${name} -> ${neighbours.size === 0 ? 'nobody' : 'all'}`,
+      `GossipMessage length=${message.length}`,
+    )
+    this.#addUpdates(message)
+  }
+
+  #addSync(
+    requester: string,
+    responder: string,
+    request: SyncRequest,
+    [header, ...parts]: Uint8Array[],
+  ): void {
+    const { lastingParts = 0, groups = [], stage } = SyncResponse.decode(header!)
+    const items = parts.slice(0, lastingParts).flatMap((part) => LastingItems.decode(part))
+    const messages = parts.slice(lastingParts).map((part) => PassedOn.decode(part))
+    if (items.length === 0 && messages.every(({ updates }) => updates.length === 0)) return
+
+    const versions = request.versions.map(({ peer, length }) => `${this.#nameOf(peer)}: ${length}`)
+    const buckets = formatChannels('buckets', request.buckets ?? [])
+    this.#add(
+      `${requester} -> ${responder}`,
+      `SyncRequest versions={${versions.toSorted().join(', ')}}${buckets}`,
+    )
+    this.#add(
+      `${responder} -> ${requester}`,
+      `SyncResponse stage=${stage}${formatChannels('groups', groups)}`,
+    )
+    for (const item of items) this.#lines.push(indent + formatLastingItem(item))
+    for (const message of messages) this.#addUpdates(message)
+  }
+
+  #addUpdates({ peer, first, updates }: Message): void {
+    for (const [index, update] of updates.entries()) {
+      this.#updatesByPeer.get(peer)![first + index] = update
+      this.#lines.push({ peer, updateNumber: first + index })
+    }
+  }
+
+  #add(label: string, text: string): void {
+    this.#lines.push(label.padEnd(labelWidth) + text)
+  }
+
+  #nameOf(peer: string): string {
+    return this.#namesByPeer.get(peer)!
+  }
+}
+
+/** Replays a feed that was never compacted, and describes the changes of each update. */
+function formatUpdates(updates: readonly Uint8Array[]): string[] {
+  const segment = new Segment(0)
+  return updates.map((update) => {
+    const changes = segment.apply(update)!.keys.map(({ channel, key }) => {
+      if (channel === descriptionKey.channel) return key
+      return `${key} = ${JSON.stringify(parseEntry(segment.jsonOf(channel, key))?.value)}`
+    })
+    return changes.join(', ')
+  })
+}
+
+function formatLastingItem({ key, entry }: LastingItem): string {
+  if (key === '') return 'a range of superseded dots'
+  return `lasting value: ${key} = ${JSON.stringify(JSON.parse(entry).value)}`
+}
+
+function formatChannels(field: string, checksums: readonly { channel: string }[]): string {
+  if (checksums.length === 0) return ''
+  return ` ${field}=[${checksums.map(({ channel }) => channel).join(', ')}]`
+}
