@@ -56,7 +56,7 @@ const settingFlags = Object.fromEntries(
 )
 
 /** The commands that query or change the state of a running node. The console accepts them too. */
-const nodeQueryCommands: readonly Command[] = [
+export const nodeQueryCommands: readonly Command[] = [
   statusCommand,
   ...memberCommands,
   ...deviceCommands,

@@ -20,6 +20,13 @@ export const read = (path: string): string => readFileSync(join(root, path), 'ut
 export const pagePathOf = (page: string): string =>
   page === 'README.md' ? page : join('src/manual', page)
 
+/** Returns the anchor that GitHub generates for a heading. */
+export const anchorOf = (title: string): string =>
+  title
+    .toLowerCase()
+    .replaceAll(/[^\w -]/g, '')
+    .replaceAll(' ', '-')
+
 /** Returns the fenced code blocks of a Markdown file, with any list indentation removed. */
 export function codeBlocksOf(path: string): { language: string; text: string }[] {
   return [...read(path).matchAll(/^( *)```(\w*)\n([^]*?)^\1```/gm)].map(

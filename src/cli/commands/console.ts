@@ -70,7 +70,7 @@ const showChannels: ConsoleCommand['run'] = async (client) =>
     ]),
   )
 
-const consoleCommands: readonly ConsoleCommand[] = [
+export const consoleCommands: readonly ConsoleCommand[] = [
   {
     usage: 'core show hints',
     help: 'Show dialplan hints',

@@ -11,6 +11,7 @@ import { commonFlags } from '../../../src/cli/command.ts'
 import { commands } from '../../../src/cli/program.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import {
+  anchorOf,
   codeBlocksOf,
   example,
   filesIn,
@@ -31,14 +32,8 @@ const documents = [
 ]
 const proseOf = (path: string): string => read(path).replaceAll(/```[^]*?```/g, '')
 
-/** Returns the anchors that GitHub generates for the headings of a page. */
 const anchorsOf = (path: string): string[] =>
-  [...proseOf(path).matchAll(/^#+ (.+)/gm)].map(([, title]) =>
-    title!
-      .toLowerCase()
-      .replaceAll(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  )
+  [...proseOf(path).matchAll(/^#+ (.+)/gm)].map(([, title]) => anchorOf(title!))
 
 const linksOf = (path: string): { link: string; target: string; anchor: string | undefined }[] =>
   [

@@ -7,9 +7,10 @@ import ts from 'typescript'
 import { problemKinds } from '../../../src/asterisk/problems.ts'
 import { allSettings } from '../../../src/daemon/configuration/configuration.ts'
 import { commonFlags } from '../../../src/cli/command.ts'
-import { commands } from '../../../src/cli/program.ts'
+import { consoleCommands } from '../../../src/cli/commands/console.ts'
+import { commands, nodeQueryCommands } from '../../../src/cli/program.ts'
 import { conditionKinds, severities } from '../../../src/model/condition.ts'
-import { read } from '../../support/manual-pages.ts'
+import { anchorOf, read } from '../../support/manual-pages.ts'
 
 const formatPage = (title: string, ...blocks: string[]): string =>
   `${[`# ${title}`, '<!-- "npm run manual" writes this page from the source. -->', ...blocks].filter((part) => part !== '').join('\n\n')}\n`
@@ -73,7 +74,23 @@ export function commandsPage(): string {
         ? ''
         : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
     ]),
+    ...formatConsoleCommands(),
   )
+}
+
+function formatConsoleCommands(): string[] {
+  const otherNames = new Set(nodeQueryCommands.map(({ usage }) => usage.split(' ')[0]!))
+  return [
+    '## Console commands',
+    "`lampfield console` and `lampfield -rx` accept these commands in Asterisk's syntax:",
+    formatTable(
+      ['command', 'purpose'],
+      consoleCommands.map(({ usage, help }) => [inlineCode(usage), escapeMarkdown(help)]),
+    ),
+    wrap(
+      `They also accept these regular commands: ${[...otherNames].toSorted().map(inlineCode).join(', ')}.`,
+    ),
+  ]
 }
 
 export function alarmsPage(): string {
@@ -197,15 +214,22 @@ export function metricsPage(exposition: string): string {
 }
 
 export function libraryPage(): string {
+  const modules = Object.entries({
+    lampfield: 'src/index.ts',
+    'lampfield/testing': 'src/testing.ts',
+  })
   return formatPage(
     'Library API reference',
     'This page lists all exports of the package. [The library](../library.md) is an introduction.',
-    ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(
-      ([name, path]) => [
-        `## ${inlineCode(name)}`,
-        ...exportsOf(path).filter(isVisibleSignature).flatMap(formatDeclaration),
-      ],
-    ),
+    ...modules.flatMap(([name, path]) => [
+      `## ${inlineCode(name)}`,
+      ...exportsOf(path)
+        .filter(isVisibleSignature)
+        .flatMap((declaration, index, all) => [
+          ...formatDeclaration(declaration, index, all),
+          ...examplesOf(declaration),
+        ]),
+    ]),
   )
 }
 
@@ -298,9 +322,54 @@ function formatDeclaration(
     title,
     signature === `interface ${declaration.name.text}` ? '' : wrap(inlineCode(signature)),
     wrap(commentOf(declaration)),
-    formatList(members.map((member) => `${inlineCode(signatureOf(member))} ${commentOf(member)}`)),
+    ...(declaration.name.text === 'Node'
+      ? formatNodeMembers(members)
+      : [formatMemberList(members)]),
   ]
 }
+
+const formatMemberList = (members: readonly ts.NamedDeclaration[]): string =>
+  formatList(members.map((member) => `${inlineCode(signatureOf(member))} ${commentOf(member)}`))
+
+/** `Node` is too large for one list, so it gets an index, and a section for each method. */
+function formatNodeMembers(members: readonly ts.NamedDeclaration[]): string[] {
+  const methods = members.filter(ts.isMethodDeclaration)
+  const names = [...new Set(methods.map(({ name }) => name.getText()))]
+  const titleOf = (name: string): string =>
+    name.startsWith('[') ? `node${name}()` : `node.${name}()`
+  const linkTo = (name: string): string => `[${inlineCode(name)}](#${anchorOf(titleOf(name))})`
+
+  return [
+    wrap(`Methods: ${names.toSorted().map(linkTo).join(', ')}.`),
+    '#### Constructor and properties',
+    formatMemberList(members.filter((member) => !ts.isMethodDeclaration(member))),
+    ...names.flatMap((name) => {
+      const overloads = methods.filter((method) => method.name.getText() === name)
+      return [
+        `#### ${inlineCode(titleOf(name))}`,
+        ['```ts', ...overloads.map(sourceSignatureOf), '```'].join('\n'),
+        ...overloads
+          .flatMap((method) => commentOf(method).split('\n\n'))
+          .map((paragraph) => wrap(paragraph)),
+      ]
+    }),
+  ]
+}
+
+/** Returns the signature of a method, with the line breaks that it has in the source. */
+const sourceSignatureOf = (method: ts.MethodDeclaration): string =>
+  method
+    .getSourceFile()
+    .text.slice(method.getStart(), method.body?.pos ?? method.end)
+    .replace(/^(override |async )+/, '')
+    .replaceAll(/^ {2}/gm, '')
+
+/** Returns the `@example` blocks of a declaration, which are already Markdown. */
+const examplesOf = (node: ts.Node): string[] =>
+  ts
+    .getJSDocTags(node)
+    .filter(({ tagName }) => tagName.text === 'example')
+    .map(({ comment }) => `Example:\n\n${ts.getTextOfJSDocComment(comment)}`)
 
 /** Formats each documented member of a union type as a Markdown list item. */
 function formatUnionMembers(declaration: ts.Node): string[] {
