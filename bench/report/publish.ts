@@ -28,16 +28,16 @@ export function publish(result: SuiteResult, conditions: RunConditions): string[
   writeFileSync(tablesFile, tables)
 
   const warnings: string[] = []
-  for (const [file, quote] of Object.entries(quotations)) {
+  for (const { file, section, quote } of quotations) {
     try {
-      writeFileSync(file, withSection(readFileSync(file, 'utf8'), 'bench', [quote(tables)]))
+      writeFileSync(file, withSection(readFileSync(file, 'utf8'), section, [quote(tables)]))
     } catch (error) {
       if (!(error instanceof MissingFigureError)) throw error
       warnings.push(`${file} is not updated, because ${error.message}.`)
     }
   }
 
-  execFileSync('npx', ['oxfmt', tablesFile, ...Object.keys(quotations)])
+  execFileSync('npx', ['oxfmt', tablesFile, ...new Set(quotations.map(({ file }) => file))])
   return warnings
 }
 

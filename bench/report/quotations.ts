@@ -2,6 +2,7 @@
  * Generates the benchmark figures that other documents quote. They are read from the tables in
  * measurements.md, so the documents cannot disagree with those tables.
  */
+import { spawnSync } from 'node:child_process'
 import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped, type Summary } from './statistics.ts'
@@ -13,19 +14,37 @@ import { readSummary } from './table.ts'
  */
 export class MissingFigureError extends Error {}
 
-/**
- * Maps each document to the function that generates its `<!-- bench -->` section from the published
- * tables.
- */
-export const quotations: Readonly<Record<string, (tables: string) => string>> = {
-  'README.md': recoveryOf,
-  'bench/README.md': formatFindings,
-  'src/manual/limits.md': formatExtrapolation,
+/** A section of a document, and the function that generates it from the published tables. */
+interface Quotation {
+  readonly file: string
+  readonly section: string
+  readonly quote: (tables: string) => string
 }
+
+export const quotations: readonly Quotation[] = [
+  { file: 'README.md', section: 'bench', quote: formatConvergence },
+  { file: 'README.md', section: 'recovery', quote: formatRecovery },
+  { file: 'bench/README.md', section: 'bench', quote: formatFindings },
+  { file: 'src/manual/limits.md', section: 'bench', quote: formatExtrapolation },
+]
 
 const daemon = 'Lampfield daemon'
 
-function recoveryOf(tables: string): string {
+function formatConvergence(tables: string): string {
+  const rows = ['2 nodes', '4 nodes', '8 nodes']
+  const columns = ['single change', 'burst', 'after a partition', 'after a crash', 'a node joins']
+  const cellsOf = (row: string): string[] =>
+    columns.map((column) => describeTime(readFigure(tables, 'real', row, `${column} (ms)`)))
+
+  const table = tableOf(
+    ['', ...columns],
+    rows.map((row) => [row, ...cellsOf(row)]),
+  )
+  const cores = readSection(tables, 'real')?.match(/(\d+)\scores,/)?.[1]
+  return `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:\n\n${table}`
+}
+
+function formatRecovery(tables: string): string {
   const rows = ['Lampfield', 'SIP publication', 'res_corosync']
   const columns = ['a change', 'Asterisk crashes', 'power loss', 'a partition heals', 'a restart']
   const cellsOf = (row: string): string[] =>
@@ -39,7 +58,21 @@ function recoveryOf(tables: string): string {
     rows.map((row) => [row, ...cellsOf(row)]),
   )
   const version = readSection(tables, 'recovery')?.match(/ran\s(Asterisk\s[\d.]*\d)/)?.[1]
-  return `How long a lamp on the other server stays wrong, as the median on two real servers with ${version}:\n\n${table}`
+  return `How long a lamp on the other server stays wrong, as the median on two real servers with ${version} and ${releaseOf(tables, 'recovery')}:\n\n${table}`
+}
+
+/** Names the release that a suite measured, from the git revision below its table. */
+function releaseOf(tables: string, suite: string): string {
+  const revision = readSection(tables, suite)?.match(/revision\s(\w+)/)?.[1]
+  const { status, stdout } = spawnSync('git', ['show', `${revision}:package.json`], {
+    encoding: 'utf8',
+  })
+  if (status !== 0) {
+    throw new MissingFigureError(`git does not know the revision of the table of ${suite}`)
+  }
+
+  const { version } = JSON.parse(stdout) as { version: string }
+  return `Lampfield ${version.replace(/\.0$/, '')}`
 }
 
 /**

@@ -222,9 +222,9 @@ describe('the published tables', () => {
     expect(new Set(names)).toEqual(new Set(Object.keys(publishedSuites)))
   })
 
-  test.each(Object.entries(quotations))('agree with the figures in %s', (file, quote) => {
+  test.each(quotations)('agree with $section in $file', ({ file, section, quote }) => {
     const wordsOf = (markdown = ''): string[] => markdown.match(/[^\s|-]+/g) ?? []
-    expect(wordsOf(readSection(read(file), 'bench'))).toEqual(wordsOf(quote(read(tablesFile))))
+    expect(wordsOf(readSection(read(file), section))).toEqual(wordsOf(quote(read(tablesFile))))
   })
 })
 
