@@ -18,8 +18,8 @@ metadata:
 spec:
   replicas: 3
   # Stop an old pod only after a new one has synced the state that must survive,
-  # such as night mode and voicemail counts. Start one pod at a time: two new pods
-  # with a wrong cluster key would sync with each other, and both become ready.
+  # such as night mode and voicemail counts. A new pod with a wrong cluster key
+  # does not become ready, so the rollout stalls and the old pods keep running.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   selector:
