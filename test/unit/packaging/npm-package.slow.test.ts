@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { makeTempDirectory } from '../../support/machine.ts'
-import { example, read, root } from '../../support/manual-pages.ts'
+import { codeBlocksOf, example, read, root } from '../../support/manual-pages.ts'
 
 const directory = makeTempDirectory()
 
@@ -120,6 +120,24 @@ describe('the npm package', () => {
 
     const tsc = '"$1/node_modules/.bin/tsc"'
     expect(shell(`cd app/new; ${tsc} --init >/dev/null; ${tsc} --types node`)).toBe('')
+  })
+
+  test('compiles and runs the examples of the API reference', () => {
+    // The other code blocks of the page are signatures.
+    const examples = codeBlocksOf('src/manual/reference/library.md').filter(({ text }) =>
+      text.startsWith('import'),
+    )
+    mkdirSync(join(directory, 'app/examples'))
+    for (const [index, { text }] of examples.entries()) {
+      writeFileSync(join(directory, `app/examples/${index}.mts`), text)
+    }
+    const imports = examples.map((_, index) => `await import('./${index}.mjs')\n`)
+    writeFileSync(join(directory, 'app/examples/all.mts'), imports.join(''))
+
+    const tsc = '"$1/node_modules/.bin/tsc"'
+    const output = shell(`cd app/examples; ${tsc} --init >/dev/null
+      ${tsc} --types node --target es2022 --lib esnext; node all.mjs`)
+    expect(output).toMatch(/^INUSE\n[^]*a minute has passed\n/)
   })
 
   // Jest is not a dependency. Like Jest, run the file in a context without the real `process`.
