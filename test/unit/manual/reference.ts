@@ -79,7 +79,7 @@ export function commandsPage(): string {
 }
 
 function formatConsoleCommands(): string[] {
-  const otherNames = new Set(nodeQueryCommands.map(({ usage }) => usage.split(' ')[0]!))
+  const otherNames = nodeQueryCommands.map(({ usage }) => usage.replace(/ [<[].*/, ''))
   return [
     '## Console commands',
     "`lampfield console` and `lampfield -rx` accept these commands in Asterisk's syntax:",
@@ -88,7 +88,7 @@ function formatConsoleCommands(): string[] {
       consoleCommands.map(({ usage, help }) => [inlineCode(usage), escapeMarkdown(help)]),
     ),
     wrap(
-      `They also accept these regular commands: ${[...otherNames].toSorted().map(inlineCode).join(', ')}.`,
+      `They also accept these regular commands: ${otherNames.toSorted().map(inlineCode).join(', ')}.`,
     ),
   ]
 }
