@@ -22,8 +22,8 @@ function testExists(cell: string): boolean {
   const [, path] = new RegExp(`^\\[${label}\\]: (.+)`, 'm').exec(page) ?? []
   if (path === undefined) return false
 
-  // The title of a parameterised test can be a key in its table of cases.
-  const titles = read(join(folder, path)).match(/(?<=^ *(?:test\(|it\()?')[^']+/gm) ?? []
+  // The title of a parameterised test follows its table of cases, or is a key in that table.
+  const titles = read(join(folder, path)).match(/(?<=^ *(?:test\(|it\(|\]\)\()?')[^']+/gm) ?? []
   return titles.some((candidate) => candidate.includes(title))
 }
 
