@@ -10,28 +10,13 @@
 import type { Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { combineDeviceStates, type DeviceState } from '../../model/device-state.ts'
+import {
+  agentOfQueuePause,
+  pauseDeviceOf,
+  standardDevicesOf,
+  userDeviceOf,
+} from '../../model/user-devices.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
-
-/**
- * Returns the device names that FreePBX derives from a user's number. The prefix `99` denotes the
- * user's web phone.
- */
-export const standardDevicesOf = (number: string): string[] => [
-  `PJSIP/${number}`,
-  `PJSIP/99${number}`,
-  `SIP/${number}`,
-  `IAX2/${number}`,
-]
-
-export const userDeviceOf = (number: string): string => `User:${number}`
-
-export const pauseDeviceOf = (number: string): string => `Pause:${number}`
-
-/**
- * Matches the device that Asterisk sets to INUSE while a queue member is paused, and captures the
- * member's number.
- */
-const queuePausePattern = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
 
 /**
  * Maps a user's number to the user's phones that are not named after that number, such as
@@ -73,7 +58,7 @@ class UserDevices {
   onOwnEntry(device: string): void {
     for (const user of this.#usersByPhone.get(device) ?? []) this.#updateUser(user)
 
-    const [, agent] = queuePausePattern.exec(device) ?? []
+    const agent = agentOfQueuePause(device)
     if (agent !== undefined) {
       this.#pauseDevicesByAgent.set(
         agent,

@@ -3,8 +3,8 @@
  * feature codes for call pickup and voicemail, and the users whose phones have non-standard device
  * names.
  */
-import { standardDevicesOf } from '../../../asterisk/state/user-devices.ts'
 import { parseHint } from '../../../model/hint.ts'
+import { hintDevicesOf } from '../../../model/user-devices.ts'
 import { findFeatureCode, readExtensions, type Extension } from './dialplan.ts'
 import { databaseFormat, readCompleteListing } from './listing.ts'
 
@@ -71,7 +71,7 @@ async function readNonStandardPhones(): Promise<Map<string, string[]>> {
 
   const phones = new Map<string, string[]>()
   for (const { name, hint = '' } of await readExtensions('ext-local')) {
-    const standardDevices = [...standardDevicesOf(name), `Custom:DND${name}`]
+    const standardDevices = hintDevicesOf(name)
     const devices = parseHint(hint).devices.filter(
       (device) =>
         !standardDevices.includes(device) && !adhocDevices.has(device.split('/')[1] ?? ''),

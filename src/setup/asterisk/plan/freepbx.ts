@@ -4,11 +4,7 @@
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { formatAstDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
-import {
-  pauseDeviceOf,
-  userDeviceOf,
-  standardDevicesOf,
-} from '../../../asterisk/state/user-devices.ts'
+import { hintDevicesOf, pauseDeviceOf } from '../../../model/user-devices.ts'
 import { checkPickup, findShadowedStep } from '../check/pickup.ts'
 import { formatLocation } from '../inspect/asterisk-conf.ts'
 import type { FreepbxInfo } from '../inspect/freepbx.ts'
@@ -96,9 +92,7 @@ function formatDialplan(
  */
 function formatHintContexts(name: string): string {
   const number = '${EXTEN}'
-  const devices = [...standardDevicesOf(number), userDeviceOf(number), `Custom:DND${number}`].join(
-    '&',
-  )
+  const devices = hintDevicesOf(number).join('&')
   return `; Lamps for the extensions of other servers. PJSIP/${name} is never available, and shows when nothing is known of an extension.
 [${name}-lamps]
 exten => _X.,hint,${devices}&PJSIP/${name}

@@ -1,0 +1,61 @@
+/**
+ * The devices that make up a FreePBX user: her phones, the lamps of her features, and the devices
+ * that Lampfield publishes for her. Maps a user's number to these devices, and back.
+ */
+import { userFeatures } from './user-features.ts'
+
+/** FreePBX numbers a user's web phone with this prefix and her own number. */
+const webPhonePrefix = '99'
+
+/** Returns the phones that FreePBX names after a user's number. */
+export const standardDevicesOf = (number: string): string[] => [
+  `PJSIP/${number}`,
+  `PJSIP/${webPhonePrefix}${number}`,
+  `SIP/${number}`,
+  `IAX2/${number}`,
+]
+
+/** Returns the device that combines the user's phones that are not named after her number. */
+export const userDeviceOf = (number: string): string => `User:${number}`
+
+/** Returns the device that is in use while the user is paused in a queue of her own server. */
+export const pauseDeviceOf = (number: string): string => `Pause:${number}`
+
+/** Returns the devices whose combined state a BLF key for the user shows on any server. */
+export const hintDevicesOf = (number: string): string[] => [
+  ...standardDevicesOf(number),
+  userDeviceOf(number),
+  `Custom:DND${number}`,
+]
+
+/**
+ * Returns the agent's number if the device is one that Asterisk sets to INUSE while an agent is
+ * paused in a queue.
+ */
+export const agentOfQueuePause = (device: string): string | undefined =>
+  /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/.exec(device)?.[1]
+
+const families = userFeatures.map(({ family }) => family).join('|')
+const featureLampPattern = new RegExp(`^Custom:(?:(DEV)?(?:${families})|FOLLOWME)(\\d+)$`)
+
+/**
+ * Returns the number of the user after whom a device is named, if any. `PJSIP/9912` is the web
+ * phone of user 12 only if 9912 is not a user herself.
+ */
+export function findOwner(device: string, isUser: (number: string) => boolean): string | undefined {
+  const agent = agentOfQueuePause(device)
+  if (agent !== undefined) return isUser(agent) ? agent : undefined
+
+  const [, isPhoneLamp, lampNumber] = featureLampPattern.exec(device) ?? []
+  if (lampNumber !== undefined) {
+    return (isPhoneLamp ? possibleUsersOf(lampNumber) : [lampNumber]).find(isUser)
+  }
+
+  return possibleUsersOf(device.slice(device.search(/[/:]/) + 1)).find(
+    (user) =>
+      isUser(user) && (hintDevicesOf(user).includes(device) || device === pauseDeviceOf(user)),
+  )
+}
+
+const possibleUsersOf = (phone: string): string[] =>
+  phone.startsWith(webPhonePrefix) ? [phone, phone.slice(webPhonePrefix.length)] : [phone]
