@@ -43,3 +43,9 @@ export function normalizeDeviceName(
   const normalized = prefix === undefined ? name : prefix + name.slice(prefixLength)
   return normalized === input || isKnown(input) ? input : normalized
 }
+
+/**
+ * Returns whether a device belongs to a channel driver, like `PJSIP/alice`, rather than to a state
+ * provider, like `Custom:door`. A trunk cannot be told from a phone by its name.
+ */
+export const isPhone = (device: string): boolean => /^[^/:@]+\/./.test(device)

@@ -1,6 +1,7 @@
 /** Formats states, values, counts and times for display in the web UI. */
 import { findBuiltInChannel } from '../model/built-in-channels.ts'
 import type { DeviceState } from '../model/device-state.ts'
+import type { KeyState } from './state-store.ts'
 
 /**
  * The display label of each device state. The legend above the lamp grid lists the states in this
@@ -19,6 +20,9 @@ export const stateLabels: Readonly<Record<DeviceState, string>> = {
 }
 export const stateLabelOf = (state: unknown): string =>
   stateLabels[state as DeviceState] ?? 'No state'
+
+export const formatLampState = ({ value, lastKnownAt }: KeyState): string =>
+  lastKnownAt === undefined ? stateLabelOf(value) : `Last known at ${formatShortTime(lastKnownAt)}`
 
 /**
  * Formats a value for display, such as a device state or the message counts of a mailbox. Null

@@ -1,10 +1,14 @@
 /**
- * Lays out the web UI's grid of lamps (one tile per device) in groups and rows with known
+ * Lays out the web UI's grid of lamps (one tile per device or person) in groups and rows with known
  * positions, so that only the visible rows need to be rendered.
  */
+import { isPhone } from '../model/device-name.ts'
+import { groupBy } from './group-by.ts'
 import type { LiveCluster } from './live-cluster.ts'
-import { lookUpDevice, numberOf, technologyPrefixPattern } from './phone-book.ts'
-import type { SearchFilter } from './search.ts'
+import { statusesOf, type PersonStatus } from './person-status.ts'
+import { numberOf, technologyPrefixPattern } from './phone-book.ts'
+import type { Searchable, SearchFilter } from './search.ts'
+import type { KeyState } from './state-store.ts'
 import type { ViewSettings } from './view.ts'
 
 /**
@@ -15,11 +19,11 @@ import type { ViewSettings } from './view.ts'
 export const lastKnownState = 'last known'
 
 export const headingHeight = 36
-export const rowHeights: Readonly<Record<ViewSettings['density'], number>> = {
-  normal: 56,
-  dense: 32,
+/** The height and the minimum width of a tile in pixels, including the gap to its neighbours. */
+const tileSizes = {
+  device: { normal: { height: 56, width: 176 }, dense: { height: 32 } },
+  person: { normal: { height: 76, width: 292 }, dense: { height: 46, width: 208 } },
 }
-const normalLampWidth = 176
 /**
  * Sizes for computing the minimum width of a device's tile in the dense (compact) view. A tile has
  * `mark` pixels for the state icon, plus `character` pixels for each character of the longest label
@@ -27,77 +31,126 @@ const normalLampWidth = 176
  */
 const denseLampMetrics = { mark: 30, character: 8.5, maxCharacters: 12 }
 
+export interface DeviceTile {
+  readonly kind: 'device'
+  readonly device: string
+  /** The name from the phone book, or an empty string. */
+  readonly name: string
+  readonly lampState: KeyState
+}
+export type PersonTile = PersonStatus & { readonly kind: 'person' }
+export type Tile = DeviceTile | PersonTile
+
+export const idOf = (tile: Tile): string =>
+  `${tile.kind} ${tile.kind === 'person' ? tile.person.number : tile.device}`
+
+export const shownStateOf = ({ lampState }: Tile): string =>
+  lampState.lastKnownAt === undefined ? String(lampState.value) : lastKnownState
+
 export interface LampRow {
   readonly top: number
+  readonly height: number
   readonly group: string
   /** Total number of lamps in this row's group. */
   readonly groupSize: number
   readonly columns: number
-  /** The devices in this row. Empty if the row is a group heading. */
-  readonly devices: readonly string[]
-  /** Index of the row's first device among all devices that pass the filters. */
+  /** Empty if the row is a group heading. */
+  readonly tiles: readonly Tile[]
+  /** Index of the row's first tile among all tiles that pass the filters. */
   readonly firstIndex: number
 }
 
-export function layOutRows(
+/** Returns all tiles of a view. In the view by person, people take the place of their devices. */
+export function listTiles({ states, phoneBook }: LiveCluster, view: ViewSettings): Tile[] {
+  const isByPerson = view.group === 'person'
+  const statuses = isByPerson ? statusesOf(phoneBook.people, states) : []
+  const tiles = statuses.map((status): Tile => ({ kind: 'person', ...status }))
+  for (const device of states.sortedDevices) {
+    if (isByPerson && phoneBook.ownerOf(device) !== undefined) continue
+    const name = phoneBook.nameOfDevice(device)
+    tiles.push({ kind: 'device', device, name, lampState: states.lampStateOf(device)! })
+  }
+  return tiles
+}
+
+export type TileGroup = readonly [name: string, tiles: readonly Tile[]]
+
+/** Groups the tiles that match the search and the state filter. */
+export function groupTiles(
+  tiles: readonly Tile[],
   live: LiveCluster,
   search: SearchFilter,
   view: ViewSettings,
+): TileGroup[] {
+  const matching = tiles
+    .filter((tile) => view.state === '' || view.state === shownStateOf(tile))
+    .filter((tile) => view.search === '' || search(toSearchable(tile, live)))
+
+  if (view.group === 'server') {
+    return [...groupBy(matching, ({ lampState }) => live.nameOf(lampState.by))].sort(compareNames)
+  }
+  const groups = groupBy(matching, (tile) => (view.group === 'none' ? '' : headingOf(tile)))
+  return [...groups].sort((a, b) => rankOf(a) - rankOf(b) || compareNames(a, b))
+}
+
+const compareNames = ([a]: TileGroup, [b]: TileGroup): number => (a < b ? -1 : 1)
+
+/** Ranks people first, then phones, then other devices. */
+function rankOf([, [tile]]: TileGroup): number {
+  if (tile?.kind !== 'device') return 0
+  return isPhone(tile.device) ? 1 : 2
+}
+
+const headingOf = (tile: Tile): string =>
+  tile.kind === 'person' ? 'People' : (technologyPrefixPattern.exec(tile.device)?.[1] ?? 'Other')
+
+function toSearchable(tile: Tile, live: LiveCluster): Searchable {
+  const state = tile.lampState.value
+  const server = live.nameOf(tile.lampState.by)
+  if (tile.kind === 'device') return { names: [tile.device, tile.name], server, state }
+
+  const { name, number, devices } = tile.person
+  const names = [name, number]
+  for (const phone of devices.filter(isPhone)) {
+    names.push(phone, live.nameOf(live.states.lampStateOf(phone)!.by))
+  }
+  for (const { kind, text } of tile.notes) names.push(kind, text)
+  return { names, devices, server, state }
+}
+
+export function layOutRows(
+  groups: readonly TileGroup[],
+  density: ViewSettings['density'],
   width: number,
 ): readonly LampRow[] {
   const rows: LampRow[] = []
   let top = 0
   let firstIndex = 0
 
-  for (const [group, groupDevices] of groupDevicesForView(live, search, view)) {
-    const groupSize = groupDevices.length
-    const lampWidth = view.density === 'dense' ? denseWidthOf(groupDevices) : normalLampWidth
-    const columns = Math.max(1, Math.floor(width / lampWidth))
+  for (const [group, allTiles] of groups) {
+    const groupSize = allTiles.length
+    const size = tileSizes[allTiles[0]!.kind][density]
+    const tileWidth = 'width' in size ? size.width : denseWidthOf(allTiles)
+    const columns = Math.max(1, Math.floor(width / tileWidth))
 
     if (group !== '') {
-      rows.push({ top, group, groupSize, columns, devices: [], firstIndex })
+      rows.push({ top, height: headingHeight, group, groupSize, columns, tiles: [], firstIndex })
       top += headingHeight
     }
     for (let offset = 0; offset < groupSize; offset += columns) {
-      const devices = groupDevices.slice(offset, offset + columns)
-      rows.push({ top, group, groupSize, columns, devices, firstIndex })
-      top += rowHeights[view.density]
-      firstIndex += devices.length
+      const tiles = allTiles.slice(offset, offset + columns)
+      rows.push({ top, height: size.height, group, groupSize, columns, tiles, firstIndex })
+      top += size.height
+      firstIndex += tiles.length
     }
   }
   return rows
 }
 
-/**
- * Groups the devices that match the search and the state filter. Returns pairs of group name and
- * devices, sorted by group name.
- */
-function groupDevicesForView(
-  live: LiveCluster,
-  search: SearchFilter,
-  view: ViewSettings,
-): [string, string[]][] {
-  const groups = new Map<string, string[]>()
-  for (const device of live.states.sortedDevices) {
-    const { value, by, lastKnownAt } = live.states.lampStateOf(device)!
-    const state = lastKnownAt === undefined ? value : lastKnownState
-    if (view.state !== '' && view.state !== state) continue
-
-    const server = live.nameOf(by)
-    const names = [device, lookUpDevice(live.states, device)]
-    if (!search({ names, server, state: value })) continue
-
-    const kind = technologyPrefixPattern.exec(device)?.[1] ?? 'Other'
-    const group = { none: '', server, kind }[view.group]
-    const devices = groups.get(group)
-    if (devices === undefined) groups.set(group, [device])
-    else devices.push(device)
-  }
-  return [...groups].sort(([a], [b]) => (a < b ? -1 : 1))
-}
-
-function denseWidthOf(devices: readonly string[]): number {
-  const longestLabel = devices.reduce((max, device) => Math.max(max, numberOf(device).length), 0)
+function denseWidthOf(tiles: readonly Tile[]): number {
+  const longestLabel = tiles
+    .filter((tile) => tile.kind === 'device')
+    .reduce((max, { device }) => Math.max(max, numberOf(device).length), 0)
   return (
     denseLampMetrics.mark +
     denseLampMetrics.character * Math.min(longestLabel, denseLampMetrics.maxCharacters)

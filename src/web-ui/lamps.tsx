@@ -1,38 +1,55 @@
 /**
- * The main panel of the web UI: a grid that shows each device's state as a lamp. The panel also has
- * the controls to group and filter the lamps.
+ * The main panel of the web UI: a grid that shows the state of each device or person as a lamp. The
+ * panel also has the controls to group and filter the lamps.
  */
 import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { layOutRows, headingHeight, lastKnownState, rowHeights, type LampRow } from './lamp-rows.ts'
+import {
+  groupTiles,
+  headingHeight,
+  idOf,
+  lastKnownState,
+  layOutRows,
+  listTiles,
+  shownStateOf,
+  type LampRow,
+  type Tile,
+  type TileGroup,
+} from './lamp-rows.ts'
 import type { LiveCluster } from './live-cluster.ts'
-import type { KeyState } from './state-store.ts'
-import { DisplayName, stateColourStyle, StateIcon, IsolatedText } from './marks.tsx'
-import { lookUpDevice, numberOf } from './phone-book.ts'
+import { StateIcon, IsolatedText } from './marks.tsx'
 import type { SearchFilter } from './search.ts'
+import { Lamp } from './tiles.tsx'
 import type { ViewSettings } from './view.ts'
-import { formatShortTime, stateLabelOf, stateLabels } from './format.ts'
+import { stateLabels } from './format.ts'
 
-interface LampGridProps {
+interface LampPanelProps {
   readonly live: LiveCluster
   readonly search: SearchFilter
   readonly view: ViewSettings
-  readonly onChoose: (device: string) => void
+  readonly onViewChange: (change: Partial<ViewSettings>) => void
+  readonly onChoose: (tile: Tile) => void
 }
 
 export function LampPanel({
+  live,
+  search,
+  view,
   onViewChange,
-  ...gridProps
-}: LampGridProps & {
-  readonly onViewChange: (change: Partial<ViewSettings>) => void
-}): JSX.Element {
-  const { live, view } = gridProps
+  onChoose,
+}: LampPanelProps): JSX.Element {
+  const tiles = listTiles(live, view)
+  const counts = countByState(tiles)
+  const currentCount = tiles.length - (counts.get(lastKnownState) ?? 0)
+  const hasLoadedValues = live.states.valuesRevision > 0
+  const lacksNames =
+    view.group === 'person' && hasLoadedValues && live.phoneBook.people.length === 0
   const isDense = view.density === 'dense'
   return (
     <section class="field" aria-labelledby="lamps">
       <div class="bar">
         <h2 id="lamps">
-          Lamps <small id="total">{live.states.devices.size.toLocaleString()}</small>
+          Lamps <small id="total">{currentCount.toLocaleString()}</small>
         </h2>
         <label>
           Group by{' '}
@@ -44,6 +61,7 @@ export function LampPanel({
             }
           >
             <option value="kind">Kind</option>
+            <option value="person">Person</option>
             <option value="server">Server</option>
             <option value="none">None</option>
           </select>
@@ -58,28 +76,46 @@ export function LampPanel({
         </button>
       </div>
       <Legend
-        live={live}
+        counts={counts}
         selectedState={view.state}
         onChoose={(state) => onViewChange({ state })}
       />
-      <LampGrid {...gridProps} />
+      {lacksNames && <ImportHelp />}
+      <LampGrid
+        live={live}
+        groups={groupTiles(tiles, live, search, view)}
+        density={view.density}
+        onChoose={onChoose}
+      />
     </section>
   )
 }
 
+const ImportHelp = (): JSX.Element => (
+  <p class="card" id="import-help">
+    <b>No phone has a name yet.</b> To see people here, import a CSV file with the columns
+    “extension” and “name”:
+    <code>
+      lampfield db import extensions.csv cidname <span>--number-columns extension</span>{' '}
+      <span>--name-columns name</span>
+    </code>
+  </p>
+)
+
+function countByState(tiles: readonly Tile[]): Map<string, number> {
+  const counts = new Map<string, number>()
+  for (const state of tiles.map(shownStateOf)) counts.set(state, (counts.get(state) ?? 0) + 1)
+  return counts
+}
+
 interface LegendProps {
-  readonly live: LiveCluster
+  readonly counts: ReadonlyMap<string, number>
   readonly selectedState: string
   readonly onChoose: (state: string) => void
 }
 
 /** Shows how many lamps are in each state. Clicking a state filters the grid to that state. */
-function Legend({ live, selectedState, onChoose }: LegendProps): JSX.Element {
-  const counts = new Map<unknown, number>()
-  for (const { value } of live.states.devices.values()) {
-    counts.set(value, (counts.get(value) ?? 0) + 1)
-  }
-  counts.set(lastKnownState, live.states.sortedDevices.length - live.states.devices.size)
+function Legend({ counts, selectedState, onChoose }: LegendProps): JSX.Element {
   return (
     <div class="bar legend" role="group" aria-label="Show only one state">
       {[...Object.entries(stateLabels), [lastKnownState, 'Last known'] as const]
@@ -123,28 +159,35 @@ function useViewport(
   return [viewport, measure]
 }
 
+interface LampGridProps extends Pick<LampPanelProps, 'live' | 'onChoose'> {
+  readonly groups: readonly TileGroup[]
+  readonly density: ViewSettings['density']
+}
+
 /**
  * Renders the lamps as a virtualised list: only the rows in or near the viewport are in the DOM,
  * even with 20,000 devices. A lamp would lose keyboard focus when scrolled out of the DOM, so the
  * list itself has the focus, and marks the selected lamp with `aria-activedescendant`.
  */
-function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element {
-  const [activeDevice, setActiveDevice] = useState<string>()
+function LampGrid({ live, groups, density, onChoose }: LampGridProps): JSX.Element {
+  const [activeId, setActiveId] = useState<string>()
+  const isActive = (tile: Tile): boolean => idOf(tile) === activeId
   const listRef = useRef<HTMLDivElement>(null)
   const [viewport, measure] = useViewport(listRef)
-  const isDense = view.density === 'dense'
-  const height = rowHeights[view.density]
-  const rows = layOutRows(live, search, view, viewport.width)
+  const isDense = density === 'dense'
+  const rows = layOutRows(groups, density, viewport.width)
   const lastRow = rows.at(-1)
-  const lampCount = lastRow === undefined ? 0 : lastRow.firstIndex + lastRow.devices.length
+  const lampCount = lastRow === undefined ? 0 : lastRow.firstIndex + lastRow.tiles.length
   const visibleRows = rows.filter(
-    ({ top }) =>
+    ({ top, height }) =>
       top > viewport.top - 5 * height && top < viewport.top + viewport.height + 5 * height,
   )
   const topRow = rows.findLast(({ top }) => top <= viewport.top)
 
   const onKeyDown = (event: KeyboardEvent): void => {
-    const columns = rows.find(({ devices }) => devices.includes(activeDevice ?? ''))?.columns ?? 1
+    if (lastRow === undefined) return
+
+    const { columns, height } = rows.find((row) => row.tiles.some(isActive)) ?? lastRow
     const lampsPerPage = columns * Math.max(1, Math.floor(viewport.height / height) - 1)
     const stepByKey = {
       ArrowRight: 1,
@@ -157,24 +200,18 @@ function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element 
       End: lampCount,
     }
     const step = stepByKey[event.key as keyof typeof stepByKey]
-    if (event.key === 'Enter' && activeDevice !== undefined) onChoose(activeDevice)
-    if (step === undefined || lampCount === 0 || event.ctrlKey || event.metaKey || event.altKey) {
-      return
-    }
+    const tiles = rows.flatMap((row) => row.tiles)
+    const activeIndex = tiles.findIndex(isActive)
+    if (event.key === 'Enter' && activeIndex >= 0) onChoose(tiles[activeIndex]!)
+    if (step === undefined || event.ctrlKey || event.metaKey || event.altKey) return
+
     event.preventDefault()
-    const devices = rows.flatMap((row) => row.devices)
-    const index = Math.max(
-      0,
-      Math.min(
-        lampCount - 1,
-        activeDevice === undefined ? 0 : devices.indexOf(activeDevice) + step,
-      ),
-    )
-    setActiveDevice(devices[index])
-    const { top } = rows.findLast((row) => row.devices.length > 0 && row.firstIndex <= index)!
+    const index = activeIndex < 0 ? 0 : Math.max(0, Math.min(lampCount - 1, activeIndex + step))
+    setActiveId(idOf(tiles[index]!))
+    const target = rows.findLast((row) => row.tiles.length > 0 && row.firstIndex <= index)!
     listRef.current!.scrollTop = Math.min(
-      top - headingHeight,
-      Math.max(viewport.top, top + height - viewport.height),
+      target.top - headingHeight,
+      Math.max(viewport.top, target.top + target.height - viewport.height),
     )
   }
 
@@ -187,38 +224,37 @@ function LampGrid({ live, search, view, onChoose }: LampGridProps): JSX.Element 
       tabIndex={0}
       aria-label="Lamps. Arrow keys move, Enter explains."
       aria-activedescendant={
-        visibleRows.some(({ devices }) => devices.includes(activeDevice ?? ''))
-          ? 'active-lamp'
-          : undefined
+        visibleRows.some(({ tiles }) => tiles.some(isActive)) ? 'active-lamp' : undefined
       }
       onKeyDown={onKeyDown}
       onScroll={measure}
     >
       {topRow && topRow.group !== '' && <GroupHeading {...topRow} top={0} />}
-      <div role="none" style={{ height: `${lastRow === undefined ? 0 : lastRow.top + height}px` }}>
+      <div
+        role="none"
+        style={{ height: `${lastRow === undefined ? 0 : lastRow.top + lastRow.height}px` }}
+      >
         {visibleRows.map((row) =>
-          row.devices.length === 0 ? (
+          row.tiles.length === 0 ? (
             <GroupHeading key={`heading ${row.group}`} {...row} />
           ) : (
             <div
               role="none"
               class="row"
-              key={row.devices[0]}
+              key={idOf(row.tiles[0]!)}
               style={{
                 top: `${row.top}px`,
                 gridTemplateColumns: `repeat(${row.columns}, minmax(0, 1fr))`,
               }}
             >
-              {row.devices.map((device, index) => (
+              {row.tiles.map((tile, index) => (
                 <Lamp
-                  key={device}
-                  device={device}
-                  name={lookUpDevice(live.states, device)}
+                  key={idOf(tile)}
+                  tile={tile}
                   isDense={isDense}
-                  lampState={live.states.lampStateOf(device)!}
-                  isActive={device === activeDevice}
+                  isActive={isActive(tile)}
                   position={[row.firstIndex + index + 1, lampCount]}
-                  onClick={() => (setActiveDevice(device), onChoose(device))}
+                  onClick={() => (setActiveId(idOf(tile)), onChoose(tile))}
                 />
               ))}
             </div>
@@ -240,54 +276,3 @@ const GroupHeading = ({ group, groupSize, top }: LampRow): JSX.Element => (
     <IsolatedText>{group}</IsolatedText> <small>{groupSize.toLocaleString()}</small>
   </h3>
 )
-
-interface LampProps {
-  readonly device: string
-  /** The name from the phone book, or an empty string. */
-  readonly name: string
-  readonly isDense: boolean
-  readonly lampState: KeyState
-  readonly isActive: boolean
-  /** The lamp's 1-based position and the total number of lamps, for screen readers. */
-  readonly position: readonly [number, number]
-  readonly onClick: () => void
-}
-
-function Lamp({
-  device,
-  name,
-  isDense,
-  lampState: { value, lastKnownAt },
-  isActive,
-  position,
-  onClick,
-}: LampProps): JSX.Element {
-  const isLastKnown = lastKnownAt !== undefined
-  const text = isLastKnown ? `Last known at ${formatShortTime(lastKnownAt)}` : stateLabelOf(value)
-  const summary = isLastKnown ? `${device}: ${stateLabelOf(value)}. ${text}` : `${device}: ${text}`
-  return (
-    <div
-      role="option"
-      class={isLastKnown ? 'lamp past' : 'lamp'}
-      id={isActive ? 'active-lamp' : undefined}
-      aria-selected={isActive}
-      aria-posinset={position[0]}
-      aria-setsize={position[1]}
-      data-device={device}
-      data-state={isLastKnown ? lastKnownState : value}
-      style={stateColourStyle(isLastKnown ? undefined : value)}
-      title={name === '' ? summary : `${name}\n${summary}`}
-      aria-label={isDense && name !== '' ? `${name} ${summary}` : undefined}
-      onClick={onClick}
-    >
-      <StateIcon state={value} />
-      <span>
-        {!isDense && <DisplayName name={name} />}
-        <b>
-          <IsolatedText>{isDense ? numberOf(device) : device}</IsolatedText>
-        </b>{' '}
-        <small>{text}</small>
-      </span>
-    </div>
-  )
-}

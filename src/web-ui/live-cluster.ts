@@ -5,6 +5,7 @@
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks'
 import type { Member } from '../api/schemas.ts'
 import { DaemonConnection, type ClusterOverview } from './connection.ts'
+import { PhoneBook } from './phone-book.ts'
 import { StateStore } from './state-store.ts'
 
 export interface LiveCluster extends ClusterOverview {
@@ -13,6 +14,7 @@ export interface LiveCluster extends ClusterOverview {
    * each event would be too slow.
    */
   readonly states: StateStore
+  readonly phoneBook: PhoneBook
   readonly nameOf: (entity: string | null) => string
   /** Fetches the node's status and members immediately, instead of waiting for the next poll. */
   readonly refresh: () => Promise<void>
@@ -39,14 +41,20 @@ export function useLiveCluster(): LiveCluster {
     })
   }, [connection])
 
-  const { members } = overview
+  const { members, hints } = overview
+  const { states } = connection
+  const phoneBook = useMemo(
+    () => new PhoneBook(states, hints),
+    [hints, states.sortedDevices, states.valuesRevision],
+  )
   const namesByEntity = useMemo(
     () => new Map(members.map(({ entity, name }) => [entity, name])),
     [members],
   )
   return {
     ...overview,
-    states: connection.states,
+    states,
+    phoneBook,
     nameOf: (entity) => namesByEntity.get(entity ?? '') ?? entity ?? 'Unknown',
     refresh: () => connection.refresh(),
   }

@@ -4,7 +4,7 @@
  */
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
-import { useRef, useState } from 'preact/hooks'
+import { useMemo, useRef, useState } from 'preact/hooks'
 import type { Member } from '../api/schemas.ts'
 import { AgreementButton } from './agreement.tsx'
 import { Banners } from './banners.tsx'
@@ -17,6 +17,7 @@ import { SetStateCard } from './cards/set-state.tsx'
 import { ValuesCard } from './cards/values.tsx'
 import { ExplainDialog } from './dialogs/explain.tsx'
 import { ForgetDialog } from './dialogs/forget.tsx'
+import { PersonDialog } from './dialogs/person.tsx'
 import { LampPanel } from './lamps.tsx'
 import { useLiveCluster } from './live-cluster.ts'
 import { createSearchFilter } from './search.ts'
@@ -33,6 +34,7 @@ const noticeDurationMs = 6000
 function App(): JSX.Element {
   const live = useLiveCluster()
   const [explainedDevice, setExplainedDevice] = useState<string>()
+  const [chosenPerson, setChosenPerson] = useState<string>()
   const [serverToForget, setServerToForget] = useState<Member>()
   const [view, changeView] = useViewSettings()
   const sidebarRef = useRef<HTMLDivElement>(null)
@@ -47,7 +49,7 @@ function App(): JSX.Element {
   const { node, members, connection, canWrite } = live
   document.title = node === undefined ? 'Lampfield' : `${node.name} · Lampfield`
 
-  const search = createSearchFilter(view.search)
+  const search = useMemo(() => createSearchFilter(view.search), [view.search])
   const setSearchText = (text: string): void => {
     changeView({ search: text })
     sidebarRef.current!.scrollTo(0, 0)
@@ -89,7 +91,11 @@ function App(): JSX.Element {
           search={search}
           view={view}
           onViewChange={changeView}
-          onChoose={setExplainedDevice}
+          onChoose={(tile) =>
+            tile.kind === 'person'
+              ? setChosenPerson(tile.person.number)
+              : setExplainedDevice(tile.device)
+          }
         />
         <div class="side" ref={sidebarRef}>
           <Banners live={live} />
@@ -114,6 +120,14 @@ function App(): JSX.Element {
         <a href="#mailboxes">MWI</a>
         <a href="#hints">Hints</a>
       </nav>
+      {chosenPerson !== undefined && (
+        <PersonDialog
+          number={chosenPerson}
+          live={live}
+          onChoose={setExplainedDevice}
+          onClose={() => setChosenPerson(undefined)}
+        />
+      )}
       {explainedDevice !== undefined && (
         <ExplainDialog
           device={explainedDevice}

@@ -1,5 +1,6 @@
 /** Small components that render state icons and names consistently throughout the web UI. */
-import type { CSSProperties, JSX } from 'preact'
+import { Fragment, type CSSProperties, type JSX } from 'preact'
+import type { Note } from './person-status.ts'
 
 /** Returns an inline style that sets the CSS variable `--state` to the colour of a device state. */
 export const stateColourStyle = (state: unknown): CSSProperties => ({
@@ -32,3 +33,13 @@ export const IsolatedText = ({ children }: { readonly children: string }): JSX.E
  */
 export const DisplayName = ({ name }: { readonly name: string }): JSX.Element | null =>
   name === '' ? null : <bdi class="name">{name}</bdi>
+
+export const Notes = ({ notes }: { readonly notes: readonly Note[] }): JSX.Element => (
+  <>
+    {notes.map(({ kind, text }) => (
+      <Fragment key={kind}>
+        <span class={`note ${kind}`}>{text}</span>{' '}
+      </Fragment>
+    ))}
+  </>
+)

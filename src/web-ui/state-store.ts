@@ -5,6 +5,7 @@
  */
 import type { BuiltInChannelName } from '../model/built-in-channels.ts'
 import type { BuiltInValues } from '../model/channel.ts'
+import { isPhone } from '../model/device-name.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import type { ChangeEvent, SnapshotEvent } from '../api/schemas.ts'
 
@@ -27,6 +28,8 @@ export type LampStates = ReadonlyMap<string, KeyState>
 export class StateStore {
   /** Expiry times of shared values by key, in milliseconds since the epoch. */
   expiries: Map<string, number | undefined> = new Map()
+  /** Increases whenever the shared values change, so that results derived from them can be cached. */
+  valuesRevision = 0
   readonly #statesByChannel = new Map<string, Map<string, KeyState>>()
   #lastKnownByPeer: ReadonlyMap<string, LampStates> = new Map()
   /**
@@ -122,6 +125,7 @@ export class StateStore {
       new Map(values.map(({ key, value, by }) => [key, { value, by }])),
     )
     this.#sortedKeys.delete(channel)
+    if (channel === 'shared_db') this.valuesRevision += 1
   }
 
   applyChange({ channel, key, after, by }: ChangeEvent): void {
@@ -133,7 +137,10 @@ export class StateStore {
     else state.set(key, { value: after, by })
 
     if (after === null || before === undefined) this.#sortedKeys.delete(channel)
-    if (channel === 'shared_db') this.expiries.delete(key)
+    if (channel === 'shared_db') {
+      this.expiries.delete(key)
+      this.valuesRevision += 1
+    }
     if (channel === 'device_state' && after === null && before !== undefined) {
       this.#recentlyRemovedLamps.set(key, { ...before, lastKnownAt: Date.now() })
     }
@@ -148,21 +155,21 @@ export class StateStore {
     if (cachedKeys !== undefined) return cachedKeys
 
     const unsorted = [...new Set(states.flatMap((state) => [...state.keys()]))]
-    const keys = channel === 'device_state' ? sortNumerically(unsorted) : unsorted.sort()
+    const keys = channel === 'device_state' ? sortDevices(unsorted) : unsorted.sort()
     this.#sortedKeys.set(channel, keys)
     return keys
   }
 }
 
 /**
- * Sorts names in natural order, so that 999 comes before 1000. `Intl.Collator` would be too slow
- * for 20,000 lamps.
+ * Sorts phones before other devices, and then in natural order, so that 999 comes before 1000.
+ * `Intl.Collator` would be too slow for 20,000 lamps.
  */
-function sortNumerically(names: readonly string[]): string[] {
+function sortDevices(names: readonly string[]): string[] {
   const padNumbers = (name: string): string =>
     name.replaceAll(/\d+/g, (digits) => digits.padStart(16, '0'))
   return names
-    .map((name) => ({ name, order: `${padNumbers(name)} ${name}` }))
+    .map((name) => ({ name, order: `${isPhone(name) ? 0 : 1}${padNumbers(name)} ${name}` }))
     .sort((a, b) => (a.order < b.order ? -1 : 1))
     .map(({ name }) => name)
 }

@@ -4,7 +4,7 @@
  */
 import { useState } from 'preact/hooks'
 
-const groupings = ['kind', 'server', 'none'] as const
+const groupings = ['kind', 'person', 'server', 'none'] as const
 
 export interface ViewSettings {
   readonly search: string

@@ -4,10 +4,9 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { StreamedEvent } from '../../api/schemas.ts'
-import { IsolatedText } from '../marks.tsx'
-import { lookUpDevice, lookUpExtension } from '../phone-book.ts'
+import { DisplayName, IsolatedText } from '../marks.tsx'
+import type { PhoneBook } from '../phone-book.ts'
 import type { Searchable } from '../search.ts'
-import type { StateStore } from '../state-store.ts'
 import { formatTime, formatStatus, formatValue } from '../format.ts'
 import { PagedList, type SearchableCardProps } from './list.tsx'
 
@@ -15,7 +14,7 @@ export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
   const [pausedEvents, setPausedEvents] = useState<readonly StreamedEvent[]>()
   const events = (pausedEvents ?? live.recentEvents).filter((event) => {
     const item = toSearchable(event)
-    return search({ ...item, names: [...item.names, displayNameOf(event, live.states)] })
+    return search({ ...item, names: [...item.names, displayNameOf(event, live.phoneBook)] })
   })
   return (
     <section class="card" id="feed">
@@ -38,7 +37,7 @@ export function FeedCard({ live, search }: SearchableCardProps): JSX.Element {
       >
         {(event) => (
           <li key={ensureRenderKey(event)}>
-            <time>{formatTime(event.timestamp)}</time> {describeEvent(event)}
+            <time>{formatTime(event.timestamp)}</time> {describeEvent(event, live.phoneBook)}
           </li>
         )}
       </PagedList>
@@ -65,13 +64,13 @@ function toSearchable(event: StreamedEvent): Searchable {
     : { names: [event.key], server: event.entityName, state: event.value }
 }
 
-function displayNameOf(event: StreamedEvent, states: StateStore): string {
+function displayNameOf(event: StreamedEvent, phoneBook: PhoneBook): string {
   if (event.type === 'alarm' || event.type === 'member') return ''
-  if (event.channel === 'device_state') return lookUpDevice(states, event.key)
-  return event.channel === 'mwi' ? lookUpExtension(states, event.key) : ''
+  if (event.channel === 'device_state') return phoneBook.nameOfDevice(event.key)
+  return event.channel === 'mwi' ? phoneBook.nameOfExtension(event.key) : ''
 }
 
-function describeEvent(event: StreamedEvent): JSX.Element {
+function describeEvent(event: StreamedEvent, phoneBook: PhoneBook): JSX.Element {
   if (event.type === 'alarm') {
     return <span>{`${event.phase === 'over' ? 'Alarm cleared' : 'Alarm'}: ${event.sentence}`}</span>
   }
@@ -89,6 +88,7 @@ function describeEvent(event: StreamedEvent): JSX.Element {
   const { names, server, state } = toSearchable(event)
   return (
     <span>
+      <DisplayName name={displayNameOf(event, phoneBook)} />
       <b>
         <IsolatedText>{names[0]!}</IsolatedText>
       </b>{' '}

@@ -5,7 +5,6 @@ import type { JSX } from 'preact'
 import { combineDeviceStates } from '../../model/device-state.ts'
 import { extensionStateOf } from '../../model/hint.ts'
 import { DisplayName, IsolatedText } from '../marks.tsx'
-import { lookUpDevice, lookUpExtension } from '../phone-book.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function HintsCard({
@@ -17,8 +16,8 @@ export function HintsCard({
     const names = devices.map(({ name }) => name)
     const states = names.map((name) => live.states.devices.get(name)?.value)
     // A hint with several devices, such as a ring group, must not take the name of one member.
-    const deviceName = names.length === 1 ? lookUpDevice(live.states, names[0]!) : ''
-    const displayName = lookUpExtension(live.states, extension) || deviceName
+    const deviceName = names.length === 1 ? live.phoneBook.nameOfDevice(names[0]!) : ''
+    const displayName = live.phoneBook.nameOfExtension(extension) || deviceName
     return { extension, displayName, names, states }
   })
   const matching = hints.filter(({ extension, displayName, names, states }) =>

@@ -4,14 +4,13 @@
  */
 import type { JSX } from 'preact'
 import { DisplayName, IsolatedText } from '../marks.tsx'
-import { lookUpExtension } from '../phone-book.ts'
 import { formatValue } from '../format.ts'
 import { cardClassOf, formatMatchCount, PagedList, type SearchableCardProps } from './list.tsx'
 
 export function MailboxesCard({ live, search }: SearchableCardProps): JSX.Element {
   const mailboxes = live.states.sortedEntries('mwi').map(({ key, value, by }) => ({
     mailbox: key,
-    name: lookUpExtension(live.states, key),
+    name: live.phoneBook.nameOfExtension(key),
     counts: value,
     server: live.nameOf(by),
   }))

@@ -1,6 +1,6 @@
 /** The web UI's "Values" card, which lists and edits shared values, like `lampfield db`. */
 import type { JSX } from 'preact'
-import { useState } from 'preact/hooks'
+import { useMemo, useState } from 'preact/hooks'
 import type { DatabaseValue } from '../../api/schemas.ts'
 import { ValueEditor } from '../dialogs/value-editor.tsx'
 import { IsolatedText } from '../marks.tsx'
@@ -13,9 +13,15 @@ export function ValuesCard({
   showNotice,
 }: SearchableCardProps & { readonly showNotice: (message: string) => void }): JSX.Element {
   const [editedValue, setEditedValue] = useState<DatabaseValue>()
-  const values = live.states.sortedEntries('shared_db')
-  const matching = values.filter(({ key, value, by }) =>
-    search({ names: [key, value], server: live.nameOf(by) }),
+  // A phone book can have 100,000 values, which must not be searched again for every lamp change.
+  const values = useMemo(() => live.states.sortedEntries('shared_db'), [live.states.valuesRevision])
+  const serverNames = live.members.map(({ name }) => name).join()
+  const matching = useMemo(
+    () =>
+      values.filter(({ key, value, by }) =>
+        search({ names: [key, value], server: live.nameOf(by) }),
+      ),
+    [values, search, serverNames],
   )
 
   return (

@@ -127,7 +127,7 @@ describe('the web UI of an office with 150 phones', () => {
 
   test('switches a Custom: lamp, with a note if another server overrules it', async () => {
     await pbx1.node.set('device_state', 'Custom:night', 'NOT_INUSE')
-    const page = await openPage()
+    const page = await openPage('?search=night')
     const dialog = page.getByRole('dialog')
     await lamp(page, 'Custom:night').click()
 

@@ -191,7 +191,7 @@ describe('the web UI', () => {
     await page.keyboard.press('End')
     await page.keyboard.press('ArrowLeft')
     await page.keyboard.press('Enter')
-    await page.getByRole('dialog').getByText('PJSIP/29998').waitFor()
+    await page.getByRole('dialog').getByText('PJSIP/29999').waitFor()
     await page.keyboard.press('Escape')
     await page.getByRole('dialog').waitFor({ state: 'detached' })
     expect(await page.locator('#active-lamp').getAttribute('aria-posinset')).toBe(
@@ -307,6 +307,7 @@ describe('the web UI', () => {
     await once(proxy, 'listening')
     const page = await openPage(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`)
     await page.getByLabel('Device', { exact: true }).fill('proxy')
+    await page.locator('#search').fill('proxy')
     await page.getByRole('button', { name: 'Set', exact: true }).click()
     await page.locator(`${lampSelector('Custom:proxy')}[data-state=INUSE]`).waitFor()
     await page.close()

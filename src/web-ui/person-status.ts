@@ -1,0 +1,102 @@
+/** Sums up a person's devices and mailboxes: the state of her BLF key, and notes in words. */
+import { combineDeviceStates, isDeviceState } from '../model/device-state.ts'
+import { isCustomDevice } from '../model/name.ts'
+import { agentOfQueuePause, pauseDeviceOf } from '../model/user-devices.ts'
+import { userFeatures, userLampOf, type UserFeatureName } from '../model/user-features.ts'
+import { formatCount } from './format.ts'
+import { withoutContext, type Person } from './phone-book.ts'
+import type { KeyState, StateStore } from './state-store.ts'
+
+export interface Note {
+  readonly kind: UserFeatureName | 'pause' | 'voicemail'
+  readonly text: string
+}
+
+export interface PersonStatus {
+  readonly person: Person
+  readonly lampState: KeyState
+  readonly notes: readonly Note[]
+}
+
+const featureLabels: Readonly<Record<UserFeatureName, string>> = {
+  dnd: 'Do not disturb',
+  forwarding: 'Forwarding',
+}
+
+export function statusesOf(people: readonly Person[], states: StateStore): PersonStatus[] {
+  const newMessages = countNewMessages(states)
+  return people.map((person) => {
+    const lampState = combineLamps(person, states)
+    const notes = describeFeatures(person, states, lampState)
+    const count = newMessages.get(person.number) ?? 0
+    if (count > 0) notes.push({ kind: 'voicemail', text: formatCount(count, 'new message') })
+    return { person, lampState, notes }
+  })
+}
+
+/**
+ * Combines the current states of a person's hint. If her server is dead, and no other server has
+ * news of her, the result is her last known state.
+ */
+function combineLamps({ devices, hintDevices }: Person, states: StateStore): KeyState {
+  const current = hintDevices.filter((device) => states.devices.has(device))
+  const lost = hintDevices.filter((device) => !states.devices.has(device))
+  const hasLostPhone = lost.some((device) => !isCustomDevice(device))
+  const isLastKnown = hasLostPhone
+    ? !current.some((device) => isConclusive(device, states))
+    : !devices.some((device) => states.devices.has(device))
+
+  const values = (isLastKnown ? hintDevices : current).map(
+    (device) => states.lampStateOf(device)?.value,
+  )
+  const combined = combineDeviceStates(values.filter(isDeviceState))
+  const source = states.lampStateOf((isLastKnown ? lost : current)[0] ?? devices[0]!)
+  return {
+    // As in Asterisk, a hint without a valid device is unavailable.
+    value: combined === 'INVALID' ? 'UNAVAILABLE' : combined,
+    by: source?.by ?? null,
+    lastKnownAt: isLastKnown ? source?.lastKnownAt : undefined,
+  }
+}
+
+/** An unregistered phone or an unlit DND lamp says nothing about the person's other phones. */
+function isConclusive(device: string, states: StateStore): boolean {
+  const state = states.devices.get(device)?.value
+  if (state === 'NOT_INUSE') return !isCustomDevice(device)
+  return state !== 'UNAVAILABLE' && state !== 'UNKNOWN' && state !== 'INVALID'
+}
+
+function describeFeatures(
+  { number, devices }: Person,
+  states: StateStore,
+  { lastKnownAt }: KeyState,
+): Note[] {
+  const litDevices = devices.filter((device) => {
+    const lamp = lastKnownAt === undefined ? states.devices.get(device) : states.lampStateOf(device)
+    return lamp?.value === 'BUSY' || lamp?.value === 'INUSE'
+  })
+  const notes: Note[] = userFeatures
+    .filter((feature) => litDevices.includes(userLampOf(feature, number)))
+    .map(({ name }) => ({ kind: name, text: featureLabels[name] }))
+
+  const isPaused = litDevices.some(
+    (device) => device === pauseDeviceOf(number) || agentOfQueuePause(device) === number,
+  )
+  if (isPaused) notes.push({ kind: 'pause', text: 'Paused' })
+  return notes
+}
+
+/**
+ * Returns the new messages by extension. FreePBX reports each mailbox again under the alias
+ * `NUMBER@device`, which is used only if the mailbox itself is missing.
+ */
+function countNewMessages(states: StateStore): Map<string, number> {
+  const inAliases = new Map<string, number>()
+  const inMailboxes = new Map<string, number>()
+  for (const [mailbox, { value }] of states.stateOf('mwi')) {
+    const counts = mailbox.endsWith('@device') ? inAliases : inMailboxes
+    const number = withoutContext(mailbox)
+    counts.set(number, Math.max(counts.get(number) ?? 0, value.newMessages))
+  }
+  return new Map([...inAliases, ...inMailboxes])
+}

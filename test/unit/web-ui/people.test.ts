@@ -1,0 +1,117 @@
+import { describe, expect, test } from 'vitest'
+import type { DeviceState } from '../../../src/index.ts'
+import { statusesOf, type PersonStatus } from '../../../src/web-ui/person-status.ts'
+import { PhoneBook } from '../../../src/web-ui/phone-book.ts'
+import { createSearchFilter } from '../../../src/web-ui/search.ts'
+import { StateStore } from '../../../src/web-ui/state-store.ts'
+
+type Lamps = Readonly<Record<string, DeviceState>>
+
+/** Returns a store in which 12, 13 and 9912 have names. `lost` are the lamps of a dead server. */
+function createStore(current: Lamps, lost: Lamps = {}): StateStore {
+  const states = new StateStore()
+  const names = [12, 13, 9912].map((number) => ({
+    key: `cidname/${number}`,
+    value: 'Jo',
+    by: null,
+  }))
+  states.applySnapshot('shared_db', names)
+  states.applySnapshot(
+    'device_state',
+    Object.entries(current).map(([key, value]) => ({ key, value, by: null })),
+  )
+  const lostLamps = new Map(
+    Object.entries(lost).map(([key, value]) => [key, { value, by: null, lastKnownAt: 1 }]),
+  )
+  states.updateLastKnownLamps(new Map([['dead', lostLamps]]), new Map())
+  return states
+}
+
+const firstStatusOf = (states: StateStore): PersonStatus =>
+  statusesOf(new PhoneBook(states, []).people, states)[0]!
+
+describe('the lamp of a person', () => {
+  test.for<[Lamps, Lamps, string]>([
+    [{ 'PJSIP/12': 'INUSE', 'User:12': 'RINGING' }, {}, 'RINGINUSE'],
+    [{ 'PJSIP/12': 'NOT_INUSE', 'PJSIP/9912': 'INUSE' }, {}, 'NOT_INUSE'],
+    [{ 'PJSIP/12': 'NOT_INUSE', 'Pause:12': 'INUSE' }, {}, 'NOT_INUSE, Paused'],
+    [{ 'Custom:CF12': 'BUSY' }, {}, 'UNAVAILABLE, Forwarding'],
+    [{}, { 'Custom:DND12': 'BUSY' }, 'was BUSY, Do not disturb'],
+    [{ 'PJSIP/12': 'NOT_INUSE' }, { 'Custom:DND12': 'BUSY', 'Pause:12': 'INUSE' }, 'NOT_INUSE'],
+    [{ 'SIP/12': 'NOT_INUSE' }, { 'PJSIP/12': 'INUSE' }, 'NOT_INUSE'],
+    [{ 'Custom:DND12': 'BUSY' }, { 'PJSIP/12': 'RINGING' }, 'BUSY, Do not disturb'],
+    [{ 'Custom:DND12': 'UNAVAILABLE' }, { 'PJSIP/12': 'INUSE' }, 'was INUSE'],
+    [{ 'Custom:DND12': 'NOT_INUSE' }, { 'PJSIP/12': 'INUSE' }, 'was INUSE'],
+  ])('with %j, and %j on a dead server, shows %s', ([current, lost, expected]) => {
+    const { lampState, notes } = firstStatusOf(createStore(current, lost))
+    const state = `${lampState.lastKnownAt === undefined ? '' : 'was '}${String(lampState.value)}`
+    expect([state, ...notes.map(({ text }) => text)].join(', ')).toBe(expected)
+  })
+
+  test.for<[Record<string, number>, string[]]>([
+    [{ '12@default': 2, '12@device': 2 }, ['2 new messages']],
+    [{ '12@device': 1 }, ['1 new message']],
+    [{ '12@sales': 0, '12@device': 2, '120@default': 1 }, []],
+  ])('with the mailboxes %j says %j', ([counts, expected]) => {
+    const states = createStore({ 'PJSIP/12': 'INUSE' })
+    states.applySnapshot(
+      'mwi',
+      Object.entries(counts).map(([key, newMessages]) => ({
+        key,
+        value: { newMessages, oldMessages: 0 },
+        by: null,
+      })),
+    )
+    expect(firstStatusOf(states).notes.map(({ text }) => text)).toEqual(expected)
+  })
+})
+
+describe('the phone book', () => {
+  const hints = Object.entries({
+    '9912@groups': ['PJSIP/desk', 'PJSIP/mobile', 'PJSIP/13'],
+    '12@default': ['PJSIP/desk', 'Custom:closed'],
+    '13@default': ['PJSIP/mobile', 'Custom:closed'],
+    '14@default': ['PJSIP/desk'],
+  }).map(([extension, names]) => {
+    const devices = names.map((name) => ({ name, state: 'INVALID' as const }))
+    return { extension, devices, state: 'Unavailable', code: 4, watchers: 0 }
+  })
+  const phoneBook = new PhoneBook(createStore({}), hints)
+
+  test.for([
+    ['PJSIP/desk', '12'],
+    ['PJSIP/13', '13'],
+    ['Custom:closed', undefined],
+  ] as const)('assigns %s of a hint to %s', ([device, owner]) => {
+    expect(phoneBook.ownerOf(device)).toBe(owner)
+  })
+
+  test('lists no person without a device', () => {
+    expect(phoneBook.people).toEqual([])
+  })
+
+  test('names the phones of other drivers, but neither ports nor switches', () => {
+    const names = ['SCCP/12', 'DAHDI/12', 'Custom:12'].map((device) =>
+      phoneBook.nameOfDevice(device),
+    )
+    expect(names).toEqual(['Jo', '', ''])
+  })
+})
+
+describe('the search', () => {
+  const names = ['Inés', 'Jorg', 'Søren', 'Łukasz', 'Weiß', 'İpek', 'Вера']
+
+  test.for([
+    ['ines', 'Inés'],
+    ['ine\u0301*', 'Inés'],
+    ['JÖRG', 'Jorg'],
+    ['soren', 'Søren'],
+    ['lukasz', 'Łukasz'],
+    ['weiss', 'Weiß'],
+    ['ipek', 'İpek'],
+    ['вера', 'Вера'],
+  ] as const)('for %s finds %s', ([text, expected]) => {
+    const search = createSearchFilter(text)
+    expect(names.filter((name) => search({ names: [name] }))).toEqual([expected])
+  })
+})
