@@ -89,6 +89,16 @@ describe.for(Object.entries(phoneBooks))('the export %s', ([name, content]) => {
   })
 })
 
+describe("the manual's command for the users of FreePBX", () => {
+  test('imports the output of mysql', async () => {
+    const [, command] = example('freepbx.md', 'mysql -B').trim().split(' lampfield ')
+    const output = "extension\tname\n101\tFront Desk\n102\tO'Hara, Zoë\n"
+    await cli([...command!.split(' '), '--data-dir', served.directory], output)
+
+    expect(sharedValues()).toEqual({ 'cidname/101': 'Front Desk', 'cidname/102': "O'Hara, Zoë" })
+  })
+})
+
 describe('the command in the manual imports every phone column', () => {
   test.for([
     ['google.csv', 'Phone 1 - Value', '1'],
