@@ -107,6 +107,7 @@ const config: ViteUserConfig = defineConfig({
           name: 'asterisk',
           include: debian,
           exclude: fullLevelOnly,
+          globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
           sequence: { groupOrder: 2 },
           hookTimeout: 1_200_000,
         },

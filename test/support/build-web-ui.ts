@@ -1,5 +1,5 @@
 /**
- * Builds the web UI once, before the live tests. A test that built it would overwrite files that a
+ * Builds the web UI once, before a tier starts. A test that built it would overwrite files that a
  * parallel test is serving.
  */
 import { execFileSync } from 'node:child_process'

@@ -3,6 +3,8 @@
  * locally, with no configuration beyond `lampfield asterisk setup`.
  */
 import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { parseDeviceState } from '../../../src/model/device-state.ts'
+import { extensionStateOf } from '../../../src/model/hint.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -12,6 +14,7 @@ import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
 import { notifyMailboxCommand } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+import { openWebUi } from '../../support/pbx/web-ui.ts'
 
 const berlin: FreepbxOptions = {
   extensions: [100, 101, 102, 110, 120],
@@ -171,6 +174,43 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
         ],
       ).toBe('park:701@parkedcalls')
     })
+
+    test.runIf(hasPrerequisites('chromium'))(
+      'the web UI of another server shows each person as her hint does',
+      async () => {
+        const rows = berlin.extensions.map((user) => `${user},User ${user}`).join('\n')
+        await a.run(`echo 'key,value\n${rows}' | lampfield db import - cidname`)
+        const page = await openWebUi(b, '?group=person')
+
+        async function readHintAndTile(user: number): Promise<unknown[]> {
+          const hints = await a.console('core show hints')
+          const hint = new RegExp(`^ *${user}@ext-local .*State:(\\S+)`, 'm').exec(hints)?.[1]
+          const tile = await page.getAttribute(`[data-person="${user}"]`, 'data-state')
+          return [hint, extensionStateOf([parseDeviceState(tile!)]).text]
+        }
+        async function expectStates(states: Record<number, string>): Promise<void> {
+          for (const user of berlin.extensions) {
+            const state = states[user] ?? 'Idle'
+            await expect.poll(() => readHintAndTile(user)).toEqual([state, state])
+          }
+        }
+
+        for (const device of [101, 99_101, 5001]) {
+          await expectStates({})
+          const call = phone(device).dial('102')
+          await expectStates({ 101: 'InUse', 102: 'Ringing' })
+          expect([await phone(100).dial('**102'), await call]).toEqual([200, 200])
+          await expectStates({ 100: 'InUse', 101: 'InUse' })
+          await hangUp()
+        }
+
+        await a.console('devstate change Custom:DND102 BUSY')
+        await expectStates({ 102: 'Busy' })
+        expect(await page.innerText('[data-person="102"]')).toContain('Do not disturb')
+        await a.console('devstate change Custom:DND102 UNAVAILABLE')
+        await expectStates({})
+      },
+    )
 
     test('a planned restart does not change the BLF lamp of a second phone', async () => {
       const lamp = await phone(200).watch('101')
