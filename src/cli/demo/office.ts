@@ -1,6 +1,6 @@
 /**
  * Simulates an office for `lampfield demo --web`: each server reports twelve phones whose states
- * change as if they were receiving calls.
+ * change as if they were receiving calls. One colleague has DND on, and another has voicemail.
  */
 import { randomInt } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
@@ -10,14 +10,15 @@ import type { DemoServer } from './server.ts'
 
 /** The names of the phones, for each of the three servers. */
 export const phoneNames: readonly (readonly string[])[] = [
-  ['Reception', 'Director', 'Meeting room', ...nameTeam('Sales', 6), ...nameTeam('Accounts', 3)],
-  ['Help desk', 'Training', 'Kitchen', ...nameTeam('Support', 6), ...nameTeam('Engineer', 3)],
-  ['Warehouse', 'Workshop', 'Gate', ...nameTeam('Dispatch', 6), ...nameTeam('Buyer', 3)],
-]
+  'Reception, Amara Okafor, Ben Carter, Chloé Martin, Daniel Weiss, Elena Petrova, ' +
+    'Farid Haddad, Grace Liu, Hugo Almeida, Inés Gálvez, Jonas Berg, Meeting room',
+  'Help desk, Aiko Tanaka, Bruno Costa, Carmen Ruiz, Kofi Mensah, Lena Novak, ' +
+    'Marco Rossi, Nadia Karim, Oskar Lind, Priya Nair, Quinn Murphy, Kitchen',
+  'Warehouse, Anders Holm, Dalia Cohen, Emre Yilmaz, Rosa Marino, Samir Khan, ' +
+    'Tom Walker, Uma Patel, Victor Dumas, Wei Zhang, Zoë Visser, Workshop',
+].map((names) => names.split(', '))
 
-function nameTeam(role: string, size: number): string[] {
-  return Array.from({ length: size }, (_, index) => `${role} ${index + 1}`)
-}
+const extensionWithDnd = 102
 
 /**
  * Each server changes the state of one phone per interval, which is slow enough to follow by eye.
@@ -43,6 +44,10 @@ export async function startPhones(server: DemoServer, serverIndex: number): Prom
     await server.client.putValue(`cidname/${extension}`, name)
     devices.push(`PJSIP/${extension}`)
   }
+  if (serverIndex === 0) {
+    await server.client.setDeviceState(`Custom:DND${extensionWithDnd}`, 'BUSY')
+    await server.client.setMailbox('103@default', { newMessages: 2, oldMessages: 0 })
+  }
   void simulateCalls(server, devices)
 }
 
@@ -50,6 +55,7 @@ export async function startPhones(server: DemoServer, serverIndex: number): Prom
 async function simulateCalls({ client }: DemoServer, devices: readonly string[]): Promise<never> {
   const phones = devices.map((device) => ({
     device,
+    cycle: device === `PJSIP/${extensionWithDnd}` ? (['NOT_INUSE'] as const) : stateCycle,
     phase: randomInt(stateCycle.length),
   }))
 
@@ -60,8 +66,8 @@ async function simulateCalls({ client }: DemoServer, devices: readonly string[])
     try {
       // Report all phones every time, as Asterisk would, so that a restarted node learns their
       // states again.
-      for (const { device, phase } of phones) {
-        await client.setDeviceState(device, stateCycle[phase % stateCycle.length] ?? 'NOT_INUSE')
+      for (const { device, cycle, phase } of phones) {
+        await client.setDeviceState(device, cycle[phase % cycle.length] ?? 'NOT_INUSE')
       }
     } catch (error) {
       // Ignore API errors, which occur while the server is killed or still starting.

@@ -32,6 +32,7 @@ export async function runWebDemo({ stdin, stdout }: Terminal): Promise<void> {
     await startPhones(server, index)
     stdout.write(`The web UI of ${server.name} is at ${server.webUiUrl}\n`)
   }
+  stdout.write('Group the lamps by person to see who has DND on or new voicemail.\n')
 
   const keys = readKeys(stdin)
   stdout.write(`\n${keysHelp}\n\n`)

@@ -67,6 +67,10 @@ describe('demo --web', () => {
       await expectShown(pbx3, 'RINGINUSE', 'Bob')
       await expect.poll(textReader(pbx1, '#agreement')).toBe('3 servers agree')
 
+      await pbx3.getByLabel('Group by').selectOption('Person')
+      await expect.poll(textReader(pbx3, '[data-person="102"]')).toContain('Do not disturb')
+      await expect.poll(textReader(pbx3, '[data-person="103"]')).toContain('2 new messages')
+
       demo.stdin.write('\u0003')
       await once(demo, 'exit')
       expect(readdirSync(directory)).toEqual([])

@@ -1,6 +1,6 @@
 /**
  * `npm run screenshot [FILE]` regenerates the screenshot in the README. It shows the web UI of one
- * of three daemons on loopback, with the phones of a sample office.
+ * of three daemons on loopback, with the people of a sample office.
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -15,11 +15,9 @@ import { until } from '../../support/wait.ts'
 const [path = 'src/web-ui/screenshot.png'] = process.argv.slice(2)
 /** The phones that are not idle, by extension. */
 const busyPhones: Record<number, DeviceState> = {
-  102: 'INUSE',
-  103: 'RINGING',
+  104: 'RINGING',
   107: 'ONHOLD',
   108: 'INUSE',
-  109: 'BUSY',
   111: 'UNAVAILABLE',
   115: 'INUSE',
   118: 'RINGING',
@@ -60,14 +58,19 @@ try {
     await clients[0]!.putValue(`cidname/${101 + index}`, name)
   }
   await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
+  await clients[0]!.setDeviceState('Custom:DND102', 'BUSY')
+  await clients[0]!.setDeviceState('Custom:CF105', 'BUSY')
+  await clients[2]!.setDeviceState('Pause:113', 'INUSE')
+  await clients[1]!.setMailbox('103@default', { newMessages: 2, oldMessages: 0 })
   for (let number = 101; number <= 136; number += 1) {
     await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, busyPhones[number] ?? 'NOT_INUSE')
   }
   await clients[1]!.setDeviceState('Custom:door', 'RINGING')
 
-  const page = await browser.newPage({ viewport: { width: 1200, height: 720 } })
+  const page = await browser.newPage({ viewport: { width: 1340, height: 806 } })
   await page.goto(/the web UI is at (http[^\s"]+)/.exec(nodes[0]!.log())![1]!)
-  await page.locator('.lamp[data-device="Custom:door"]').waitFor()
+  await page.getByLabel('Group by').selectOption('Person')
+  await page.locator('#total', { hasText: '38' }).waitFor()
   await until(async () => (await page.locator('.map line').count()) === 3)
   await page.screenshot({ path })
   process.stdout.write(
