@@ -575,5 +575,26 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: 'if (false)',
       test: { file: 'workarounds.slow', title: 'closes a stalled connection' },
     },
+    {
+      name: 'an incoming connection makes an outgoing one redundant',
+      invariant: 10,
+      find: "direction === 'outbound' && status === 'open'",
+      replace: "status === 'open'",
+      test: { file: 'workarounds.slow', title: 'beside an earlier incoming one' },
+    },
+    {
+      name: 'a long sync times out although its parts keep arriving',
+      invariant: 1,
+      find: 'idleTimer.refresh()',
+      replace: '',
+      test: { file: 'workarounds.slow', title: 'while its parts keep arriving' },
+    },
+    {
+      name: 'a failed DNS lookup discards the addresses of a peer',
+      invariant: 14,
+      find: 'this.addresses ??= []',
+      replace: 'this.addresses = []',
+      test: { file: 'joining.slow', title: 'while the name server fails' },
+    },
   ],
 }

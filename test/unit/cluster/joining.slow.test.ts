@@ -3,8 +3,9 @@
  */
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { cases, runCase } from '../../simulation/everyday/comparison.ts'
+import { addServers } from '../../support/virtual-cluster.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
 
@@ -275,6 +276,26 @@ describe('servers that start together', () => {
     }
 
     await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 2500)
+  })
+})
+
+describe('a peer that is configured by name', () => {
+  test('is dialled at its last address while the name server fails', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.hasMulticast = false
+    const [office] = await addServers(cluster, 1)
+    await office.stop()
+    const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
+    await cluster.pass(5000)
+
+    const lookUp = vi.spyOn(branch.network, 'lookUp').mockRejectedValue(new Error('EAI_AGAIN'))
+    await cluster.pass(60_000)
+    await office.start()
+    await office.node.set('device_state', 'PJSIP/100', 'INUSE')
+    await cluster.pass(60_000)
+
+    expect(lookUp).toHaveBeenCalled()
+    expect(branch.node.get('device_state', 'PJSIP/100')).toBe('INUSE')
   })
 })
 
