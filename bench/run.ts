@@ -67,7 +67,10 @@ export class BenchRun {
       else if (this.#options.readme && !result.isEmpty) this.#publish(result)
       this.#terminal.print(`\n${name} took ${formatFigure((now() - startedAt) / 1000)} s.`)
     }
-    this.#exit(hasFailed ? 'failed' : 'complete')
+
+    const hasMeasured = this.#results.some((result) => !result.isEmpty)
+    if (!hasMeasured) this.#terminal.print('\nNothing was measured.')
+    this.#exit(hasFailed || !hasMeasured ? 'failed' : 'complete')
   }
 
   /**

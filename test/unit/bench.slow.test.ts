@@ -128,6 +128,12 @@ describe('npm run bench', () => {
     expect(readHtmlReport()).toContain('<td>0.1 s partition</td>')
   })
 
+  test('fails if it has to skip every suite', async () => {
+    const run = startBench('--only tcp-loss --only discovery')
+    await until(() => run.code !== undefined, 240_000)
+    expect(run).toMatchObject({ code: 1, err: expect.stringContaining('Nothing was measured.') })
+  })
+
   test('lists the same suites and questions as its README', async () => {
     const run = startBench('--list')
     await until(() => run.code !== undefined)
