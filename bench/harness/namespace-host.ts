@@ -6,13 +6,18 @@ import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { Host, ipcSpawnOptions } from './host.ts'
 import { range } from './numbers.ts'
+import { mountPrivateRun } from './private-run.ts'
 import { killGroup } from './processes.ts'
 import { now } from './time.ts'
 
-const mountPoint = '/mnt'
+/** Holds the files of all hosts. It is in memory, and exists only in the suite's mount namespace. */
+const scratchDirectory = '/run/lampfield-bench'
 /** Address of the central server, for products that have one (such as Redis). */
 export const serverAddress = '10.77.0.250'
-export const tls = { certificate: `${mountPoint}/certificate.pem`, key: `${mountPoint}/key.pem` }
+export const tls = {
+  certificate: `${scratchDirectory}/certificate.pem`,
+  key: `${scratchDirectory}/key.pem`,
+}
 const workerEnv: NodeJS.ProcessEnv = { ...process.env, NODE_EXTRA_CA_CERTS: tls.certificate }
 
 /**
@@ -22,13 +27,13 @@ const workerEnv: NodeJS.ProcessEnv = { ...process.env, NODE_EXTRA_CA_CERTS: tls.
 let hostCount = 0
 
 /**
- * Sets up the temporary file systems, the network bridge and the TLS certificate that the hosts
- * use. It mounts over `/mnt` and `/run`, so call it only inside the private namespaces that
- * `job.ts` creates.
+ * Sets up the temporary file system, the network bridge and the TLS certificate that the hosts
+ * use. It mounts over `/run`, so call it only inside the private namespaces that `job.ts` creates.
  */
 export function prepareNamespaces(): void {
-  run(`mount -t tmpfs none ${mountPoint}`)
-  run('mount -t tmpfs none /run')
+  // `ip netns` writes to `/run`, and a checkout on a removable disk can be below `/run/media`.
+  mountPrivateRun(process.cwd())
+  mkdirSync(scratchDirectory)
   run('ip link add switch up type bridge forward_delay 0 mcast_snooping 0')
 
   const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${tls.key}`
@@ -55,7 +60,7 @@ export class NamespaceHost extends Host {
    */
   constructor(address: string, namespace?: string) {
     hostCount += 1
-    super(address, 4001, `${mountPoint}/host${hostCount}`)
+    super(address, 4001, `${scratchDirectory}/host${hostCount}`)
     this.#namespace = namespace ?? `host${hostCount}`
     this.#ownsNamespace = namespace === undefined
 

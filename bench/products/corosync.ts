@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { mountPrivateRun } from '../harness/private-run.ts'
 import type { Product } from './product.ts'
 
 const executable = '/usr/sbin/corosync'
@@ -34,7 +35,8 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
 
     // Give each corosync daemon its own lock file, shared memory and state directory. These mounts
     // are private to the worker's mount namespace.
-    for (const mountPoint of ['/run', '/dev/shm', '/var/lib/corosync']) {
+    mountPrivateRun(directory)
+    for (const mountPoint of ['/dev/shm', '/var/lib/corosync']) {
       execFileSync('mount', ['-t', 'tmpfs', 'none', mountPoint])
     }
     spawn(executable, ['-f', '-c', configuration], { stdio: 'ignore' })

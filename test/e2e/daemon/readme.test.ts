@@ -14,22 +14,23 @@ const scratchDirectory = join(root, '.artifacts', 'readme')
 
 /**
  * Runs a shell script as root in an isolated environment, which has only a loopback network, a copy
- * of /etc, and an empty home directory, /tmp and /var/lib.
+ * of /etc, and its own home directory, /tmp and /var/lib. The checkout is mounted from the working
+ * directory, because its path may be below /tmp.
  */
 function runIsolated(script: string): string {
   const prelude = `set -eu
 ip link set lo up
-mount -t tmpfs tmpfs /mnt
-cp -a /etc /mnt/etc
-mkdir -p /mnt/etc/asterisk /mnt/etc/systemd/system /mnt/home /mnt/bin /mnt/lampfield
-mount --bind /mnt/etc /etc
-mount --bind ${root} /mnt/lampfield
 mount -t tmpfs tmpfs /tmp
+mkdir /tmp/test
+cp -a /etc /tmp/test/etc
+mkdir -p /tmp/test/etc/asterisk /tmp/test/etc/systemd/system /tmp/test/home /tmp/test/bin /tmp/test/lampfield
+mount --bind /tmp/test/etc /etc
+mount --no-canonicalize --bind . /tmp/test/lampfield
 mount -t tmpfs tmpfs /var/lib
-ln -s /mnt/lampfield/dist/cli/main.js /mnt/bin/lampfield
-printf '#!/bin/sh\\necho "systemctl $*"' > /mnt/bin/systemctl && chmod +x /mnt/bin/systemctl
-export HOME=/mnt/home PATH=/mnt/bin:$PATH
-cd /mnt/lampfield
+ln -s /tmp/test/lampfield/dist/cli/main.js /tmp/test/bin/lampfield
+printf '#!/bin/sh\\necho "systemctl $*"' > /tmp/test/bin/systemctl && chmod +x /tmp/test/bin/systemctl
+export HOME=/tmp/test/home PATH=/tmp/test/bin:$PATH
+cd /tmp/test/lampfield
 `
   const { status, stdout, stderr } = spawnSync(
     'unshare',
@@ -44,7 +45,7 @@ cd /mnt/lampfield
       '-c',
       prelude + script,
     ],
-    { encoding: 'utf8', timeout: 290_000, killSignal: 'SIGKILL' },
+    { cwd: root, encoding: 'utf8', timeout: 290_000, killSignal: 'SIGKILL' },
   )
   expect({ status, output: status === 0 ? '' : stdout + stderr }).toEqual({ status: 0, output: '' })
   return stdout
@@ -66,8 +67,8 @@ describe('the commands of README and the manual', () => {
     expect(example('README.md', '--web')).toMatch(/^npx lampfield demo --web /)
     // The benchmark is only checked for its presence here, because bench.test.ts runs it.
     expect(example('README.md', 'npm run bench')).toMatch(/^npm run bench /)
-    const output = runIsolated(`npm start >/mnt/log 2>&1 &
-until grep 'looking for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
+    const output = runIsolated(`npm start >/tmp/test/log 2>&1 &
+until grep 'looking for the cluster' /tmp/test/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
     expect(output).toContain('looking for the cluster lampfield')
     const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
@@ -78,7 +79,7 @@ ${demo}`)
     // Closing the demo's terminal (SIGHUP) must not leave the demo's nodes or their files behind.
     expect(
       runIsolated(
-        'TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home',
+        'TMPDIR=/tmp/test/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /tmp/test/home',
       ),
     ).toBe('')
   })
@@ -92,9 +93,9 @@ curl -fsS http://127.0.0.1:8090/`)
   })
 
   test('print working next steps in a terminal', () => {
-    const output = runIsolated(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
-until grep -q 'open the web UI' /mnt/log; do kill -0 $!; sleep 0.2; done
-printed() { grep "$1" /mnt/log | grep -o 'npm start -- [[:print:]]*'; }
+    const output = runIsolated(`script -qfec 'npm start' /tmp/test/log </dev/null >/dev/null &
+until grep -q 'open the web UI' /tmp/test/log; do kill -0 $!; sleep 0.2; done
+printed() { grep "$1" /tmp/test/log | grep -o 'npm start -- [[:print:]]*'; }
 eval "$(printed 'second node')" >/dev/null &
 until lampfield check --others 1; do sleep 0.5; done
 kill "$(curl -s --unix-socket /var/lib/lampfield/control.sock http://localhost/api/v1/node | grep -oP '"pid":\\K\\d+')"
@@ -113,11 +114,11 @@ until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
     const output = runIsolated(`mkdir -m 700 /var/lib/lampfield
 mkdir -p /etc/lampfield
 (cd /etc/lampfield; lampfield keygen cluster.key; ${configure})
-chown nobody /mnt/home
+chown nobody /tmp/test/home
 user() { setpriv --reuid nobody --regid nogroup --clear-groups bash -c "$1"; }
 command=$(user 'npm start' 2>&1 | grep -o 'npm start -- .*')
-user "$command" >/mnt/log 2>&1 &
-until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
+user "$command" >/tmp/test/log 2>&1 &
+until grep 'listens on' /tmp/test/log; do kill -0 $!; sleep 0.2; done`)
 
     expect(output).toContain('this node listens on')
   })
@@ -200,14 +201,14 @@ setpriv --reuid nobody --regid nogroup --clear-groups sh -c '${remoteProbe}'`)
 
   test.for(['INT', 'TERM'])('run the shortest example of the library until SIG%s', (signal) => {
     writeFileSync(join(scratchDirectory, 'count.mjs'), example('README.md', 'createNode'))
-    const output = runIsolated(`node .artifacts/readme/count.mjs >/mnt/log &
-until grep -qx 1 /mnt/log; do sleep 0.2; done
-node .artifacts/readme/count.mjs >/mnt/second &
-until grep -qx 2 /mnt/log && grep -qx 2 /mnt/second; do sleep 0.2; done
+    const output = runIsolated(`node .artifacts/readme/count.mjs >/tmp/test/log &
+until grep -qx 1 /tmp/test/log; do sleep 0.2; done
+node .artifacts/readme/count.mjs >/tmp/test/second &
+until grep -qx 2 /tmp/test/log && grep -qx 2 /tmp/test/second; do sleep 0.2; done
 kill -${signal} $!
 wait $! || exit
-until tail -1 /mnt/log | grep -qx 1; do sleep 0.2; done
-cat /mnt/log`)
+until tail -1 /tmp/test/log | grep -qx 1; do sleep 0.2; done
+cat /tmp/test/log`)
     expect(output).toMatch(/^1\n2\n[^]*1\n$/)
   })
 

@@ -24,16 +24,21 @@ const execFileAsync = promisify(execFile)
  * each other's processes.
  */
 const enterCgroupScript = `set -e
-mount -t cgroup2 cgroup2 /mnt
-mkdir "/mnt/$1"
-echo 0 >"/mnt/$1/cgroup.procs"
-umount /mnt
+cgroups=$(mktemp -d)
+mount -t cgroup2 cgroup2 "$cgroups"
+mkdir "$cgroups/$1"
+echo 0 >"$cgroups/$1/cgroup.procs"
+umount "$cgroups"
+rmdir "$cgroups"
 shift
 exec "$@"`
 
 /** Removes the cgroup named `$1`, including the child groups that systemd created. */
-const removeCgroupScript = `mount -t cgroup2 cgroup2 /mnt
-while [ -d "/mnt/$1" ]; do find "/mnt/$1" -depth -type d -exec rmdir {} + || sleep 0.1; done`
+const removeCgroupScript = `cgroups=$(mktemp -d)
+mount -t cgroup2 cgroup2 "$cgroups"
+while [ -d "$cgroups/$1" ]; do find "$cgroups/$1" -depth -type d -exec rmdir {} + || sleep 0.1; done
+umount "$cgroups"
+rmdir "$cgroups"`
 
 /**
  * Makes the directory `$1` the root file system of the new namespaces, and starts systemd there.

@@ -4,7 +4,9 @@
  */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
+import { mkdtempSync, rmdirSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { bundle } from '../bundle.ts'
@@ -29,11 +31,11 @@ export interface PbxTemplate {
  * and disappear with the namespaces.
  */
 const boot = `set -e
-root=$1 repository=$2 node=$3
-mount -t tmpfs tmpfs /mnt
-mkdir /mnt/upper /mnt/work /mnt/root
-mount -t overlay overlay -o "lowerdir=$root,upperdir=/mnt/upper,workdir=/mnt/work" /mnt/root
-cd /mnt/root
+root=$1 repository=$2 node=$3 scratch=$4
+mount -t tmpfs tmpfs "$scratch"
+mkdir "$scratch/upper" "$scratch/work" "$scratch/root"
+mount -t overlay overlay -o "lowerdir=$root,upperdir=$scratch/upper,workdir=$scratch/work" "$scratch/root"
+cd "$scratch/root"
 mount -t proc proc proc
 mount --rbind /dev dev
 mount --bind "$repository" srv
@@ -93,6 +95,7 @@ export class PbxServer {
     root: string,
     name: string,
   ): Promise<PbxServer> {
+    const scratch = mkdtempSync(join(tmpdir(), 'lampfield-boot-'))
     const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child']
     const command = [
       'netns',
@@ -107,6 +110,7 @@ export class PbxServer {
       root,
       repository,
       process.execPath,
+      scratch,
     ]
     const namespaceProcess = spawn('ip', command, { stdio: ['ignore', 'pipe', 'inherit'] })
     lifetime.onTestFinished(async () => {
@@ -120,7 +124,9 @@ export class PbxServer {
     const failed = once(namespaceProcess, 'exit').then(() =>
       Promise.reject(new Error(`the system of ${name} did not start`)),
     )
-    await Promise.race([once(namespaceProcess.stdout, 'data'), failed])
+    await Promise.race([once(namespaceProcess.stdout, 'data'), failed]).finally(() =>
+      rmdirSync(scratch),
+    )
     const pid = await readFile(
       `/proc/${namespaceProcess.pid}/task/${namespaceProcess.pid}/children`,
       'utf8',
