@@ -18,6 +18,8 @@ const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin']
 // oxlint-disable-next-line no-control-regex -- A sequence begins with ESC.
 const controlSequencePattern = /\u001B\[[\d;?]*[A-Za-z]/g
 
+export const isRoot = (): boolean => process.getuid?.() === 0
+
 export class AsteriskNotFoundError extends CommandError {
   constructor() {
     super(
@@ -32,6 +34,16 @@ export class ConsoleTimeoutError extends CommandError {
     readonly timeoutMs: number,
   ) {
     super(`Asterisk runs, but its console does not answer "${command}": restart Asterisk`)
+  }
+}
+
+export class ConsoleFailedError extends CommandError {
+  constructor(
+    command: string,
+    readonly detail: string,
+  ) {
+    const advice = isRoot() ? '' : ', which needs root,'
+    super(`the Asterisk console${advice} did not run "${command}": ${detail}`)
   }
 }
 
@@ -90,7 +102,5 @@ export async function runAsteriskCommand(
   }
 
   const detail = result.kind === 'exited' ? result.output.trim() : result.error.message
-  throw new CommandError(
-    `the Asterisk console, which needs root, did not run "${command}": ${detail}`,
-  )
+  throw new ConsoleFailedError(command, detail)
 }

@@ -11,7 +11,12 @@ import { LampfieldError, messageOf } from '../../model/error.ts'
 import { CommandError } from '../../user-io/command-error.ts'
 import { readDataDirectory, type Flags } from '../../daemon/configuration/configuration.ts'
 import type { PlannedChange } from '../files/draft.ts'
-import { AsteriskNotFoundError, ConsoleTimeoutError } from '../subprocess.ts'
+import {
+  AsteriskNotFoundError,
+  ConsoleFailedError,
+  ConsoleTimeoutError,
+  isRoot,
+} from '../subprocess.ts'
 import { checkAbandonedEndpoint } from './check/abandoned-endpoint.ts'
 import { checkHintSpelling } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'
@@ -37,8 +42,6 @@ const logLookbackBytes = 50_000
 
 const bridgeOffRemedy =
   'Run "lampfield asterisk setup", and keep the lines that it adds to lampfield.conf. To disconnect Asterisk instead, add --undo.'
-
-const isRoot = (): boolean => process.getuid?.() === 0
 
 export interface AsteriskStatus extends BridgeStatus {
   /** One message for each inspection that had no result. Absent if there is none. */
@@ -188,7 +191,10 @@ function describeFailedInspection(error: unknown, status: BridgeStatus | undefin
   // There is nothing to inspect if Asterisk is stopped, or in another container or machine.
   if (status?.connected !== true || error instanceof AsteriskNotFoundError) return []
 
-  const reason = isRoot() ? messageOf(error).replaceAll('\n', '; ') : 'run this command as root'
+  // Omit the command, so that inspections which fail for the same reason share one note.
+  const cause =
+    error instanceof ConsoleFailedError ? error.detail || 'its console failed' : messageOf(error)
+  const reason = isRoot() ? cause.replaceAll('\n', '; ') : 'run this command as root'
   return [`could not check the configuration of Asterisk: ${reason}`]
 }
 

@@ -403,6 +403,20 @@ describe('an inspection that cannot run', () => {
     const results = await Promise.all(['asterisk status', 'status', 'check'].map(run))
     for (const result of results) expect(result).toMatchObject(passWithNote(note))
   })
+
+  test('is a single note if Asterisk has just stopped, and does not ask root for root', async () => {
+    const { pathTo, run } = await startConnectedSite()
+    const refusal =
+      'Unable to connect to remote asterisk (does /var/run/asterisk/asterisk.ctl exist?)'
+    writeFileSync(pathTo('bin/asterisk'), `#!/bin/sh\necho '${refusal}' >&2; exit 1\n`)
+    const reason = process.getuid?.() === 0 ? refusal : 'run this command as root'
+
+    for (const { out } of await Promise.all(['asterisk status', 'status', 'check'].map(run))) {
+      expect(out.match(/could not check.*/g)).toEqual([
+        `could not check the configuration of Asterisk: ${reason}`,
+      ])
+    }
+  })
 })
 
 describe('asterisk status while Asterisk is down', () => {
