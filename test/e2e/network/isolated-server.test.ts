@@ -235,6 +235,12 @@ describe('an isolated server', () => {
         { cluster: 'shop' },
       ],
       [/No server answers at the peer address 10\.77\.0\.9:4001/, ['--peer', '10.77.0.9'], 1],
+      [/peer address pbx\.invalid:4001[^]*the host name resolves/, ['--peer', 'pbx.invalid'], 1],
+      [
+        /the peer address has the wrong port/,
+        ['--http', '127.0.0.1:8090', '--peer', '127.0.0.1:8090'],
+        1,
+      ],
       [
         /10\.77\.0\.2:4001 was discovered but cannot be reached/,
         [],

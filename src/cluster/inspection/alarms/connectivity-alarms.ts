@@ -75,7 +75,7 @@ function adviceFor(cause: IsolationCause): Advice {
       return {
         message: `No server answers at the peer address ${formatPeerAddress(cause.address)}.`,
         remedy:
-          'Check that the address is right, its node runs, the WAN link is up and the port is open.',
+          'Check that the host and port are right, the host name resolves, its node runs, the WAN link is up and the port is open.',
       }
     case 'port-taken':
       return {
@@ -84,9 +84,9 @@ function adviceFor(cause: IsolationCause): Advice {
       }
     case 'cluster-key':
       return {
-        message: `${cause.host} has a different cluster key, or only one of the two servers has a key.`,
+        message: `${cause.host} has a different cluster key, or only one of the two servers has a key, or the peer address has the wrong port.`,
         remedy:
-          'Give both servers the same key_file: run "lampfield invite" on one and "lampfield join" on the other.',
+          'Give both servers the same key_file: run "lampfield invite" on one and "lampfield join" on the other. A peer address needs the port of the "listen" setting, not that of the web UI.',
       }
     case 'no-node':
       return {
