@@ -25,7 +25,9 @@ export function releasesSince(oldest: Release): Release[] {
 
 /** Loads `createNode` from an earlier release, for use as the `release` of a virtual server. */
 export async function libraryOf(release: Release): Promise<typeof createNode> {
-  return (
-    (await import(await bundleRevision(revisions[release], 'index'))) as typeof import('lampfield')
-  ).createNode
+  const path = await bundleRevision(revisions[release], 'index')
+  // Workaround: Yjs warns if it finds this marker of another copy (yjs/yjs#438). Each release has
+  // its own copy, and the releases exchange only bytes.
+  Reflect.deleteProperty(globalThis, '__ $YJS$ __')
+  return ((await import(path)) as typeof import('lampfield')).createNode
 }
