@@ -227,7 +227,8 @@ class SitesHistory extends RandomHistory {
 
   async #restart(server: VirtualServer): Promise<void> {
     this.#absentServer = server
-    await server.stop({ returnMs: 5000 })
+    // The announced time includes the stop, which takes up to 5 s across a saturated link.
+    await server.stop({ returnMs: 8000 })
     await this.#passWithLoad(this.random() * 2500)
     await this.#start(server)
   }
