@@ -124,6 +124,34 @@ describe('invariant 4: old values never return', () => {
     await cluster.pass(5000)
     expect(observedStates).toEqual([undefined])
   })
+
+  test('when the feed of a restarted server arrives while that server counts as dead', async () => {
+    const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
+    void a.node.set('device_state', defaultDevice, 'RINGING')
+    await cluster.pass(1000)
+    const observedStates = recordStates(b)
+    await a.stop({ returnMs: 60_000 })
+
+    // Hold up the responses that carry the new feed, until the partition has led to a verdict.
+    const delay = new Promise<void>((resolve) => void cluster.clock.after(8000, resolve))
+    const request = b.network.request.bind(b.network)
+    b.network.request = async function* (peer, data) {
+      const parts: Uint8Array[] = []
+      for await (const part of request(peer, data)) parts.push(part)
+      await delay
+      yield* parts
+    }
+    await a.start()
+    await cluster.pass(2000)
+    cluster.hub.partition(['server1'])
+    await waitUntil(cluster, () => stateOf(b) === undefined, 10_000)
+
+    void a.node.set('device_state', defaultDevice, 'INUSE')
+    await cluster.pass(100)
+    cluster.hub.heal()
+    await cluster.pass(5000)
+    expect(observedStates).toEqual([undefined, 'INUSE'])
+  })
 })
 
 describe('invariant 5: the entries of a dead server disappear', () => {

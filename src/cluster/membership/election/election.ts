@@ -16,9 +16,7 @@ export function electActiveIncarnations(
 ): Map<EntityId, Member> {
   const candidates = members.filter((member) => isDescribed(member) && !member.feed.isIgnored)
 
-  const isEstablished = ({ status, wasElected, feed }: Member): boolean =>
-    status !== 'unheard' && (wasElected || feed.isComplete)
-  const successorsByEntity = bestPerEntity(candidates.filter(isEstablished))
+  const successorsByEntity = bestPerEntity(candidates.filter(({ isEstablished }) => isEstablished))
 
   // Detects the old incarnation of a server that has restarted: it has been silent since before the
   // new one appeared. The old incarnation must not become active again, even if the new one stops
