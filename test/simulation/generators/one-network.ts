@@ -1,9 +1,11 @@
 /**
  * Generates random histories of servers on a single LAN. `npm run simulate` runs these by default.
  */
+import type { MemberView } from '../../../src/cluster/views.ts'
 import { deviceStates } from '../../../src/model/device-state.ts'
 import { entityIdOf } from '../../../src/testing/virtual-cluster.ts'
 import { forgeUpdate, corruptRelayedUpdates } from '../../support/hostile-member.ts'
+import { longBoundMs, shortBoundsMs, withdrawalMs } from '../oracle/deadlines.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { Oracle } from '../oracle/oracle.ts'
 import {
@@ -12,7 +14,7 @@ import {
   splitKeyId,
   TrackedServer,
 } from '../oracle/tracked-server.ts'
-import { indirectSettleMs, lastingSettleMs, World } from '../oracle/world.ts'
+import { directSettleMs, indirectSettleMs, lastingSettleMs, World } from '../oracle/world.ts'
 import { RandomHistory } from './random-history.ts'
 import type { HistoryOptions } from './settings.ts'
 
@@ -26,11 +28,21 @@ const keys = [
   'mwi 101@default',
 ]
 
-/**
- * The most traffic that a joining node may receive per existing server: a few entries, plus
- * overwritten values that are not compacted yet. A fifth of them carry 28 bytes of write metadata.
- */
-const maxBytesPerServer = 4500 + 20 * 28
+/** The upper limits for what a joining node receives, in bytes. */
+const joinBytes = {
+  /** The largest entry is a mailbox, with the metadata of a lasting value. */
+  liveEntry: 120,
+  /** An overwritten device state, in an update of its own. */
+  overwrittenEntry: 60,
+  /** A neighbour's description in up to two versions, its heartbeats, and the headers of syncs. */
+  neighbour: 2 * 450 + 1000,
+}
+
+/** How many changes `#overwriteHistory` puts into one commit. */
+const changesPerCommit = 10
+
+/** Returns how many overwritten values a feed can hold before its next commit compacts it. */
+const maxOverwrittenCount = (liveCount: number): number => liveCount + 64 + changesPerCommit
 
 /** Additional traffic allowed for lasting values whose authors are gone. */
 const maxLastingBytes = 1000
@@ -40,7 +52,8 @@ const maxLastingBytes = 1000
  * each of the two lasting channels. The size is the one that the manual states.
  */
 const maxBytesPerIncarnation = 2 * 100
-const failureDetectionMs = 3000
+/** The time that a node announces for a planned restart. */
+const returnMs = 4000
 const stepCount = 100
 
 /** Runs the single-LAN history for a seed, and throws as soon as an invariant is violated. */
@@ -49,6 +62,17 @@ export async function simulateOneNetwork(
   options: HistoryOptions = {},
 ): Promise<void> {
   await new OneNetworkHistory(seed, options).run()
+}
+
+/** Returns how much a joining node may receive for one neighbour and its live entries. */
+function maxBytesFrom({ published }: TrackedServer): number {
+  // The server's description is an entry too.
+  const liveCount = published.size + 1
+  return (
+    joinBytes.neighbour +
+    liveCount * joinBytes.liveEntry +
+    maxOverwrittenCount(liveCount) * joinBytes.overwrittenEntry
+  )
 }
 
 class OneNetworkHistory extends RandomHistory {
@@ -74,12 +98,17 @@ class OneNetworkHistory extends RandomHistory {
       )
     }
 
+    if (this.chance(0.2)) await this.#failBehindRestartingRelay()
+
     await this.#healAll()
     await this.#checkClocks()
     for (const server of this.#world.running) await this.#checkSharedToggle(server)
     await this.#checkSilentFailure()
     const newcomer = await this.#addNewcomer()
     if (random() <= 0.1) await this.#rollBackBehindPartition(newcomer)
+    else await this.#checkSingleFault()
+
+    this.options.onSingleFaults?.(this.#world.deadlines.singleFaultCount(this.now))
   }
 
   async #runRandomAction(server: TrackedServer): Promise<void> {
@@ -122,19 +151,37 @@ class OneNetworkHistory extends RandomHistory {
     hub.heal()
     hub.loss = 0
     for (const server of this.#servers) if (server.status === 'suspended') this.#resume(server)
-    this.#world.recordNetworkChange()
+    this.#world.recordFault()
 
     await this.#passWithChecks(indirectSettleMs + 2000)
-
-    // After packet loss, a node can take a server for far, and so drop it only later.
-    const farTimeoutsMs = this.#world.running
-      .flatMap(({ node }) => node.members())
-      .filter(({ status, distance }) => status === 'suspect' && distance === 'far')
-      .map(({ silenceMaxMs }) => silenceMaxMs)
-    if (farTimeoutsMs.length > 0 && this.#world.lastPacketLossAt('any') > 0) {
-      await this.#passWithChecks(Math.max(...farTimeoutsMs))
-    }
+    await this.#waitUntilFailedAreDropped()
     this.#oracle.checkAtRest()
+  }
+
+  /** Checks that within the long bound, no node lists an ended incarnation as live any more. */
+  async #waitUntilFailedAreDropped(): Promise<void> {
+    const { running, deadlines } = this.#world
+    const runningPeers = new Set(running.map(({ node }) => node.peer))
+    const findFailed = ({ node }: TrackedServer): MemberView | undefined =>
+      node
+        .members()
+        .find(
+          ({ peer, status }) => !runningPeers.has(peer) && ['alive', 'suspect'].includes(status),
+        )
+
+    const startedAt = this.now
+    for (const viewer of running) {
+      for (let failed = findFailed(viewer); failed !== undefined; failed = findFailed(viewer)) {
+        if (this.now > deadlines.longDeadline) {
+          this.#oracle.fail(5, viewer, `${failed.name} is ${failed.status} after ${longBoundMs} ms`)
+        }
+        await this.#passWithChecks(1000)
+      }
+    }
+    deadlines.recordAllDropped(this.now)
+
+    // A server that was hidden until now may have lasting values that the others must still learn.
+    await this.#passWithChecks(this.now > startedAt ? lastingSettleMs : withdrawalMs)
   }
 
   /**
@@ -214,9 +261,9 @@ class OneNetworkHistory extends RandomHistory {
     await this.#passWithChecks(50)
 
     this.log(failing.name, 'ends: power failure')
-    this.#oracle.recordStop(failing)
+    this.#oracle.recordStop(failing, 'silence')
     failing.virtual.kill({ power: true })
-    await this.#passWithChecks(failureDetectionMs)
+    await this.#passWithChecks(shortBoundsMs.silence)
 
     for (const viewer of this.#world.running) {
       const { entries } = viewer.node.explain('device_state', 'PJSIP/0')
@@ -224,6 +271,44 @@ class OneNetworkHistory extends RandomHistory {
       if (isCounted) this.#oracle.fail(5, viewer, `${failing.name} still counts`)
     }
     await this.#passWithChecks(2000)
+  }
+
+  /** Lets the cluster settle, and injects one fault, so that the oracle checks its short bound. */
+  async #checkSingleFault(): Promise<void> {
+    const { running, deadlines } = this.#world
+    if (running.length < 2) return
+    for (const server of running) this.#set(server, 'device_state PJSIP/0', 'BUSY')
+    await this.#passWithChecks(Math.max(0, deadlines.settledAt - this.now) + this.random() * 1000)
+
+    // The oracle cannot tell the entries of a server from those of its copy.
+    const failing = this.pick(
+      running.filter((server) => this.#world.sameEntityServers(server).length === 0),
+    )
+    const kind = this.pick([
+      'stop',
+      'crash',
+      'failed restart',
+      'freeze',
+      'lossy freeze',
+      'partition',
+    ])
+    this.log(failing.name, 'has a single fault:', kind)
+    if (kind === 'stop' || kind === 'crash') {
+      await this.#shutDown(failing, kind)
+    } else if (kind === 'failed restart') {
+      this.#oracle.recordStop(failing, 'stop', returnMs)
+      failing.heldFor = [] // The server never returns, so its entries must go.
+      await failing.virtual.stop({ returnMs })
+    } else if (kind === 'partition') {
+      this.hub.partition(
+        running.slice(Math.max(1, running.indexOf(failing))).map(({ name }) => name),
+      )
+      this.#world.recordFault(shortBoundsMs.partition)
+    } else {
+      if (kind === 'lossy freeze') this.hub.loss = 0.02
+      this.#suspend(failing)
+    }
+    await this.#passWithChecks(Math.max(...Object.values(shortBoundsMs)) + 1000)
   }
 
   /**
@@ -234,6 +319,7 @@ class OneNetworkHistory extends RandomHistory {
     const live = this.#world.running
     const areHostile = this.chance(0.5)
     if (areHostile) for (const { virtual } of live) corruptRelayedUpdates(virtual)
+    else await this.#overwriteHistory(live)
 
     const newcomer = new TrackedServer(this, 'newcomer', entityIdOf(this.#size + 2))
     this.#servers.push(newcomer)
@@ -249,13 +335,31 @@ class OneNetworkHistory extends RandomHistory {
     this.#oracle.checkAtRest()
 
     const maxBytes =
-      maxBytesPerServer * live.length +
+      live.reduce((sum, server) => sum + maxBytesFrom(server), 0) +
       maxLastingBytes +
       this.#incarnationCount * maxBytesPerIncarnation
+    this.log('the newcomer gets', bytes, 'bytes of at most', maxBytes)
     if (!areHostile && bytes > maxBytes) {
       this.#oracle.fail(7, newcomer, `it gets ${bytes} bytes from ${live.length} others`)
     }
     return newcomer
+  }
+
+  /**
+   * Changes one device on each server until its feed must have been compacted. The overwritten
+   * values that remain then have a known size, unlike the descriptions that each fault rewrites.
+   */
+  async #overwriteHistory(servers: readonly TrackedServer[]): Promise<void> {
+    const commitCount = Math.ceil(maxOverwrittenCount(keys.length + 1) / changesPerCommit) + 1
+    for (let commit = 0; commit < commitCount; commit += 1) {
+      for (const server of servers) {
+        for (let change = 0; change < changesPerCommit; change += 1) {
+          this.#set(server, 'device_state PJSIP/1', change % 2 === 0 ? 'INUSE' : 'BUSY')
+        }
+      }
+      await this.#passWithChecks(200)
+    }
+    await this.#passWithChecks(directSettleMs)
   }
 
   /**
@@ -268,13 +372,14 @@ class OneNetworkHistory extends RandomHistory {
     this.#set(server, 'device_state PJSIP/0', 'RINGING')
     await this.#passWithChecks(100)
     hub.partition([server.name])
+    this.#world.recordFault()
     await this.#rollBackToSnapshot(server)
     this.#set(server, 'device_state PJSIP/0', 'INUSE')
     await this.#passWithChecks(60_000)
 
     this.#world.recordNetworkChange()
     hub.heal()
-    this.#world.recordNetworkChange()
+    this.#world.recordFault()
     await this.#passWithChecks(indirectSettleMs)
     this.#oracle.checkAtRest()
   }
@@ -358,16 +463,46 @@ class OneNetworkHistory extends RandomHistory {
   }
 
   async #endIncarnation(server: TrackedServer): Promise<void> {
-    const endKind = this.pick(['crash', 'power failure', 'stop', 'restart', 'return to a snapshot'])
+    const endKind = this.pick([
+      'crash',
+      'power failure',
+      'stop',
+      'restart',
+      'return to a snapshot',
+    ] as const)
     this.log(server.name, 'ends:', endKind)
     if (endKind === 'restart') return this.#restart(server)
     if (endKind === 'return to a snapshot') return this.#rollBackToSnapshot(server)
-    this.#oracle.recordStop(server)
-    if (endKind === 'stop') await server.virtual.stop()
-    else server.virtual.kill({ power: endKind === 'power failure' })
+    await this.#shutDown(server, endKind === 'power failure' ? 'silence' : endKind)
     // Let the last writes of the process reach the disk before it may be wiped.
     await this.#passWithChecks(0)
     if (this.chance(0.4)) server.virtual.disk.clear()
+  }
+
+  async #shutDown(server: TrackedServer, kind: 'stop' | 'crash' | 'silence'): Promise<void> {
+    this.#oracle.recordStop(server, kind)
+    if (kind === 'stop') await server.virtual.stop()
+    else server.virtual.kill({ power: kind === 'silence' })
+  }
+
+  /** Makes the failure detector defer a verdict, which random faults rarely do for long. */
+  async #failBehindRestartingRelay(): Promise<void> {
+    for (const server of this.#servers.slice(0, 3)) {
+      if (server.status === 'down') await this.#start(server)
+    }
+    const [failing, relay, ...viewers] = this.#world.running
+    if (failing === undefined || relay === undefined || viewers.length === 0) return
+
+    this.log(failing.name, 'is left with the relay', relay.name)
+    this.#world.recordNetworkChange()
+    this.hub.heal()
+    for (const { name } of viewers) this.hub.cut(failing.name, name)
+    this.#world.recordFault()
+    await this.#passWithChecks(4000 + this.random() * 2000)
+
+    this.log(failing.name, 'ends: power failure, and its relay restarts')
+    await this.#shutDown(failing, 'silence')
+    await this.#restart(relay)
   }
 
   /** Performs a planned restart, during which no other server may see a device state change. */
@@ -377,10 +512,10 @@ class OneNetworkHistory extends RandomHistory {
         ? []
         : [[id, server.currentPublication(id)!.value]],
     )
-    this.#oracle.recordStop(server, 4000)
+    this.#oracle.recordStop(server, 'stop', returnMs)
     // The announced time includes the stop, which waits up to 2 s for unreachable neighbours.
     const startAt = this.now + this.random() * 2500
-    await server.virtual.stop({ returnMs: 4000 })
+    await server.virtual.stop({ returnMs })
     await this.#passWithChecks(Math.max(0, startAt - this.now))
     await this.#oracle.start(server, () => {
       for (const [id, value] of values) this.#set(server, id as string, value)
@@ -393,7 +528,7 @@ class OneNetworkHistory extends RandomHistory {
    * has forgotten everything that it published since the snapshot.
    */
   async #rollBackToSnapshot(server: TrackedServer): Promise<void> {
-    this.#oracle.recordStop(server)
+    this.#oracle.recordStop(server, 'crash')
     server.virtual.kill()
     await this.#passWithChecks(500)
     server.virtual.isSetBack = true
@@ -406,14 +541,14 @@ class OneNetworkHistory extends RandomHistory {
     this.hub.pause(server.name)
     server.status = 'suspended'
     server.suspendedAt = this.now
-    this.#world.recordNetworkChange()
+    this.#world.recordFault(shortBoundsMs.silence)
   }
 
   #resume(server: TrackedServer): void {
     this.log(server.name, 'continues')
     server.status = 'running'
     server.resumedAt = this.now
-    this.#world.recordNetworkChange()
+    this.#world.recordFault()
     this.hub.resume(server.name)
   }
 
@@ -438,8 +573,8 @@ class OneNetworkHistory extends RandomHistory {
     else if (kind === 'heal') this.hub.heal()
     else this.hub.loss = this.pick([0, 0.02, 0.02, 0.3])
     this.log('network:', kind, server.name, others, this.hub.loss)
-    if (kind === 'heal') this.#world.healTimes.push(this.now)
-    this.#world.recordNetworkChange()
+    const isSplit = kind === 'partition' && others.length > 0
+    this.#world.recordFault(isSplit ? shortBoundsMs.partition : undefined)
   }
 
   #nextCallDevice(): string {

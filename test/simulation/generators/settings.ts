@@ -10,6 +10,8 @@ export interface HistoryOptions {
   readonly isMixed?: boolean
   /** The initial number of servers, in a history on a single LAN. */
   readonly size?: number
+  /** Receives the number of single faults that a history on a single LAN has checked. */
+  readonly onSingleFaults?: (count: number) => void
 }
 
 /**

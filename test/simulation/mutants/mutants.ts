@@ -212,6 +212,20 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: '<= last + 1) end += 1',
       replace: '<= last) end += 1',
     },
+    {
+      name: 'the LAN timeout is 3 seconds longer',
+      invariant: 5,
+      find: 'refuteTimeoutMs = 1.65 * heartbeatMs',
+      replace: 'refuteTimeoutMs = 1.65 * heartbeatMs + 3000',
+      servers: 3,
+    },
+    {
+      name: 'a deferred verdict is deferred for ever',
+      invariant: 5,
+      find: "&& now < deferral.until) { return { status: 'suspect', ...deferral }",
+      replace: ") { return { status: 'suspect', ...deferral, until: Infinity }",
+      servers: 3,
+    },
   ],
   bridge: [
     {

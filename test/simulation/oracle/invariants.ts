@@ -24,11 +24,6 @@ import {
 } from './world.ts'
 
 /**
- * The longest partition that a connection survives. A server's last messages stay queued in it, and
- * arrive as fresh evidence of life when the partition heals.
- */
-const maxQueuedMs = 3000
-/**
  * Extra detection time allowed after a node resumes from suspension. It waits 3.5 s for its peers
  * to reappear and 1.65 s for them to refute its suspicion, which slightly exceeds `maxStaleMs`.
  */
@@ -162,7 +157,14 @@ function* endedValuesNeverReturn(world: World, observation: Observation): Proble
   if (isOutOfOrder(world, observation) && publication.startCount !== last?.startCount) {
     yield `${describePublication(observation)} came after ${formatValue(last?.value)} of a later run`
   }
-  if (Math.max(publication.to, world.continuedAt) < at - maxStaleMs) {
+
+  // Packet loss can make a server look far. A node that still waits for the server then accepts its
+  // delayed messages, and passes its values on. They are late, but new to the viewer.
+  const mayBeLate =
+    publication !== last &&
+    world.lastPacketLossAt('any') > 0 &&
+    at < world.deadlines.deadlineOf(publication.to)
+  if (!mayBeLate && Math.max(publication.to, world.continuedAt) < at - maxStaleMs) {
     yield `${describePublication(observation)} returned ${at - publication.to} ms after its end`
   }
 }
@@ -172,75 +174,12 @@ function* entriesOfTheDeadDisappear(world: World, { kind, viewer }: Observation)
 
   for (const [id, shownByEntity] of viewer.shown) {
     for (const shown of shownByEntity.values()) {
-      const ageMs = world.now - knownToHaveEndedAt(world, viewer, id, shown)
-      const isStale =
-        ageMs > maxStaleMs && ageMs > maxStaleMs + farTimeoutMs(world, viewer, shown.server)
-      if (!isStale || awaitsRestartingRelay(world, viewer, shown.server)) continue
-
-      if (world.sameEntityServers(shown.server).length === 0) {
+      const isStale = world.now > mayBeShownUntil(world, viewer, id, shown)
+      if (isStale && world.sameEntityServers(shown.server).length === 0) {
         yield `${describePublication({ id, publication: shown })} has ended, and is still shown`
       }
     }
   }
-}
-
-/**
- * Returns whether rule 5 of the failure detector applies: the viewer has heard of the server only
- * through a relay, whose planned restart may explain the silence. The server's entries may then stay
- * until the relay is due back.
- */
-function awaitsRestartingRelay(
-  world: World,
-  viewer: TrackedServer,
-  server: TrackedServer,
-): boolean {
-  const member = viewer.node.idleComponents?.memberlist.find(server.virtual.network.peer)
-  if (member?.health.verdict.reason !== 'relay-restarts') return false
-
-  const { path } = member.health
-  return world.servers.some(
-    ({ heldPeer, heldUntil }) =>
-      path.kind === 'relayed' && path.relay.peer === heldPeer && world.now < heldUntil + maxStaleMs,
-  )
-}
-
-/**
- * Returns the timeout that a node grants a server which it takes to be far, or 0 if it has no reason
- * to. A server is far until it has answered a ping quickly, and packet loss on a new connection can
- * delay both the handshake and the first pings.
- */
-function farTimeoutMs(world: World, viewer: TrackedServer, server: TrackedServer): number {
-  if (world.lastPacketLossAt('any') <= world.reachability(viewer, server).connectedAt) return 0
-
-  const member = viewer.node.members().find(({ entity }) => entity === server.entity)
-  return member?.distance === 'far' ? member.silenceMaxMs : 0
-}
-
-/**
- * Returns whether, within the last `forMs`, the viewer was waiting for the far timeout of an ended
- * incarnation that outranks the server's current one.
- */
-function awaitsFarPredecessor(
-  world: World,
-  viewer: TrackedServer,
-  server: TrackedServer,
-  forMs: number,
-): boolean {
-  if (!server.isOutranked || world.lastPacketLossAt('any') === 0) return false
-
-  const reachability = world.reachability(viewer, server)
-  const isWaiting = viewer.node
-    .members()
-    .some(
-      ({ entity, incarnation, status, distance, silenceMaxMs }) =>
-        entity === server.entity &&
-        incarnation > server.incarnation &&
-        status === 'suspect' &&
-        distance === 'far' &&
-        world.now < Math.max(server.startedAt, viewer.resumedAt) + silenceMaxMs + maxStaleMs,
-    )
-  if (isWaiting) reachability.farPredecessorAt = world.now
-  return reachability.farPredecessorAt >= world.now - forMs
 }
 
 function* entriesAreGenuine(_: World, observation: Observation): Problems {
@@ -424,11 +363,8 @@ function showsLastingValue(
   return true
 }
 
-/**
- * Returns the earliest time at which the viewer could know that a value was replaced or withdrawn,
- * or that its server is gone.
- */
-function knownToHaveEndedAt(
+/** Returns until when the viewer may show a value that has ended, or whose server is gone. */
+function mayBeShownUntil(
   world: World,
   viewer: TrackedServer,
   id: string,
@@ -436,34 +372,25 @@ function knownToHaveEndedAt(
 ): number {
   const { server, value, time } = shown
   const { isReachable, since } = world.reachability(viewer, server)
-  const earliestKnowledgeAt = Math.max(world.continuedAt, viewer.resumedAt + recoveryMs, since)
-
-  if (isReachable) {
-    // After a snapshot restore, a server can republish a value with the same timestamp. A node that
-    // missed the gap sees no change, so use the latest matching publication.
-    const latest = (): Publication =>
-      server.published
-        .get(id)!
-        .findLast((candidate) => matchesPublication([value, time], candidate))!
-    const { to } = shown.to === Infinity ? shown : latest()
-    return Math.max(earliestKnowledgeAt, to, world.lastPacketLossAt('any'))
+  if (!isReachable) {
+    // For a node that starts or resumes after the failure, two faults overlap.
+    return world.deadlines.deadlineOf(Math.max(since, viewer.startedAt, viewer.resumedAt))
   }
+  if (shown.to === Infinity) return Infinity
 
-  // A starting node learns from its neighbours how long a server has been silent, so its timeout
-  // runs from when they lost contact with that server.
-  const lostAt =
-    since < viewer.startedAt
-      ? world.servers.map((other) => world.reachability(other, server).since)
-      : []
-  const silentAt = Math.max(server.endedAt, server.suspendedAt)
-  const lastSeenAt =
-    world.healTimes.findLast((at) => at > silentAt && at < silentAt + maxQueuedMs) ?? silentAt
-  return Math.max(
-    earliestKnowledgeAt,
-    server.heldUntil,
-    lastSeenAt,
-    Math.min(viewer.startedAt, Math.max(...lostAt)),
+  // After a snapshot restore, a server can republish a value with the same timestamp. A node that
+  // missed the gap sees no change, so use the latest matching publication.
+  const { to } = server.published
+    .get(id)!
+    .findLast((candidate) => matchesPublication([value, time], candidate))!
+  const couldKnowAt = Math.max(
+    to,
+    since,
+    world.continuedAt,
+    viewer.resumedAt + recoveryMs,
+    world.lastPacketLossAt('any'),
   )
+  return Math.max(couldKnowAt + maxStaleMs, world.mayBeHiddenUntil(server))
 }
 
 function* missingValues(world: World, viewer: TrackedServer): Problems {
@@ -473,7 +400,7 @@ function* missingValues(world: World, viewer: TrackedServer): Problems {
     const workMs = server.burstTimes.length > 0 ? 3 * maxEntries * viewer.virtual.workMs : 0
     const isDue =
       world.sameEntityServers(server).length === 0 &&
-      !awaitsFarPredecessor(world, viewer, server, directSettleMs + workMs) &&
+      world.now > world.mayBeHiddenUntil(server) + workMs &&
       world.isSettled(viewer, server, directSettleMs + workMs)
 
     for (const id of isDue ? server.published.keys() : []) {
@@ -519,5 +446,6 @@ function mustHaveArrived(
   if (nearbyPublications.length > maxBacklog || server.burstTimes.some(isNear)) return false
 
   const sharesEntity = world.sameEntityServers(server, from - indirectSettleMs).length > 0
-  return !sharesEntity && world.isSettled(viewer, server, directSettleMs + at - from)
+  if (sharesEntity || from < world.mayBeHiddenUntil(server)) return false
+  return world.isSettled(viewer, server, directSettleMs + at - from)
 }

@@ -5,6 +5,7 @@
 import { AssertionError } from 'node:assert'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { ChangeEvent, EntryEvent, MemberEvent } from '../../../src/cluster/views.ts'
+import { shortBoundsMs } from './deadlines.ts'
 import { invariants, type Observation } from './invariants.ts'
 import {
   callDevicePrefix,
@@ -49,7 +50,7 @@ export class Oracle {
       this.#listen(server, node)
       server.status = 'running'
       server.startedAt = this.world.now
-      this.world.recordNetworkChange()
+      this.world.recordFault()
     })
 
     const incarnation = disk.get('incarnation') as number
@@ -60,14 +61,12 @@ export class Oracle {
   }
 
   /** Records that a server stops or crashes. A positive `returnMs` means a planned restart. */
-  recordStop(server: TrackedServer, returnMs = 0): void {
+  recordStop(server: TrackedServer, kind: 'stop' | 'crash' | 'silence', returnMs = 0): void {
     const { world } = this
     this.check()
     const mustKeepStates = (viewer: TrackedServer): boolean =>
       viewer !== server && world.isSettled(viewer, server)
-    server.heldUntil = world.now + returnMs
     server.heldFor = returnMs > 0 ? world.servers.filter(mustKeepStates) : []
-    server.heldPeer = returnMs > 0 ? server.virtual.network.peer : undefined
     server.status = 'down'
     server.endedAt = world.now
     this.#checkInvariants({ kind: 'ended', viewer: server })
@@ -75,7 +74,7 @@ export class Oracle {
     for (const list of returnMs === 0 ? server.published.values() : []) {
       this.#closePublication(list.at(-1))
     }
-    world.recordNetworkChange()
+    world.recordFault(shortBoundsMs[kind] + returnMs)
   }
 
   /** Records that a server has just set or withdrawn a key. */
@@ -190,9 +189,9 @@ export class Oracle {
     this.#checkInvariants({ kind: 'shown', viewer, id, at, publication, last })
   }
 
-  #onMember(viewer: TrackedServer, { entity, to }: MemberEvent): void {
+  #onMember(viewer: TrackedServer, { entity, name, to }: MemberEvent): void {
     this.log(viewer.name, 'sees', entity, to)
-    const server = this.world.servers.find((candidate) => candidate.entity === entity)!
+    const server = this.world.servers.find((candidate) => candidate.name === name)!
     if (to === 'dead') this.#checkInvariants({ kind: 'declared-dead', viewer, server })
   }
 
@@ -239,7 +238,10 @@ export class Oracle {
       number: this.#publicationCount,
       value,
       time,
-      mayBeOverridden: server.isOutranked || world.sameEntityServers(server).length > 0,
+      mayBeOverridden:
+        server.isOutranked ||
+        world.sameEntityServers(server).length > 0 ||
+        world.now < world.mayBeHiddenUntil(server),
       startCount: server.startCount,
       from: world.now,
       to: Infinity,

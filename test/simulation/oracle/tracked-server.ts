@@ -58,13 +58,8 @@ export class TrackedServer {
    * clock set back. Other nodes show the previous incarnation until they detect that it is dead.
    */
   isOutranked = false
-  /**
-   * After a planned stop, the nodes in `heldFor` must keep this server's entries until this time.
-   */
-  heldUntil = 0
+  /** After a planned stop, the nodes that must keep this server's entries. */
   heldFor: readonly TrackedServer[] = []
-  /** The peer ID of the incarnation that `heldUntil` applies to. */
-  heldPeer: string | undefined
   /** The times at which this server set or withdrew a burst of per-call devices. */
   readonly burstTimes: number[] = []
   readonly published = new Map<string, Publication[]>()

@@ -3,6 +3,7 @@
  * know.
  */
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import { DropDeadlines, shortBoundsMs } from './deadlines.ts'
 import type { Publication, TrackedServer } from './tracked-server.ts'
 
 /**
@@ -12,7 +13,7 @@ import type { Publication, TrackedServer } from './tracked-server.ts'
 export const directSettleMs = 2000
 /** The time in which nodes without a direct connection must reach each other. */
 export const indirectSettleMs = 12_000
-/** The longest time for which a node may show the entries of a dead or unreachable server. */
+/** The longest time for which a node may show a value that a reachable server has replaced. */
 export const maxStaleMs = 5000
 /**
  * The time in which two mutually reachable nodes must agree on lasting values, even through relays.
@@ -34,14 +35,10 @@ interface Reachability {
   since: number
   /** The last time at which the direct path between the two servers was blocked. */
   partitionedAt: number
-  /** When the latest connection between the two servers opened. */
-  connectedAt: number
-  /** When the first server last suspected a far incarnation that outranks the second server. */
-  farPredecessorAt: number
 }
 
 export class World {
-  readonly healTimes: number[] = []
+  readonly deadlines: DropDeadlines = new DropDeadlines()
   /** The publications of all servers for each lasting key. */
   readonly lastingPublications = new Map<string, Publication[]>()
   readonly #reachability = new Map<TrackedServer, Map<TrackedServer, Reachability>>()
@@ -81,8 +78,23 @@ export class World {
   }
 
   /**
-   * Updates the reachability of all server pairs. Call it before and after each change to the
-   * network.
+   * Records a fault, or the end of one, directly after it has happened. Pass `shortBoundMs` if the
+   * fault makes a server unreachable.
+   */
+  recordFault(shortBoundMs?: number): void {
+    const { deadlines, servers, now } = this
+    const { hub } = this.cluster
+    this.recordNetworkChange()
+
+    const isCut = servers.some((a) => servers.some((b) => hub.isCut(a.name, b.name)))
+    deadlines.setNetworkIntact(!isCut && hub.loss === 0)
+    if (shortBoundMs === undefined) deadlines.recordDisturbance(now)
+    else deadlines.recordFailure(now, hub.loss > 0 ? shortBoundsMs.packetLoss : shortBoundMs)
+  }
+
+  /**
+   * Updates the reachability of all server pairs. Call it before each change to the network, and
+   * `recordFault` afterwards.
    */
   recordNetworkChange(): void {
     const now = (this.#networkChangedAt = this.now)
@@ -142,6 +154,20 @@ export class World {
     )
   }
 
+  /**
+   * Returns until when another incarnation with the same entity ID may be active instead of a
+   * running server: a copy of the server, or a predecessor that outranks it.
+   */
+  mayBeHiddenUntil(server: TrackedServer): number {
+    const deadlines = this.servers
+      .filter((other) => other !== server && other.entity === server.entity)
+      .map(({ status, endedAt }) =>
+        status === 'down' ? this.deadlines.deadlineOf(endedAt) : Infinity,
+      )
+    if (server.isOutranked) deadlines.push(this.deadlines.deadlineOf(server.startedAt))
+    return Math.max(...deadlines)
+  }
+
   reachability(a: TrackedServer, b: TrackedServer): Reachability {
     let reachabilityByServer = this.#reachability.get(a)
     if (reachabilityByServer === undefined) {
@@ -155,14 +181,10 @@ export class World {
           isReachable: false,
           since: 0,
           partitionedAt: -Infinity,
-          connectedAt: 0,
-          farPredecessorAt: -Infinity,
         }),
       )
     }
     if (this.cluster.hub.isCut(a.name, b.name)) reachability.partitionedAt = this.now
-    const neighbour = a.virtual.network.neighbours.get(b.virtual.network.peer)
-    if (neighbour !== undefined) reachability.connectedAt = neighbour.openedAt
     return reachability
   }
 
