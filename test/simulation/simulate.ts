@@ -1,11 +1,9 @@
 /**
- * Runs random histories of the engine. A failure prints its seed, which reproduces it.
+ * Runs random histories of the engine. A failure prints the command that reproduces it.
  *
  * Usage: `npm run simulate -- [histories] [first seed] [--servers N | --sites | --topologies |
  * --lasting | --joins | --scenes] [--mixed] [--verbose] [--first]`
  */
-import { AssertionError } from 'node:assert'
-import { setImmediate } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { Fingerprint } from './fingerprint.ts'
 import { simulateJoins } from './generators/joins.ts'
@@ -14,6 +12,7 @@ import { simulateOneNetwork } from './generators/one-network.ts'
 import { simulateRareScenarios } from './generators/rare-scenarios.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
+import { runHistories } from './run-histories.ts'
 
 const booleanFlag = { type: 'boolean', default: false } as const
 const { positionals, values } = parseArgs({
@@ -41,7 +40,7 @@ const simulators = {
   sites: simulateSites,
   scenes: simulateRareScenarios,
 }
-const [, run = simulateOneNetwork] =
+const [kind, run = simulateOneNetwork] =
   Object.entries(simulators).find(([name]) => values[name as keyof typeof simulators]) ?? []
 
 if (values.mixed && !(values.lasting || values.joins || values.topologies)) {
@@ -51,23 +50,36 @@ if (values.mixed && !(values.lasting || values.joins || values.topologies)) {
 const onAction = (line: string): void => void (values.trace && process.stdout.write(line))
 const fingerprint = values.hash || values.trace ? new Fingerprint(onAction) : undefined
 
-let failedCount = 0
-for (
-  let seed = firstSeed;
-  seed < firstSeed + historyCount && !(failedCount > 0 && values.first);
-  seed += 1
-) {
-  // Yield to the event loop, so that the clusters of earlier histories can be garbage collected.
-  await setImmediate()
+const kindFlag = kind === undefined ? `--servers ${values.servers}` : `--${kind}`
+const flags = values.mixed ? `${kindFlag} --mixed` : kindFlag
 
-  const options = { size: Number(values.servers), isMixed: values.mixed, isVerbose: values.verbose }
-  await run(seed, options).catch((error: Error) => {
-    failedCount += 1
-    process.stdout.write(
-      `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,
-    )
-  })
-  if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.takeDigest()}\n`)
+const singleFaults = { count: 0, historyCount: 0 }
+const options = {
+  size: Number(values.servers),
+  isMixed: values.mixed,
+  isVerbose: values.verbose,
+  onSingleFaults(count: number): void {
+    singleFaults.count += count
+    if (count > 0) singleFaults.historyCount += 1
+  },
 }
-process.stdout.write(`${failedCount} of ${historyCount} histories failed\n`)
-process.exitCode = failedCount === 0 ? 0 : 1
+
+await runHistories(
+  {
+    firstSeed,
+    count: historyCount,
+    stopsAtFailure: values.first,
+    hasOwnOutput: values.verbose || fingerprint !== undefined,
+    commandOf: (seed) => `npm run simulate -- 1 ${seed} ${flags}`,
+  },
+  (seed) =>
+    run(seed, options).finally(() => {
+      if (fingerprint === undefined) return
+      process.stdout.write(`seed ${seed}: ${fingerprint.takeDigest()}\n`)
+    }),
+)
+if (kind === undefined) {
+  process.stdout.write(
+    `${singleFaults.count} single faults in ${singleFaults.historyCount} histories met the short bounds\n`,
+  )
+}

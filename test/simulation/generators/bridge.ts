@@ -8,7 +8,7 @@
  *
  * Usage: `npm run simulate:bridge -- [histories] [first seed] [--verbose] [--hash] [--trace]`
  */
-import assert, { AssertionError } from 'node:assert/strict'
+import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { DeviceState } from '../../../src/model/device-state.ts'
@@ -17,6 +17,7 @@ import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 import { BridgeFingerprint } from '../bridge-fingerprint.ts'
+import { runHistories } from '../run-histories.ts'
 import { RandomHistory } from './random-history.ts'
 import type { HistoryOptions } from './settings.ts'
 
@@ -532,22 +533,22 @@ if (process.argv[1] === import.meta.filename) {
     allowPositionals: true,
     options: { verbose: booleanFlag, first: booleanFlag, hash: booleanFlag, trace: booleanFlag },
   })
-  const [histories = 100, first = 1] = positionals.map(Number)
-  let failedCount = 0
-  for (let seed = first; seed < first + histories && !(failedCount > 0 && values.first); seed++) {
+  const [count = 100, firstSeed = 1] = positionals.map(Number)
+  const run = {
+    firstSeed,
+    count,
+    stopsAtFailure: values.first,
+    hasOwnOutput: values.verbose || values.hash || values.trace,
+    commandOf: (seed: number) => `npm run simulate:bridge -- 1 ${seed}`,
+  }
+  await runHistories(run, async (seed) => {
     const fingerprint = values.hash || values.trace ? new BridgeFingerprint() : undefined
     const onEffect = (effect: string): void => {
       const line = fingerprint?.add(effect)
       if (values.trace) process.stdout.write(`${line}\n`)
     }
-    await simulateBridge(seed, { isVerbose: values.verbose, onEffect }).catch((error: Error) => {
-      failedCount++
-      process.stdout.write(
-        `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,
-      )
+    await simulateBridge(seed, { isVerbose: values.verbose, onEffect }).finally(() => {
+      if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.digest()}\n`)
     })
-    if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.digest()}\n`)
-  }
-  process.stdout.write(`${failedCount} of ${histories} histories failed\n`)
-  process.exitCode = failedCount === 0 ? 0 : 1
+  })
 }
