@@ -42,6 +42,12 @@ import { DetectorClock } from './detector-clock.ts'
 import { StallRecovery } from './stall-recovery.ts'
 import { deadlinesOf, verdictOf, type VerdictContext } from './verdict.ts'
 
+/**
+ * A longer stall can make a far neighbour replace its connection, if a proxy or another worker
+ * responds at this node's port in the meantime.
+ */
+const failoverStallMs = 1000
+
 /** How a heartbeat reached this node. */
 export interface HeartbeatSource {
   /** Peer ID of the neighbour that delivered the heartbeat. */
@@ -170,7 +176,8 @@ export class FailureDetector implements VerdictContext {
   isConnectionWorking({ health }: Member): boolean {
     const now = this.#detectorClock.advance()
     const { ackTimeoutMs, refuteTimeoutMs } = this.timeoutsOf(health)
-    const hasStalled = this.#detectorClock.recentStallMs(now) > refuteTimeoutMs
+    const toleratedMs = health.timing?.isNear === false ? failoverStallMs : refuteTimeoutMs
+    const hasStalled = this.#detectorClock.recentStallMs(now) > toleratedMs
     return !hasStalled && health.timing?.isAckLate(now, ackTimeoutMs) === false
   }
 

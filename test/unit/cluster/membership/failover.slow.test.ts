@@ -71,6 +71,16 @@ describe('a branch', () => {
     expect(disconnect).not.toHaveBeenCalled()
   })
 
+  test('keeps its lamps if a proxy hangs up in place of a frozen head office', async () => {
+    const { cluster, office, branch, expectExchangeWithin } = await startSites(1, { nat: false })
+    vi.spyOn(branch.network, 'isServing').mockResolvedValue(true)
+    cluster.hub.pause(office.name)
+    await cluster.pass(4000)
+    expect(branch.network.neighbours.size).toBe(0)
+    cluster.hub.resume(office.name)
+    await expectExchangeWithin(4000)
+  })
+
   test('waits until a head office of release 1.2 gives up the old connection too', async () => {
     const sites = await startSites(1, { nat: true, officeRelease: '1.2' })
     const { cluster, line, branch, expectExchangeWithin } = sites
