@@ -12,9 +12,9 @@ describe.runIf(hasPrerequisites('root', 'unshare', 'ip', 'mount', 'openssl'))(
   () => {
     // WSL mounts the disks of Windows below /mnt, and many desktops mount a second disk below /run.
     test.for(['/mnt', ...atFullLevel('/run')])('works in a checkout below %s', (parent) => {
-      // The builds go to a private directory, because another test may be running the bench too.
+      // The builds go to private directories, because another test may be running the bench too.
       const script = `mount -t tmpfs tmpfs "$1"
-      caches='node_modules/.cache bench/node_modules/.cache'
+      caches='.artifacts node_modules/.cache bench/node_modules/.cache'
       mkdir -p "$1/lampfield" $caches
       mount --no-canonicalize --rbind . "$1/lampfield"
       cd "$1/lampfield"
