@@ -74,9 +74,22 @@ const plainLetters: Readonly<Record<string, string>> = {
 }
 const accentPattern = new RegExp(`[\\u0300-\\u036f${Object.keys(plainLetters).join('')}]`, 'g')
 
+/** Removing accents is too slow to repeat for a whole phone book at each keystroke. */
+const foldedTexts = new Map<string, string>()
+const maxFoldedTexts = 250_000
+const nonAsciiPattern = /[^ -~]/
+
 /** Converts text to lower case and removes its accents. */
 function foldText(text: string): string {
-  const lowerCase = text.toLowerCase()
-  if (!/[^ -~]/.test(lowerCase)) return lowerCase
-  return lowerCase.normalize('NFD').replaceAll(accentPattern, (match) => plainLetters[match] ?? '')
+  if (!nonAsciiPattern.test(text)) return text.toLowerCase()
+  const cached = foldedTexts.get(text)
+  if (cached !== undefined) return cached
+
+  const folded = text
+    .toLowerCase()
+    .normalize('NFD')
+    .replaceAll(accentPattern, (match) => plainLetters[match] ?? '')
+  if (foldedTexts.size >= maxFoldedTexts) foldedTexts.clear()
+  foldedTexts.set(text, folded)
+  return folded
 }
