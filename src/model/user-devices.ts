@@ -2,6 +2,7 @@
  * The devices that make up a FreePBX user: her phones, the lamps of her features, and the devices
  * that Lampfield publishes for her. Maps a user's number to these devices, and back.
  */
+import { isPhone } from './device-name.ts'
 import { userFeatures } from './user-features.ts'
 
 /** FreePBX numbers a user's web phone with this prefix and her own number. */
@@ -35,6 +36,13 @@ export const hintDevicesOf = (number: string): string[] => [
 export const agentOfQueuePause = (device: string): string | undefined =>
   /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/.exec(device)?.[1]
 
+/**
+ * Returns whether a device is a phone with this number, of any channel driver. The number of a DAHDI
+ * device is that of its port.
+ */
+export const isPhoneWithNumber = (device: string, number: string): boolean =>
+  isPhone(device) && !device.startsWith('DAHDI/') && device.endsWith(`/${number}`)
+
 const families = userFeatures.map(({ family }) => family).join('|')
 const featureLampPattern = new RegExp(`^Custom:(?:(DEV)?(?:${families})|FOLLOWME)(\\d+)$`)
 
@@ -51,10 +59,12 @@ export function findOwner(device: string, isUser: (number: string) => boolean): 
     return (isPhoneLamp ? possibleUsersOf(lampNumber) : [lampNumber]).find(isUser)
   }
 
-  return possibleUsersOf(device.slice(device.search(/[/:]/) + 1)).find(
-    (user) =>
-      isUser(user) && (hintDevicesOf(user).includes(device) || device === pauseDeviceOf(user)),
-  )
+  const isNamedAfter = (user: string): boolean =>
+    isPhoneWithNumber(device, user) ||
+    [...hintDevicesOf(user), pauseDeviceOf(user)].includes(device)
+  return possibleUsersOf(device.slice(device.search(/[/:]/) + 1))
+    .filter(isUser)
+    .find(isNamedAfter)
 }
 
 const possibleUsersOf = (phone: string): string[] =>

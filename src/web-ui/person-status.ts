@@ -88,15 +88,18 @@ function describeFeatures(
 
 /**
  * Returns the new messages by extension. FreePBX reports each mailbox again under the alias
- * `NUMBER@device`, which is used only if the mailbox itself is missing.
+ * `NUMBER@device`, which is used only if the mailbox itself is missing. If several contexts have the
+ * number, `default` wins.
  */
 function countNewMessages(states: StateStore): Map<string, number> {
   const inAliases = new Map<string, number>()
   const inMailboxes = new Map<string, number>()
+  const inDefault = new Map<string, number>()
   for (const [mailbox, { value }] of states.stateOf('mwi')) {
     const counts = mailbox.endsWith('@device') ? inAliases : inMailboxes
     const number = withoutContext(mailbox)
     counts.set(number, Math.max(counts.get(number) ?? 0, value.newMessages))
+    if (mailbox.endsWith('@default')) inDefault.set(number, value.newMessages)
   }
-  return new Map([...inAliases, ...inMailboxes])
+  return new Map([...inAliases, ...inMailboxes, ...inDefault])
 }

@@ -3,8 +3,7 @@
  * one device, and a name in the shared value `cidname/NUMBER`.
  */
 import type { Hint } from '../api/schemas.ts'
-import { isPhone } from '../model/device-name.ts'
-import { findOwner, hintDevicesOf } from '../model/user-devices.ts'
+import { findOwner, hintDevicesOf, isPhoneWithNumber } from '../model/user-devices.ts'
 import { groupBy } from './group-by.ts'
 import type { StateStore } from './state-store.ts'
 
@@ -58,10 +57,7 @@ export class PhoneBook {
   /** Returns the name of a device's owner, or an empty string. */
   nameOfDevice(device: string): string {
     const owner = this.ownerOf(device)
-    if (owner !== undefined) return this.#nameOf(owner)
-
-    // Other drivers, such as SCCP, also name phones after extensions. DAHDI numbers its ports.
-    return isPhone(device) && !device.startsWith('DAHDI/') ? this.#nameOf(numberOf(device)) : ''
+    return owner === undefined ? '' : this.#nameOf(owner)
   }
 
   /** Returns the name for a hint or a mailbox such as `100@default`, or an empty string. */
@@ -84,7 +80,7 @@ export class PhoneBook {
       const ownDevices = devicesByOwner.get(number) ?? []
       const hintDevices =
         this.#hintsByNumber.get(number)?.filter((device) => this.#states.lampStateOf(device)) ??
-        hintDevicesOf(number).filter((device) => ownDevices.includes(device))
+        defaultHintOf(number, ownDevices)
       const devices = [...new Set([...hintDevices, ...ownDevices])]
       if (devices.length === 0) continue
       people.push({ number, name: this.#nameOf(number), devices, hintDevices })
@@ -97,6 +93,13 @@ export class PhoneBook {
   #nameOf(number: string): string {
     return this.#states.stateOf('shared_db').get(`cidname/${number}`)?.value.trim() ?? ''
   }
+}
+
+/** Returns the devices of FreePBX's hint that a person has, and her phones of other drivers. */
+function defaultHintOf(number: string, ownDevices: readonly string[]): string[] {
+  const inHint = hintDevicesOf(number).filter((device) => ownDevices.includes(device))
+  const phones = ownDevices.filter((device) => isPhoneWithNumber(device, number))
+  return [...new Set([...inHint, ...phones])]
 }
 
 /**

@@ -35,6 +35,7 @@ describe('the lamp of a person', () => {
     [{ 'PJSIP/12': 'INUSE', 'User:12': 'RINGING' }, {}, 'RINGINUSE'],
     [{ 'PJSIP/12': 'NOT_INUSE', 'PJSIP/9912': 'INUSE' }, {}, 'NOT_INUSE'],
     [{ 'PJSIP/12': 'NOT_INUSE', 'Pause:12': 'INUSE' }, {}, 'NOT_INUSE, Paused'],
+    [{ 'SCCP/12': 'INUSE', 'Custom:DND12': 'NOT_INUSE' }, {}, 'INUSE'],
     [{ 'Custom:CF12': 'BUSY' }, {}, 'UNAVAILABLE, Forwarding'],
     [{}, { 'Custom:DND12': 'BUSY' }, 'was BUSY, Do not disturb'],
     [{ 'PJSIP/12': 'NOT_INUSE' }, { 'Custom:DND12': 'BUSY', 'Pause:12': 'INUSE' }, 'NOT_INUSE'],
@@ -50,6 +51,7 @@ describe('the lamp of a person', () => {
 
   test.for<[Record<string, number>, string[]]>([
     [{ '12@default': 2, '12@device': 2 }, ['2 new messages']],
+    [{ '12@default': 0, '12@sales': 4 }, []],
     [{ '12@device': 1 }, ['1 new message']],
     [{ '12@sales': 0, '12@device': 2, '120@default': 1 }, []],
   ])('with the mailboxes %j says %j', ([counts, expected]) => {
