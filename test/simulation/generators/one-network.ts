@@ -359,6 +359,13 @@ class OneNetworkHistory extends RandomHistory {
       }
       await this.#passWithChecks(200)
     }
+
+    // Withdrawn keys are history too. The next commit must compact them away.
+    for (const server of servers.slice(0, 1)) {
+      await this.#makeCalls(server, 200)
+      await this.#passWithChecks(1000)
+      this.#set(server, 'device_state PJSIP/1', 'INUSE')
+    }
     await this.#passWithChecks(directSettleMs)
   }
 
@@ -411,13 +418,13 @@ class OneNetworkHistory extends RandomHistory {
   }
 
   /** Sets and then withdraws a burst of per-call devices, whose names are never used again. */
-  async #makeCalls(server: TrackedServer): Promise<void> {
+  async #makeCalls(server: TrackedServer, durationMs = 2): Promise<void> {
     this.log(server.name, 'makes calls')
     const names = Array.from({ length: 150 }, () => this.#nextCallDevice())
     server.burstTimes.push(this.now)
     // Ignore rejections, because another server may just have filled the cluster's entry limit.
     for (const name of names) server.node.set('device_state', name, 'INUSE').catch(() => {})
-    await this.#passWithChecks(2)
+    await this.#passWithChecks(durationMs)
     for (const name of names) {
       if (server.status === 'running') void server.node.unset('device_state', name)
     }
