@@ -349,10 +349,18 @@ class BridgeHistory extends RandomHistory {
 
   /** Checks that every entry which the node writes is explained by a real change. */
   #watchEntries(site: VirtualSite, node: Node): void {
+    // After a planned restart, the saved states stay until Asterisk reports others. Their events
+    // fire late if the node starts on standby.
+    const savedStates = new Map(
+      Array.from(site.asterisk.ownStates.keys(), (key) => [key, node.own('device_state', key)]),
+    )
     node.addEventListener('entry', ({ detail: { entity, key, value, time } }) => {
       if (entity !== node.entity || value === undefined || site.node !== node) return
       const text = formatValue(value)
       if (key.startsWith('PJSIP/')) {
+        if (savedStates.get(key) === value) return
+        savedStates.delete(key)
+
         // Check only states that this node wrote itself. While it is on standby, entries with its
         // entity ID can come from the previous incarnation, which has just lost power.
         if (
