@@ -3,6 +3,7 @@
  * yields the violations in it. Invariant 7 is the exception, which the history measures itself.
  */
 import type { Entry } from '../../../src/model/reducer.ts'
+import { clusterSettleMs } from './deadlines.ts'
 import {
   callDevicePrefix,
   maxEntries,
@@ -160,9 +161,13 @@ function* endedValuesNeverReturn(world: World, observation: Observation): Proble
 
   // Packet loss can make a server look far. A node that still waits for the server then accepts its
   // delayed messages, and passes its values on. They are late, but new to the viewer.
+  const { isReachable, since } = world.reachability(observation.viewer, publication.server)
+  const wasUnreachable = !isReachable || since >= publication.to
+  const failedAt = Math.min(since, publication.to)
   const mayBeLate =
     publication !== last &&
-    world.lastPacketLossAt('any') > 0 &&
+    wasUnreachable &&
+    world.lastPacketLossAt('any') > Math.max(0, failedAt - clusterSettleMs) &&
     at < world.deadlines.deadlineOf(publication.to)
   if (!mayBeLate && Math.max(publication.to, world.continuedAt) < at - maxStaleMs) {
     yield `${describePublication(observation)} returned ${at - publication.to} ms after its end`
