@@ -6,7 +6,7 @@ import {
   corruptRelayedUpdates,
   withoutCompression,
 } from '../../support/hostile-member.ts'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { addServers, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil } from '../../support/virtual-wait.ts'
 
 const defaultDevice = 'PJSIP/alice'
@@ -123,6 +123,26 @@ describe('invariant 4: old values never return', () => {
     await a.stop()
     await cluster.pass(5000)
     expect(observedStates).toEqual([undefined])
+  })
+
+  test('when a far relay still waits for a dead clone that its site has removed', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server3'])
+    const [original, viewer] = await addServers(cluster, 2)
+    await addServers(cluster, 1, { peers: ['server1'] })
+    await cluster.pass(5000)
+    const [clone] = await addServers(cluster, 1, { entityId: original.node.entity })
+    void original.node.set('device_state', defaultDevice, 'INUSE')
+    void clone.node.set('device_state', defaultDevice, 'RINGING')
+    await cluster.pass(10_000)
+    for (const { name } of [original, viewer]) cluster.hub.cut(clone.name, name)
+    await cluster.pass(8000)
+    expect(stateOf(viewer)).toBe('RINGING')
+
+    const observedStates = recordStates(viewer)
+    clone.kill({ power: true })
+    await cluster.pass(20_000)
+    expect(observedStates).toEqual(['INUSE'])
   })
 
   test('when the feed of a restarted server arrives while that server counts as dead', async () => {
