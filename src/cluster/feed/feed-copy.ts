@@ -32,7 +32,7 @@ export type ApplyResult = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
 type Steps<Result> = Generator<readonly ChannelKey[] | void, Result>
 
 /** What an author has most recently announced about its feed. The copy may still be behind. */
-type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
+type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash' | 'oldStart'>
 
 type CopyState =
   | { readonly kind: 'sound' }
@@ -69,7 +69,7 @@ export class FeedCopy extends Feed {
    * The length and hash of the feed according to the latest accepted heartbeat of its author. This
    * copy is incomplete until it has caught up with them.
    */
-  announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
+  announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash, oldStart: 0 }
   /**
    * The highest heartbeat number in any copy of this feed that a third node has relayed. Restoring
    * the author's machine from a snapshot sets its heartbeat number back. The author is then sent
@@ -105,8 +105,17 @@ export class FeedCopy extends Feed {
     return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
   }
 
-  recordAnnouncement({ heartbeat, length, hash, entries }: Head): void {
-    this.announced = { heartbeat, length, hash }
+  /**
+   * An inactive copy is not passed on once its author has discarded all of its updates. The copy may
+   * be an abandoned fork, which would bring back old values on a node where the feed is active.
+   */
+  override get canBeRelayed(): boolean {
+    const isObsolete = (this.head?.length ?? 0) < this.announced.oldStart
+    return super.canBeRelayed && (this.isActive || !isObsolete)
+  }
+
+  recordAnnouncement({ heartbeat, length, hash, oldStart, entries }: Head): void {
+    this.announced = { heartbeat, length, hash, oldStart }
     this.entryCount = entries
   }
 

@@ -172,6 +172,38 @@ describe('invariant 4: old values never return', () => {
     await cluster.pass(5000)
     expect(observedStates).toEqual([undefined, 'INUSE'])
   })
+
+  test('when a relay still has the feed from before a snapshot restore', async () => {
+    const [cluster, a, b, relay] = await startVirtualCluster(3, nodeOptions)
+    cluster.hub.partition([b.name])
+    await cluster.pass(5000)
+    for (let change = 1; change <= 100; change += 1) {
+      void a.node.set('device_state', defaultDevice, change % 2 === 0 ? 'RINGING' : 'BUSY')
+      await cluster.pass(50)
+    }
+
+    a.kill()
+    cluster.hub.heal()
+    cluster.hub.partition([relay.name])
+    a.isSetBack = true
+    await a.start()
+    void a.node.set('device_state', defaultDevice, 'INUSE')
+    await cluster.pass(5000)
+    expect(stateOf(b)).toBe('INUSE')
+
+    // The relay hears the restored server again, but is slow to fetch its feed.
+    const request = relay.network.request.bind(relay.network)
+    relay.network.request = async function* (peer, data) {
+      await new Promise<void>((resolve) => void cluster.clock.after(2000, resolve))
+      yield* request(peer, data)
+    }
+    const observedStates = recordStates(b)
+    cluster.hub.heal()
+    cluster.hub.cut(a.name, b.name)
+    await cluster.pass(10_000)
+    expect(observedStates).not.toContain('RINGING')
+    expect(stateOf(b)).toBe('INUSE')
+  })
 })
 
 describe('invariant 5: the entries of a dead server disappear', () => {
