@@ -105,13 +105,9 @@ export class FeedCopy extends Feed {
     return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
   }
 
-  /**
-   * An inactive copy is not passed on once its author has discarded all of its updates. The copy may
-   * be an abandoned fork, which would bring back old values on a node where the feed is active.
-   */
-  override get canBeRelayed(): boolean {
-    const isObsolete = (this.head?.length ?? 0) < this.announced.oldStart
-    return super.canBeRelayed && (this.isActive || !isObsolete)
+  /** Whether this copy is inactive, and its author has since discarded all of its updates. */
+  get isObsolete(): boolean {
+    return !this.isActive && (this.head?.length ?? 0) < this.announced.oldStart
   }
 
   recordAnnouncement({ heartbeat, length, hash, oldStart, entries }: Head): void {

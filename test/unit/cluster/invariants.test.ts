@@ -24,6 +24,14 @@ function recordStates({ node }: VirtualServer, device = defaultDevice): (string 
   return observedStates
 }
 
+function delayRequests({ clock }: VirtualCluster, { network }: VirtualServer, ms: number): void {
+  const request = network.request.bind(network)
+  network.request = async function* (peer, data) {
+    await new Promise<void>((resolve) => void clock.after(ms, resolve))
+    yield* request(peer, data)
+  }
+}
+
 const nodeOptions = { latestDevices: ['Custom:night'] }
 
 describe('invariant 1: convergence', () => {
@@ -192,17 +200,36 @@ describe('invariant 4: old values never return', () => {
     expect(stateOf(b)).toBe('INUSE')
 
     // The relay hears the restored server again, but is slow to fetch its feed.
-    const request = relay.network.request.bind(relay.network)
-    relay.network.request = async function* (peer, data) {
-      await new Promise<void>((resolve) => void cluster.clock.after(2000, resolve))
-      yield* request(peer, data)
-    }
+    delayRequests(cluster, relay, 2000)
     const observedStates = recordStates(b)
     cluster.hub.heal()
     cluster.hub.cut(a.name, b.name)
     await cluster.pass(10_000)
     expect(observedStates).not.toContain('RINGING')
     expect(stateOf(b)).toBe('INUSE')
+  })
+})
+
+describe('a relay whose copy of a feed is obsolete', () => {
+  test('still makes a newcomer wait for the author', async () => {
+    const [cluster, author, relay] = await startVirtualCluster(2, nodeOptions)
+    cluster.hub.partition([author.name])
+    await cluster.pass(10_000)
+    // Write enough for the author to compact away everything that the relay has.
+    for (let round = 1; round <= 60; round += 1) {
+      for (let phone = 0; phone < 100; phone += 1) {
+        void author.node.set('device_state', `PJSIP/${phone}`, round % 2 === 0 ? 'INUSE' : 'BUSY')
+      }
+      await cluster.pass(100)
+    }
+    delayRequests(cluster, relay, 700)
+    cluster.hub.heal()
+    cluster.hub.cut(author.name, 'server3')
+    await waitUntil(cluster, () => relay.node.stats()['members_alive'] === 2, 5000)
+
+    const [newcomer] = await addServers(cluster, 1, nodeOptions)
+    await waitUntil(cluster, () => newcomer.node.hasJoined(), 10_000)
+    expect(stateOf(newcomer, 'PJSIP/0')).toBe('INUSE')
   })
 })
 

@@ -164,6 +164,9 @@ export class SyncServer {
 
       const length = lengths.get(peer) ?? 0
       if (feed.length <= length && !wantsEvidence.has(peer)) continue
+      // An obsolete copy may be an abandoned fork, which would bring back old values where the feed
+      // is active. A requester without the feed still gets it, and so learns to wait for the member.
+      if (feed.isObsolete && length > 0) continue
 
       const ageMs = this.#evidenceAgeOf(member)
       for (const message of feed.messagesSince(length)) yield { ...message, ageMs }
