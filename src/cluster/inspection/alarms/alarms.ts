@@ -8,12 +8,8 @@ import { formatCondition } from '../../../model/condition.ts'
 import type { EntityId } from '../../../model/entity-id.ts'
 import { findEntityConflicts } from '../../membership/election/conflicts.ts'
 import { missingPartnerOf } from '../../membership/election/pair.ts'
-import {
-  clockOffsetOf,
-  isDescribed,
-  formatMember,
-  type DescribedMember,
-} from '../../membership/member.ts'
+import { isLive } from '../../membership/liveness/health.ts'
+import { clockOffsetOf, formatMember, type DescribedMember } from '../../membership/member.ts'
 import { hostOf } from '../../network/address.ts'
 import { isPrivateAddress } from '../../network/admission.ts'
 import type { Alarm } from '../../views.ts'
@@ -249,7 +245,7 @@ function isSameRule(a: string, b: string): boolean {
 }
 
 const liveServersOf = ({ memberlist }: InspectedNode): DescribedMember[] =>
-  memberlist.live().filter(isDescribed)
+  memberlist.servers().filter(isLive)
 
 /** Formats the absolute value of a duration in seconds, minutes or hours, whichever reads best. */
 function formatDuration(ms: number): string {

@@ -99,6 +99,25 @@ describe("a delayed message from a server's previous incarnation", () => {
   })
 })
 
+describe("a far server's previous incarnation that has yet to time out", () => {
+  test('raises no alarm for a clock that the restart has corrected', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { nat: true })
+    const [office] = await addServers(cluster, 1)
+    const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
+    const alarms = () => office.node.members().flatMap((member) => member.alarms)
+    branch.clockOffsetMs = -60_000
+    await cluster.pass(20_000)
+    expect(alarms()).toEqual([expect.stringContaining('The clock of server2')])
+
+    branch.kill({ power: true })
+    branch.clockOffsetMs = 0
+    await branch.start()
+    await cluster.pass(10_000)
+    expect(alarms()).toEqual([])
+  })
+})
+
 describe('heartbeats that a far server relayed while this node was suspended', () => {
   /** Returns when the viewer has been suspended for so long that its near neighbours have hung up. */
   async function suspendViewer(siteSize: 2 | 3, suspendedMs: number, roundTripMs: number) {
