@@ -6,6 +6,7 @@
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { userInfo } from 'node:os'
 import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
@@ -282,7 +283,7 @@ settings --json
 asterisk config --config ${conf}
 config sample
 config check ${conf} --json
-systemd --user nobody --config ${conf}
+systemd --user ${userInfo().username} --config ${conf}
 completion bash
 completion zsh
 completion fish
