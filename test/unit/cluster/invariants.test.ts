@@ -153,6 +153,29 @@ describe('invariant 4: old values never return', () => {
     expect(observedStates).toEqual(['INUSE'])
   })
 
+  test('when a clone stops, and the server that it hid has gone silent', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'])
+    const [viewer] = await addServers(cluster, 1)
+    const [original] = await addServers(cluster, 1, { peers: ['server1'] })
+    void original.node.set('device_state', defaultDevice, 'RINGING')
+    await cluster.pass(5000)
+    const [clone] = await addServers(cluster, 1, { entityId: original.node.entity })
+    void clone.node.set('device_state', defaultDevice, 'INUSE')
+    await cluster.pass(5000)
+
+    const observedStates = recordStates(viewer)
+    cluster.hub.partition([original.name])
+    await cluster.pass(10_000)
+    await clone.stop()
+    await cluster.pass(1000)
+    expect(observedStates).toEqual([undefined])
+
+    cluster.hub.heal()
+    await cluster.pass(10_000)
+    expect(observedStates).toEqual([undefined, 'RINGING'])
+  })
+
   test('when the feed of a restarted server arrives while that server counts as dead', async () => {
     const [cluster, a, b] = await startVirtualCluster(2, nodeOptions)
     void a.node.set('device_state', defaultDevice, 'RINGING')

@@ -24,6 +24,10 @@ export function electActiveIncarnations(
   const isSuperseded = (member: Member): boolean => {
     const successor = successorsByEntity.get(member.feed.entity) ?? member
     if (successor === member || member === self) return false
+
+    // A server that a clone has hidden may have failed meanwhile, and its values would then be old.
+    // While it is suspect, it must therefore not take the clone's place.
+    if (member.status === 'suspect' && !member.feed.isActive && !isStandby(member)) return true
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
