@@ -41,6 +41,8 @@ interface ShownObservation {
   readonly at: number
   readonly publication: Publication
   readonly last: Publication | undefined
+  /** Whether the entry was already shown. A switch between two feeds reports a shared key twice. */
+  readonly isRepeated: boolean
 }
 
 export type Observation = { readonly viewer: TrackedServer } & (
@@ -153,7 +155,7 @@ function* lastWriteWins(world: World, observation: Observation): Problems {
 
 function* endedValuesNeverReturn(world: World, observation: Observation): Problems {
   if (observation.kind !== 'shown') return
-  const { publication, last, at } = observation
+  const { publication, last, isRepeated, at } = observation
 
   if (isOutOfOrder(world, observation) && publication.startCount !== last?.startCount) {
     yield `${describePublication(observation)} came after ${formatValue(last?.value)} of a later run`
@@ -165,7 +167,7 @@ function* endedValuesNeverReturn(world: World, observation: Observation): Proble
   const wasUnreachable = !isReachable || since >= publication.to
   const failedAt = Math.min(since, publication.to)
   const mayBeLate =
-    publication !== last &&
+    (publication !== last || isRepeated) &&
     wasUnreachable &&
     world.lastPacketLossAt('any') > Math.max(0, failedAt - clusterSettleMs) &&
     at < world.deadlines.deadlineOf(publication.to)

@@ -186,7 +186,8 @@ export class Oracle {
     // checked.
     if (matches.length > 1) return void viewer.lastShown.delete(keyAndEntity)
     viewer.lastShown.set(keyAndEntity, publication)
-    this.#checkInvariants({ kind: 'shown', viewer, id, at, publication, last })
+    const isRepeated = publication === before
+    this.#checkInvariants({ kind: 'shown', viewer, id, at, publication, last, isRepeated })
   }
 
   #onMember(viewer: TrackedServer, { entity, name, to }: MemberEvent): void {
