@@ -233,6 +233,32 @@ describe('invariant 4: old values never return', () => {
   })
 })
 
+describe('a server that is restored from a snapshot', () => {
+  test.for([1, 3])(
+    'is seen again through a chain of %i relays that never knew it',
+    async (count) => {
+      const [cluster, author, viewer, ...relays] = await startVirtualCluster(2 + count, nodeOptions)
+      for (let change = 1; change <= 400; change += 1) {
+        void author!.node.set('device_state', defaultDevice, change % 2 === 0 ? 'RINGING' : 'BUSY')
+        await cluster.pass(50)
+      }
+      for (const server of [author!, ...relays]) server.kill()
+      await waitUntil(cluster, () => stateOf(viewer!) === undefined, 10_000)
+
+      const chain = [author!, ...relays, viewer!]
+      for (const [index, server] of chain.entries()) {
+        for (const other of chain.slice(index + 2)) cluster.hub.cut(server.name, other.name)
+      }
+      const observedStates = recordStates(viewer!)
+      author!.isSetBack = true
+      for (const server of [author!, ...relays]) await server.start()
+      void author!.node.set('device_state', defaultDevice, 'INUSE')
+      await cluster.pass(12_000 * count)
+      expect(observedStates).toEqual(['INUSE'])
+    },
+  )
+})
+
 describe('a relay whose copy of a feed is obsolete', () => {
   test('still makes a newcomer wait for the author', async () => {
     const [cluster, author, relay] = await startVirtualCluster(2, nodeOptions)

@@ -11,7 +11,7 @@ import type { EventSink } from '../../event-queue.ts'
 import { compress } from '../../feed/codec.ts'
 import { PassedOn, SyncRequest, SyncResponse, type JoinStage } from '../../feed/messages.ts'
 import { isLive } from '../../membership/liveness/health.ts'
-import type { Member, OtherMember } from '../../membership/member.ts'
+import { highestHeartbeatOf, type Member, type OtherMember } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { ReplicationEvent } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
@@ -67,6 +67,7 @@ export class SyncServer {
     if (request.heartbeat.peer === peer) {
       receiver.receiveHead(requester, request.heartbeat, { from: peer })
     }
+    this.#recordReportedHeartbeats(request)
 
     const lengths = new Map(
       request.versions.map((feedVersion) => [feedVersion.peer, feedVersion.length]),
@@ -78,6 +79,14 @@ export class SyncServer {
       .filter((member) => member !== requester && canRelay(member))
     const sync = { requester, request, lengths, relayable, stage }
     return this.#streamResponse(sync, this.#compareLasting(sync))
+  }
+
+  #recordReportedHeartbeats({ missed = [], overdue = [], heartbeats = [] }: SyncRequest): void {
+    for (const [index, peer] of [...missed, ...overdue].entries()) {
+      const sync = this.deps.memberlist.find(peer)?.sync
+      if (sync === undefined) continue
+      sync.reportedHeartbeat = Math.max(sync.reportedHeartbeat, heartbeats[index] ?? 0)
+    }
   }
 
   /**
@@ -130,7 +139,7 @@ export class SyncServer {
     const hasLeft = (peer: string): boolean => memberlist.find(peer)?.status === 'left'
     return {
       feeds: feeds.map(({ peer, length, isActive }) => ({ peer, length, isActive })),
-      heartbeat: Math.max(requester.health.heartbeat, requester.feed.newestRelayedHeartbeat),
+      heartbeat: highestHeartbeatOf(requester),
       wallMs: Math.max(0, clock.wallMs()),
       lastingParts: lasting.parts.count,
       deflate: request.deflate === true,
