@@ -233,6 +233,28 @@ describe('invariant 4: old values never return', () => {
   })
 })
 
+describe('a promoted standby', () => {
+  test('keeps the lamps on if its partner stops while its own link is out', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'])
+    const [viewer] = await addServers(cluster, 1)
+    const [standby] = await addServers(cluster, 1, { peers: ['server1'] })
+    standby.node.standBy(true)
+    await cluster.pass(5000)
+    const [partner] = await addServers(cluster, 1, { entityId: standby.node.entity })
+    for (const { node } of [standby, partner]) void node.set('device_state', defaultDevice, 'INUSE')
+    await cluster.pass(15_000)
+
+    standby.node.standBy(false)
+    await cluster.pass(500)
+    cluster.hub.partition([standby.name])
+    await cluster.pass(10_000)
+    await partner.stop()
+    await cluster.pass(1000)
+    expect(stateOf(viewer)).toBe('INUSE')
+  })
+})
+
 describe('a server that is restored from a snapshot', () => {
   test.for([1, 3])(
     'is seen again through a chain of %i relays that never knew it',

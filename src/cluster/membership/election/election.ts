@@ -26,8 +26,10 @@ export function electActiveIncarnations(
     if (successor === member || member === self) return false
 
     // A server that a clone has hidden may have failed meanwhile, and its values would then be old.
-    // While it is suspect, it must therefore not take the clone's place.
-    if (member.status === 'suspect' && !member.feed.isActive && !isStandby(member)) return true
+    // While it is suspect, it must therefore not take the clone's place. A server of a pair does
+    // take over, or the lamps would go off.
+    const isPaired = isStandby(member) || member.description?.partner !== undefined
+    if (member.status === 'suspect' && !member.feed.isActive && !isPaired) return true
     return member.health.lastSeenAt < successor.health.firstSeenAt
   }
 
