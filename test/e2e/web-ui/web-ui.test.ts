@@ -168,6 +168,7 @@ describe('the web UI', () => {
   })
 
   test('finds one of 20,000 devices by search, by state and by keyboard', async () => {
+    await alpha.node.set('device_state', 'Custom:door', 'INUSE')
     for (let number = 0; number < deviceCount; number += 1) {
       void beta.node.set(
         'device_state',
