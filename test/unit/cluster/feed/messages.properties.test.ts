@@ -65,6 +65,7 @@ const syncRequest = withExtensionFields(
     buckets: list(fc.record({ channel: text, mark: uint, groups: list(group) })),
     isReturn: flag,
     inquiry: list(fc.record({ channel: text, slots: list(uint) })),
+    heartbeats: list(uint),
   },
 )
 
