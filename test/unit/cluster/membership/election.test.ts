@@ -53,6 +53,7 @@ const cases: [title: string, members: Record<string, Facts>, winner: string | un
   ['row 2: an incomplete feed displaces no silent one', { a: { silentMs: 9000 }, b: { isComplete: false } }, 'a'],
   ['row 3: a predecessor does not return', { a: { silentMs: 2000 }, b: { started: 2, knownMs: 1000, status: 'left' } }, undefined],
   ['row 3: nor does one that ranks higher', { a: { started: 2, silentMs: 5000 }, b: { knownMs: 4000, status: 'left' } }, undefined],
+  ['row 3: nor does one that was last heard in the same stall', { a: { silentMs: 4000 }, b: { started: 2, knownMs: 4000, status: 'dead' } }, undefined],
   ['row 3: a clone that ran beside the successor returns', { a: { silentMs: 9000 }, b: { started: 2, status: 'left' } }, 'a'],
   ['row 4: a lag of 2.5 heartbeats is tolerated', { a: {}, b: { started: 2, silentMs: 2500 } }, 'b'],
   ['row 4: a longer lag loses', { a: {}, b: { started: 2, silentMs: 2501 } }, 'a'],
