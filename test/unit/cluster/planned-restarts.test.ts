@@ -79,6 +79,28 @@ describe('a planned restart during an outage', () => {
   })
 })
 
+describe('a server that does not return from a planned restart', () => {
+  test('is dropped on time although another site heard its goodbye late', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const wanLink = cluster.hub.line(['server3'])
+    const [writer, reader] = await addServers(cluster, 2)
+    await addServers(cluster, 1, { peers: [writer.name, reader.name] })
+    await writer.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(15_000)
+    const dueAt = cluster.clock.now() + 15_000
+
+    // The other site later passes the goodbye on in its syncs with the reader.
+    wanLink.delayMs = 3000
+    cluster.clock.after(1000, () => (wanLink.delayMs = 0))
+    await writer.stop({ returnMs: 15_000 })
+
+    await cluster.pass(dueAt - 250 - cluster.clock.now())
+    expect(reader.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
+    await cluster.pass(500)
+    expect(reader.node.get('device_state', 'PJSIP/alice')).toBeUndefined()
+  })
+})
+
 describe('a planned restart of a node without storage', () => {
   const withoutStorage = { storage: undefined, channels: ['device_state'] } as const
   const temporary = { ...withoutStorage, entityId: undefined }

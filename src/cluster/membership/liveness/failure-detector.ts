@@ -195,6 +195,7 @@ export class FailureDetector implements VerdictContext {
     const { goodbye } = head
     const now = this.#detectorClock.advance()
 
+    const isRepeated = head.heartbeat === health.heartbeat
     health.heartbeat = head.heartbeat
     health.heartbeatIntervalMs = head.nextMs
 
@@ -203,8 +204,10 @@ export class FailureDetector implements VerdictContext {
     else if (goodbye === undefined) return
 
     if (!health.isConnected) health.path = this.#evidencePathVia(from, health, now)
+    // A goodbye counts from its first copy, so a relay that heard it late cannot extend the wait.
     const isRestart = goodbye?.kind === 'restarts'
-    health.restartDeadline = isRestart ? health.lastEvidenceAt + goodbye.withinMs : undefined
+    if (!isRestart || !isRepeated) health.restartDeadline = undefined
+    if (isRestart) health.restartDeadline ??= health.lastEvidenceAt + goodbye.withinMs
     if (health.status === 'unheard') {
       health.firstSeenAt = health.lastSeenAt
       this.#refreshSlowestLinkTimeout()
