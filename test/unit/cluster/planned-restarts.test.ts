@@ -99,6 +99,30 @@ describe('a server that does not return from a planned restart', () => {
     await cluster.pass(500)
     expect(reader.node.get('device_state', 'PJSIP/alice')).toBeUndefined()
   })
+
+  test('is not dropped early by a new node that first hears of it from a stalled relay', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const { hub, clock } = cluster
+    hub.line(['server3'])
+    const [writer, neighbour] = await addServers(cluster, 2)
+    const [relay] = await addServers(cluster, 1, { peers: [writer.name, neighbour.name] })
+    await writer.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(15_000)
+
+    // The relay dates the goodbye from the start of its stall.
+    hub.pause(relay.name)
+    await cluster.pass(10_000)
+    clock.after(100, () => hub.resume(relay.name))
+    const dueAt = clock.now() + 15_000
+    await writer.stop({ returnMs: 15_000 })
+    await cluster.pass(500)
+
+    hub.cut('server4', neighbour.name)
+    clock.after(800, () => hub.heal())
+    const [newcomer] = await addServers(cluster, 1, { peers: [relay.name, neighbour.name] })
+    await cluster.pass(dueAt - 250 - clock.now())
+    expect(newcomer.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
+  })
 })
 
 describe('a planned restart of a node without storage', () => {

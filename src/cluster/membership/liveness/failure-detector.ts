@@ -204,9 +204,11 @@ export class FailureDetector implements VerdictContext {
     else if (goodbye === undefined) return
 
     if (!health.isConnected) health.path = this.#evidencePathVia(from, health, now)
-    // A goodbye counts from its first copy, so a relay that heard it late cannot extend the wait.
+    // A relay may have heard a goodbye late, so its copy does not move the deadline. But it can
+    // correct the time from another relay, which is too early if that relay was stalled.
     const isRestart = goodbye?.kind === 'restarts'
-    if (!isRestart || !isRepeated) health.restartDeadline = undefined
+    if (!isRepeated) health.isDatedByRelay = aliveAt !== undefined
+    if (!isRestart || !isRepeated || health.isDatedByRelay) health.restartDeadline = undefined
     if (isRestart) health.restartDeadline ??= health.lastEvidenceAt + goodbye.withinMs
     if (health.status === 'unheard') {
       health.firstSeenAt = health.lastSeenAt
