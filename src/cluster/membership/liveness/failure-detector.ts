@@ -204,8 +204,8 @@ export class FailureDetector implements VerdictContext {
     else if (goodbye === undefined) return
 
     if (!health.isConnected) health.path = this.#evidencePathVia(from, health, now)
-    // A relay may have heard a goodbye late, so its copy does not move the deadline. But it can
-    // correct the time from another relay, which is too early if that relay was stalled.
+    // A relay may have heard a goodbye late, so its repetition does not move a deadline that this
+    // node dated. It can postpone one that a relay dated, which is too early after a relay's stall.
     const isRestart = goodbye?.kind === 'restarts'
     if (!isRepeated) health.isDatedByRelay = aliveAt !== undefined
     if (!isRestart || !isRepeated || health.isDatedByRelay) health.restartDeadline = undefined

@@ -111,7 +111,7 @@ export class Health {
   challenge: Challenge | undefined
   /** When the member is due back. Set only after it has announced a planned restart. */
   restartDeadline: number | undefined
-  /** Whether `restartDeadline` counts from a time that a relay reported in a sync. */
+  /** Whether the latest heartbeat first came from a relay in a sync, with the relay's time. */
   isDatedByRelay = false
   /** The latest end of the grace after `restartDeadline`. Finite once the member was removed. */
   restartGraceEndsBy: number = Number.POSITIVE_INFINITY
