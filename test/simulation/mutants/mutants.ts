@@ -68,8 +68,8 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'the states of a server are dropped during its planned restart',
       invariant: 10,
-      find: 'isRestart ? health.lastEvidenceAt',
-      replace: 'false ? health.lastEvidenceAt',
+      find: 'if (isRestart) health.restartDeadline',
+      replace: 'if (false) health.restartDeadline',
     },
     {
       name: 'compaction loses entries',

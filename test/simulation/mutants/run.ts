@@ -14,6 +14,7 @@ import type { OnLoadArgs, OnLoadResult, Plugin } from 'esbuild'
 import { bundleVariant } from '../../support/bundle.ts'
 import { largeHeap } from '../../support/large-heap.ts'
 import { mutantsByKind, type Mutant, type SimulationKind } from './mutants.ts'
+import { compilePattern } from './pattern.ts'
 
 /**
  * The search for a history that catches a mutant tries the seeds from 1 to this bound. A change to
@@ -49,17 +50,6 @@ const withoutLibp2p: Plugin = {
     bundler.onLoad({ filter: /libp2p-network\.ts$/ }, () => ({
       contents: 'export class Libp2pNetwork {}',
     })),
-}
-
-/**
- * Compiles a mutant's `find` into a regular expression that ignores formatting: it allows any
- * whitespace between tokens, and a trailing comma before a closing parenthesis.
- */
-function compilePattern(find: string): RegExp {
-  const parts = (find.match(/\w+|[^\s\w]/g) ?? []).map((part) =>
-    part === ')' ? ',?\\s*\\)' : part.replace(/\W/, '\\$&'),
-  )
-  return new RegExp(parts.join('\\s*'), 'g')
 }
 
 interface RunResult {
