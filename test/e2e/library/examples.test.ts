@@ -177,7 +177,8 @@ describe('the examples on three servers', () => {
 
   test('slots adds up the live servers', async (context) => {
     const [a, b, c] = await startThreeProcesses(context, 'slots')
-    await expect.poll(() => a.request('')).toBe('30')
+    // A server publishes its places before it listens, so wait for each one that gets requests.
+    for (const server of [a, b]) await expect.poll(() => server.request('')).toBe('30')
     for (let slot = 0; slot < 4; slot += 1) b.request('', 'POST')
     await expect.poll(() => a.request('')).toBe('26')
     c.kill()
