@@ -69,11 +69,10 @@ describe('the convergence of real nodes', () => {
       const first = await cluster.start(`${site}0`, nodes.slice(0, 1))
       for (let number = 1; number < 7; number += 1) await cluster.start(`${site}${number}`, [first])
     }
-    await until(() =>
-      nodes.every(
-        (node) => node.stats()['connections'] === 6 && node.list('device_state').length === 7,
-      ),
-    )
+    // All 14 nodes share this process, so their 42 handshakes take minutes on a busy machine.
+    const hasJoinedSite = (node: Node): boolean =>
+      node.stats()['connections'] === 6 && node.list('device_state').length === 7
+    await until(() => nodes.every(hasJoinedSite), 200_000)
     // Give gossipsub time to fill its mesh with peers from the same site before the link comes up.
     await sleep(1000)
     isLinkUp = true
