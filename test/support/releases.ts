@@ -15,6 +15,7 @@ export const revisions = {
   '1.1': 'eadd0b48',
   '1.2': '2fdbb87c',
   '1.3': '4371e9a3',
+  '1.4': 'e2faa63a',
 } as const
 export type Release = keyof typeof revisions
 
