@@ -5,18 +5,16 @@
  * @packageDocumentation
  */
 
-export {
-  createNode,
-  Node,
-  type LeaderOptions,
-  type NodeStatus,
-  type RoundTripOptions,
-  type SetOptions,
-  type StartOptions,
-  type StopOptions,
-  type WaitOptions,
-  type WatchOptions,
-} from './cluster/node.ts'
+export { createNode, Node, type NodeStatus } from './cluster/node.ts'
+export type {
+  LeaderOptions,
+  RoundTripOptions,
+  SetOptions,
+  StartOptions,
+  StopOptions,
+  WaitOptions,
+  WatchOptions,
+} from './cluster/node-arguments.ts'
 export type { ChannelOption, NodeOptions } from './cluster/options.ts'
 export type * from './cluster/views.ts'
 export type { WatchedChange } from './cluster/watch.ts'

@@ -4,7 +4,8 @@
  * values.
  */
 import { PassThrough, type Readable } from 'node:stream'
-import type { Node, SetOptions } from '../../cluster/node.ts'
+import type { SetOptions } from '../../cluster/node-arguments.ts'
+import type { Node } from '../../cluster/node.ts'
 import { anObject } from '../../model/arguments.ts'
 import { invalidArgument, type LampfieldError } from '../../model/error.ts'
 import { isCallTargetKey } from '../../model/user-features.ts'

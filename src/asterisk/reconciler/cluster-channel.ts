@@ -4,7 +4,8 @@
  * channel, the affected reads return nothing instead of throwing.
  */
 import type { Log } from '../../cluster/environment.ts'
-import type { Node, SetOptions } from '../../cluster/node.ts'
+import type { SetOptions } from '../../cluster/node-arguments.ts'
+import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
 import type { BuiltInValues, ChannelRole, ValueOf } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
