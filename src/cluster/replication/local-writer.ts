@@ -10,17 +10,11 @@ import type { Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
 import type { ChannelKey } from '../feed/segment.ts'
 import type { Settings } from '../options.ts'
-import {
-  ignoreWriteError,
-  type PersistedExpiry,
-  type PersistedEntry,
-  type NodeStore,
-} from '../storage/node-store.ts'
+import { ignoreWriteError, type PersistedExpiry, type NodeStore } from '../storage/node-store.ts'
 import type { EntryLimit } from './entry-limit.ts'
 import type { Gossip } from './gossip.ts'
-import { withExpiryTime } from './lasting/compat-0.5.ts'
 import type { LastingValues } from './lasting/lasting-values.ts'
-import { DotGenerator } from './lasting/dot-generator.ts'
+import type { DotGenerator } from './lasting/dot-generator.ts'
 import { Lifetimes, type Lifetime } from './lifetimes.ts'
 import type { Replica } from './replica.ts'
 import type { Acknowledgements } from './sync/acknowledgements.ts'
@@ -46,15 +40,15 @@ export interface WriteOptions extends Lifetime {
 export type WithdrawalIntent = 'deletion' | 'clean-up'
 
 export interface LocalWriterDependencies {
-  readonly settings: Pick<Settings, 'name' | 'clock' | 'channels'>
+  readonly settings: Pick<Settings, 'clock' | 'channels'>
   readonly ownFeed: OwnFeed
-  readonly incarnation: number
+  readonly dotGenerator: DotGenerator
   readonly replica: Replica
   readonly lasting: LastingValues
   readonly entryLimit: EntryLimit
   readonly gossip: Pick<Gossip, 'commitSoon'>
   readonly acks: Pick<Acknowledgements, 'onWrite'>
-  readonly store: Pick<NodeStore, 'claimEntries' | 'persistEntry'>
+  readonly store: Pick<NodeStore, 'persistEntry'>
 }
 
 /** The keys of one channel that the periodic `cleanUp` still has to examine. */
@@ -69,16 +63,13 @@ interface CleanupKeys {
 }
 
 export class LocalWriter {
-  readonly #dotGenerator: DotGenerator
   readonly #lifetimes: Lifetimes
   /** Grouped by channel, to avoid building a combined string of channel and key for each lookup. */
   readonly #cleanupKeys = new Map<string, CleanupKeys>()
   #isStopped = false
 
   constructor(private readonly deps: LocalWriterDependencies) {
-    const { ownFeed, settings, incarnation } = deps
-    this.#dotGenerator = new DotGenerator(ownFeed, settings.name, incarnation)
-    this.#lifetimes = new Lifetimes(settings.clock, (key) => this.#onLifetimeEnd(key))
+    this.#lifetimes = new Lifetimes(deps.settings.clock, (key) => this.#onLifetimeEnd(key))
   }
 
   /**
@@ -98,7 +89,7 @@ export class LocalWriter {
     // That happens when a wrong clock made the value expire early, so that the entry was removed,
     // and the clock was then corrected. Return the value in that case.
     const isOwn =
-      visibleValue?.expiry !== undefined && this.#dotGenerator.isThisServer(visibleValue.writer)
+      visibleValue?.expiry !== undefined && this.deps.dotGenerator.isThisServer(visibleValue.writer)
     return isOwn ? visibleValue.value : undefined
   }
 
@@ -110,19 +101,10 @@ export class LocalWriter {
     return this.#lifetimes.expiresAt(key)
   }
 
-  /**
-   * Republishes the entries that this server persisted before it restarted, with their original
-   * timestamps and write metadata.
-   */
-  restore(): void {
-    const { settings, store } = this.deps
-    for (const { channel, publish } of settings.channels.values()) {
-      for (const persisted of store.claimEntries(channel.name)) {
-        if (!publish) this.#restoreUnpublished(channel, persisted)
-        else if (isLasting(channel, persisted.key)) this.#restoreLasting(channel, persisted)
-        else this.#restoreNonLasting(channel, persisted)
-      }
-    }
+  /** Publishes an entry from the store again, with its original timestamp and write metadata. */
+  republish(channel: AnyChannel, key: string, entry: WrittenEntry, lifetime: Lifetime = {}): void {
+    this.#lifetimes.set({ channel: channel.name, key }, lifetime)
+    this.#publish(channel, key, entry, { isLoose: true })
   }
 
   stop(): void {
@@ -200,6 +182,17 @@ export class LocalWriter {
     }
   }
 
+  /**
+   * Deletes the current value of a lasting key. The tombstone's timestamp is only 1 ms after the
+   * value's, so that the tombstone cannot override a later write.
+   */
+  deleteWinningValue(channel: AnyChannel, key: string): void {
+    const winner = this.deps.lasting.winnerOf(channel.name, key)
+    if (winner?.kind === 'value') {
+      this.#writeTombstone(channel, key, winner.time + 1)?.catch(ignoreWriteError)
+    }
+  }
+
   queueForCleanUp({ channel, key }: ChannelKey): void {
     this.#cleanupKeysOf(channel).keysToCheck.add(key)
   }
@@ -250,8 +243,8 @@ export class LocalWriter {
 
     const winner = lasting.winnerOf(channel.name, key)
     if (winner?.kind === 'value') {
-      if (winner.isBound && this.#dotGenerator.isEarlierIncarnation(winner.writer)) {
-        this.#deleteWinningValue(channel, key)
+      if (winner.isBound && this.deps.dotGenerator.isEarlierIncarnation(winner.writer)) {
+        this.deleteWinningValue(channel, key)
       }
       // The key has a stored value, so decide whether this node must keep publishing its entry. It
       // must if the value is still visible, or is a bound value, whose abort listener needs the
@@ -268,57 +261,6 @@ export class LocalWriter {
       lasting.isOwnEntryNewest(channelKey, entry)
     if (isRecentTombstone) tombstoneSeenAt.set(key, firstSeenAt)
     else this.#replaceEntry(channel, key, undefined)?.catch(ignoreWriteError)
-  }
-
-  /**
-   * Restores an entry of a channel that this node no longer publishes. The record stays on disk
-   * untouched, but a lasting entry is merged, because the store has no other copy of that version.
-   */
-  #restoreUnpublished(channel: AnyChannel, { key, entry, expiry }: PersistedEntry): void {
-    // An entry of release 0.4 does not carry its lifetime, so it would never expire once merged.
-    const wouldLoseExpiry = expiry !== undefined && entry.metadata === undefined
-    const hasEnded = expiry?.kind === 'with-run'
-    if (!isLasting(channel, key) || wouldLoseExpiry || hasEnded) return
-
-    this.deps.lasting.mergeUnpublishedEntry(
-      { channel: channel.name, key },
-      withExpiryTime(entry, expiry),
-    )
-  }
-
-  #restoreNonLasting(channel: AnyChannel, { key, entry, expiry }: PersistedEntry): void {
-    const { settings, store } = this.deps
-    let ttlMs: number | undefined
-    if (expiry?.kind === 'with-run') ttlMs = 0
-    if (expiry?.kind === 'expires') {
-      ttlMs = Math.min(expiry.ttlMs, expiry.expiresAt - settings.clock.wallMs())
-    }
-
-    if (ttlMs !== undefined && ttlMs <= 0) {
-      store.persistEntry(channel, key, undefined)?.catch(ignoreWriteError)
-      return
-    }
-    this.#lifetimes.set({ channel: channel.name, key }, { ttlMs })
-    this.#publish(channel, key, entry)
-  }
-
-  #restoreLasting(channel: AnyChannel, { key, entry, expiry }: PersistedEntry): void {
-    const { lasting, store } = this.deps
-    this.#publish(channel, key, withExpiryTime(entry, expiry), { isLoose: true })
-    if (expiry === undefined || !lasting.isOwnEntryNewest({ channel: channel.name, key })) return
-    if (expiry.kind === 'with-run') return this.#deleteWinningValue(channel, key)
-    if (entry.metadata !== undefined) return
-
-    // Upgrade an entry that release 0.4 persisted. That release kept the time to live only on the
-    // author's disk. Publish the time to live as part of the entry, so that every node can expire
-    // the value.
-    const ttl = { ms: expiry.ttlMs, expiresAt: expiry.expiresAt }
-    const upgradedEntry = {
-      ...entry,
-      metadata: { ...this.#dotGenerator.nextDot(channel.name), ttl, isBound: false },
-    }
-    store.persistEntry(channel, key, upgradedEntry, expiry)?.catch(ignoreWriteError)
-    this.#publish(channel, key, upgradedEntry, { isLoose: true })
   }
 
   #assertCapacity(channel: AnyChannel, key: string): void {
@@ -343,7 +285,7 @@ export class LocalWriter {
     const { expiryClock } = this.deps.lasting
     const ttl =
       ttlMs === undefined ? undefined : { ms: ttlMs, expiresAt: expiryClock.expiresAtFor(ttlMs) }
-    return { ttl, isBound: signal !== undefined, ...this.#dotGenerator.nextDot(channel.name) }
+    return { ttl, isBound: signal !== undefined, ...this.deps.dotGenerator.nextDot(channel.name) }
   }
 
   #onLifetimeEnd(channelKey: ChannelKey): void {
@@ -354,23 +296,12 @@ export class LocalWriter {
     if (!isLasting(channel, channelKey.key)) {
       this.#replaceEntry(channel, channelKey.key, undefined)?.catch(ignoreWriteError)
     } else if (lasting.isOwnEntryNewest(channelKey)) {
-      this.#deleteWinningValue(channel, channelKey.key)
-    }
-  }
-
-  /**
-   * Deletes the current value of a lasting key. The tombstone's timestamp is only 1 ms after the
-   * value's, so that the tombstone cannot override a later write.
-   */
-  #deleteWinningValue(channel: AnyChannel, key: string): void {
-    const winner = this.deps.lasting.winnerOf(channel.name, key)
-    if (winner?.kind === 'value') {
-      this.#writeTombstone(channel, key, winner.time + 1)?.catch(ignoreWriteError)
+      this.deleteWinningValue(channel, channelKey.key)
     }
   }
 
   #writeTombstone(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
-    const metadata = { ttl: undefined, isBound: false, ...this.#dotGenerator.tombstoneDot() }
+    const metadata = { ttl: undefined, isBound: false, ...this.deps.dotGenerator.tombstoneDot() }
     this.#cleanupKeysOf(channel.name).tombstoneSeenAt.delete(key)
     this.deps.acks.onWrite({ isPersisted: isPersistent(channel, key) })
     return this.#replaceEntry(channel, key, { value: null, time, metadata })
