@@ -115,14 +115,14 @@ export interface EntryView<Value = unknown> {
 }
 
 /** The result of `Node.explain`: how the cluster state of a key was determined. */
-export interface Explanation {
+export interface Explanation<Summary = unknown> {
   readonly channel: string
   readonly key: string
   /**
    * The cluster state of the key: the combined value of all servers. Undefined if the key has no
    * value.
    */
-  readonly value: unknown
+  readonly value: Summary | undefined
   readonly entries: readonly EntryView[]
   /** A human-readable description of the rule that determined the value. */
   readonly rule: string
