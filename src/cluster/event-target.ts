@@ -3,7 +3,7 @@
  * DOM-style `addEventListener` and `removeEventListener` methods.
  */
 import { aFunction, aSignal, assertArgumentType } from '../model/arguments.ts'
-import { onAbort } from './environment.ts'
+import { onAbort, throwUncaught, type Cancel } from './environment.ts'
 
 /**
  * The object passed to an event listener. `type` is the event name, and `detail` holds the event's
@@ -22,12 +22,23 @@ export interface ListenerOptions {
   readonly once?: boolean | undefined
 }
 
+type Listener = (event: NodeEvent<any>) => void
+
 interface Registration {
-  readonly listener: (event: NodeEvent<any>) => void
+  /** Grows with each registration, so that `emit` can skip listeners added during the event. */
+  readonly serial: number
+  readonly listener: Listener
   readonly once: boolean
   /** If set, the listener only receives events for this channel. */
   readonly channel: string | undefined
-  readonly removed: AbortController
+  readonly stopListening: Cancel
+}
+
+/** The listeners of one event. Invariant: both fields hold the same registrations. */
+interface Registrations {
+  readonly inOrder: Set<Registration>
+  /** A listener has one registration for each channel. */
+  readonly byListener: Map<Listener, readonly Registration[]>
 }
 
 /**
@@ -36,11 +47,8 @@ interface Registration {
  * change.
  */
 export class TypedEventTarget<Events extends object> {
-  /**
-   * Listeners by event name. The arrays are copied on write, so that listeners can be added and
-   * removed while an event is being delivered.
-   */
-  readonly #registrations = new Map<keyof Events, readonly Registration[]>()
+  readonly #registrations = new Map<keyof Events, Registrations>()
+  #lastSerial = 0
 
   /**
    * Calls `listener` for each event with this name, until the listener is removed or
@@ -59,7 +67,9 @@ export class TypedEventTarget<Events extends object> {
     name: Name,
     listener: (event: NodeEvent<any>) => void,
   ): void {
-    this.#remove(name, (registration) => registration.listener === listener)
+    for (const registration of this.#registrations.get(name)?.byListener.get(listener) ?? []) {
+      this.#remove(name, registration)
+    }
   }
 
   /**
@@ -74,22 +84,26 @@ export class TypedEventTarget<Events extends object> {
   ): void {
     assertArgumentType('a listener', listener, aFunction)
     if (signal) assertArgumentType('the option signal of addEventListener', signal, aSignal)
-    const existing = this.#registrations.get(name) ?? []
-    if (
-      signal?.aborted === true ||
-      existing.some((other) => other.listener === listener && other.channel === channel)
-    ) {
-      return
+    const registrations = this.#registrations.get(name) ?? {
+      inOrder: new Set(),
+      byListener: new Map(),
     }
-    const removed = new AbortController()
-    const registration = { listener, once, channel, removed }
-    this.#registrations.set(name, [...existing, registration])
-    onAbort(signal, removed.signal, () => this.#remove(name, (other) => other === registration))
+    this.#registrations.set(name, registrations)
+
+    const existing: readonly Registration[] = registrations.byListener.get(listener) ?? []
+    if (signal?.aborted === true || existing.some((other) => other.channel === channel)) return
+
+    this.#lastSerial += 1
+    // As with `EventTarget`, a null signal counts as no signal.
+    const stopListening = onAbort(signal || undefined, () => this.#remove(name, registration))
+    const registration = { serial: this.#lastSerial, listener, once, channel, stopListening }
+    registrations.inOrder.add(registration)
+    registrations.byListener.set(listener, [...existing, registration])
   }
 
   /** @internal */
   protected hasListeners(name: keyof Events): boolean {
-    return (this.#registrations.get(name)?.length ?? 0) > 0
+    return (this.#registrations.get(name)?.inOrder.size ?? 0) > 0
   }
 
   /**
@@ -98,31 +112,31 @@ export class TypedEventTarget<Events extends object> {
    * process.
    */
   protected emit<Name extends keyof Events & string>(name: Name, detail: Events[Name]): void {
-    for (const registration of this.#registrations.get(name) ?? []) {
-      const { listener, once, channel, removed } = registration
+    const lastSerial = this.#lastSerial
+    for (const registration of this.#registrations.get(name)?.inOrder ?? []) {
+      const { serial, listener, once, channel } = registration
+      if (serial > lastSerial) return
       if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel) {
         continue
       }
-      // Skip a listener that an earlier listener removed during this same event.
-      if (removed.signal.aborted) continue
 
-      if (once) this.#remove(name, (other) => other === registration)
+      if (once) this.#remove(name, registration)
       try {
         listener({ type: name, detail })
       } catch (error) {
-        queueMicrotask(() => {
-          throw error
-        })
+        throwUncaught(error)
       }
     }
   }
 
-  #remove(name: keyof Events, shouldRemove: (registration: Registration) => boolean): void {
-    const registrations = this.#registrations.get(name) ?? []
-    for (const registration of registrations) {
-      if (shouldRemove(registration)) registration.removed.abort()
-    }
-    const remaining = registrations.filter((registration) => !registration.removed.signal.aborted)
-    this.#registrations.set(name, remaining)
+  #remove(name: keyof Events, registration: Registration): void {
+    const { inOrder, byListener } = this.#registrations.get(name)!
+    const { listener, stopListening } = registration
+    stopListening()
+    inOrder.delete(registration)
+
+    const remaining = byListener.get(listener)!.filter((other) => other !== registration)
+    if (remaining.length === 0) byListener.delete(listener)
+    else byListener.set(listener, remaining)
   }
 }

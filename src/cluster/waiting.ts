@@ -2,11 +2,10 @@
  * Helpers for the methods of `Node` that may wait for a long time, such as `until`, `check` and
  * `start`. They let the wait be cancelled with an `AbortSignal`.
  */
-import { setMaxListeners } from 'node:events'
 import { isPromise } from 'node:util/types'
 import { warnOnce } from '../model/arguments.ts'
 import { LampfieldError } from '../model/error.ts'
-import { every, onAbort, type Clock } from './environment.ts'
+import { every, onAbort, type Cancel, type Clock } from './environment.ts'
 
 /**
  * How often `Node.until` and `Node.settled` re-evaluate the condition that they are waiting for.
@@ -77,11 +76,14 @@ export function waitUntil<Result>(
     }
 
     listen(evaluateSoon, settled.signal)
-    settled.signal.addEventListener('abort', every(clock, conditionPollIntervalMs, evaluate))
-    onAbort(signal, settled.signal, () => fail(abortedError(signal)))
-    onAbort(leaving, settled.signal, () => {
-      fail(new LampfieldError('not-running', 'the node stopped before the condition was met'))
-    })
+    const cancels = [
+      every(clock, conditionPollIntervalMs, evaluate),
+      onAbort(signal, () => fail(abortedError(signal))),
+      onAbort(leaving, () => {
+        fail(new LampfieldError('not-running', 'the node stopped before the condition was met'))
+      }),
+    ]
+    for (const cancel of cancels) onAbort(settled.signal, cancel)
     evaluate()
   })
 }
@@ -96,13 +98,11 @@ export async function withCombinedSignal<Result>(
   work: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   const combined = new AbortController()
-  // Lift the listener limit, or Node.js would print a leak warning when `work` waits for many
-  // members at once.
-  setMaxListeners(0, combined.signal)
-  for (const signal of signals) onAbort(signal, combined.signal, () => combined.abort())
+  const cancels = signals.map((signal) => onAbort(signal, () => combined.abort()))
   try {
     return await work(combined.signal)
   } finally {
+    for (const cancel of cancels) cancel()
     combined.abort()
   }
 }
@@ -115,16 +115,14 @@ export async function runUnlessAborted<Result>(
   signals: readonly (AbortSignal | undefined)[],
   work: () => Promise<Result>,
 ): Promise<Result> {
-  const settled = new AbortController()
+  let cancels: Cancel[] = []
   try {
     return await new Promise<Result>((resolve, reject) => {
-      for (const signal of signals) {
-        onAbort(signal, settled.signal, () => reject(abortedError(signal)))
-      }
+      cancels = signals.map((signal) => onAbort(signal, () => reject(abortedError(signal))))
       Promise.resolve(work()).then(resolve, reject)
     })
   } finally {
-    settled.abort()
+    for (const cancel of cancels) cancel()
   }
 }
 

@@ -6,7 +6,7 @@
 import type { ClusterState } from '../model/cluster-state.ts'
 import { isGlobPattern, createGlobMatcher } from '../model/name.ts'
 import { deepCopy } from '../model/value.ts'
-import { onAbort } from './environment.ts'
+import { onAbort, type Cancel } from './environment.ts'
 import type { ChangeEvent } from './views.ts'
 
 /** A change yielded by `Node.watch`. */
@@ -30,6 +30,11 @@ export interface WatchedChange<Value = unknown> extends Omit<ChangeEvent<Value>,
 /** The iterator of one `Node.watch` call, which buffers at most one change per key. */
 export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChange<Value>> {
   readonly #pendingChanges = new Map<string, WatchedChange<Value>>()
+  /**
+   * Points at the oldest pending change. A new iterator for each read would have to skip the slots
+   * of all changes that were read before it, so reading a backlog would take quadratic time.
+   */
+  #cursor: Iterator<WatchedChange<Value>, undefined> | undefined
   #waitingReaders: ((result: IteratorResult<WatchedChange<Value>, undefined>) => void)[] = []
   #isOpen = true
 
@@ -47,13 +52,19 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     const isNetNoChange = pending !== undefined && before === undefined && after === undefined
     const skipped = pending === undefined ? 0 : pending.skipped + 1
 
-    if (isNetNoChange) this.#pendingChanges.delete(key)
-    else this.#pendingChanges.set(key, { ...change, before, skipped })
+    if (isNetNoChange) {
+      this.#pendingChanges.delete(key)
+      // An iterator that does not advance keeps every table that its map has outgrown in memory.
+      this.#cursor = undefined
+    } else {
+      this.#pendingChanges.set(key, { ...change, before, skipped })
+    }
   }
 
   next(): Promise<IteratorResult<WatchedChange<Value>, undefined>> {
-    const [first] = this.#pendingChanges.values()
-    if (first !== undefined) {
+    if (this.#pendingChanges.size > 0) {
+      this.#cursor ??= this.#pendingChanges.values()
+      const first = this.#cursor.next().value!
       this.#pendingChanges.delete(first.key)
       return Promise.resolve({ done: false, value: first })
     }
@@ -71,6 +82,7 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     if (!this.#isOpen) return
     this.#isOpen = false
     this.#pendingChanges.clear()
+    this.#cursor = undefined
     for (const reader of this.#waitingReaders.splice(0)) reader({ done: true, value: undefined })
     this.onEnd()
   }
@@ -105,11 +117,11 @@ export class Watches {
     const group: WatchGroup = this.#groups.get(exactKey) ?? new Map()
     this.#groups.set(exactKey, group)
 
-    const abortController = new AbortController()
+    let stopListening: Cancel | undefined
     const watch: Watch = new Watch(() => {
       group.delete(watch)
       if (group.size === 0) this.#groups.delete(exactKey)
-      abortController.abort()
+      stopListening?.()
     })
     const matches = createGlobMatcher(pattern)
     group.set(watch, (change) => change.channel === channel && matches(change.key))
@@ -123,7 +135,7 @@ export class Watches {
         by: undefined,
       })
     }
-    onAbort(signal, abortController.signal, () => watch.end())
+    stopListening = onAbort(signal, () => watch.end())
     return watch
   }
 

@@ -2,7 +2,7 @@
  * Keeps the timers and abort listeners for values that this node's application has set with a time
  * to live or an `AbortSignal`. When one fires, a callback lets `LocalWriter` remove the value.
  */
-import type { Cancel, Clock } from '../environment.ts'
+import { onAbort, type Cancel, type Clock } from '../environment.ts'
 import { channelKeyIdOf, type ChannelKey } from '../feed/segment.ts'
 
 export interface Lifetime {
@@ -38,7 +38,7 @@ export class Lifetimes {
 
   /**
    * Sets when a key's entry is removed automatically, replacing any earlier setting. With neither
-   * `ttlMs` nor `signal`, the entry stays indefinitely.
+   * `ttlMs` nor `signal`, the entry stays indefinitely. The signal must not be aborted yet.
    */
   set(key: ChannelKey, { ttlMs, signal }: Lifetime): void {
     if (this.#activeLifetimes.size > 0) this.#activeLifetimes.get(channelKeyIdOf(key))?.cancel()
@@ -52,10 +52,10 @@ export class Lifetimes {
     const cancelTimer = ttlMs === undefined ? undefined : this.clock.after(ttlMs, expire)
     const cancel = (): void => {
       cancelTimer?.()
-      signal?.removeEventListener('abort', expire)
+      stopListening()
       this.#activeLifetimes.delete(id)
     }
-    signal?.addEventListener('abort', expire)
+    const stopListening = onAbort(signal, expire)
 
     const expiresAt = ttlMs === undefined ? undefined : Math.round(this.clock.wallMs() + ttlMs)
     this.#activeLifetimes.set(id, { key, expiresAt, cancel })

@@ -3,7 +3,6 @@
  * node's data with the data of each neighbour. Other servers are reported as unreachable, unless
  * they have left the cluster.
  */
-import { setMaxListeners } from 'node:events'
 import { conditionKinds, formatConditions } from '../../../model/condition.ts'
 import type { EntityId } from '../../../model/entity-id.ts'
 import { sleep } from '../../environment.ts'
@@ -194,14 +193,11 @@ async function checkMember(
   signal: AbortSignal,
 ): Promise<MemberCheckResult> {
   const { entity, name } = member.description
-  const abortController = new AbortController()
-  // Each channel adds a listener, and Node.js would warn of a leak at the eleventh.
-  setMaxListeners(0, abortController.signal)
-  const stateComparison = new StateComparison(node.replica.states, abortController.signal)
+  const stateComparison = new StateComparison(node.replica.states)
   try {
     return { entity, name, ...(await compareUntilDecided(node, member, stateComparison, signal)) }
   } finally {
-    abortController.abort()
+    stateComparison.stop()
   }
 }
 

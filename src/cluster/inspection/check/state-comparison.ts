@@ -32,17 +32,15 @@ export class StateComparison {
   /** The last sample's findings, as JSON so that they can be matched against the next ones. */
   #lastFindings: ReadonlySet<string> = new Set()
 
-  /**
-   * Starts recording which keys change locally. Abort `signal` to stop the recording, once the
-   * comparison with the other node has finished.
-   */
-  constructor(
-    private readonly states: ReadonlyMap<string, ClusterState>,
-    signal: AbortSignal,
-  ) {
+  /** Starts recording which keys change locally. Call `stop` when the comparison has finished. */
+  constructor(private readonly states: ReadonlyMap<string, ClusterState>) {
     this.#changedKeys = new Map(
-      [...states].map(([channel, state]) => [channel, state.recordChanges(signal)]),
+      [...states].map(([channel, state]) => [channel, state.recordChanges()]),
     )
+  }
+
+  stop(): void {
+    for (const [channel, keys] of this.#changedKeys) this.states.get(channel)!.stopRecording(keys)
   }
 
   /** Whether some slot has differed in every sample so far. */

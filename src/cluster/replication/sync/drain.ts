@@ -12,7 +12,6 @@
  * - A far member that is not a neighbour cannot be asked, so this node waits as long as a slow link
  *   would need.
  */
-import { setMaxListeners } from 'node:events'
 import { sleep, allSettledOrAborted, type Clock } from '../../environment.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
 import type { Member } from '../../membership/member.ts'
@@ -86,9 +85,6 @@ export class Drain {
     gossip.commitAll()
 
     const controller = new AbortController()
-    // Turn off Node's listener leak warning, because the wait for each neighbour adds a listener to
-    // this signal.
-    setMaxListeners(0, controller.signal)
     const cancelTimeout = clock.after(drainTimeoutMs, () => controller.abort())
     this.#activeWaits.add(controller)
 

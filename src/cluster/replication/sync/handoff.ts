@@ -4,7 +4,6 @@
  * missed one update skips the following updates. This node therefore keeps running, and syncing
  * with its neighbours, until they acknowledge the values or a timeout expires.
  */
-import { setMaxListeners } from 'node:events'
 import {
   maxTimerDelayMs,
   every,
@@ -61,9 +60,6 @@ export class Handoff {
     this.#cancelTimeout = deps.clock.after(Math.min(timeoutMs, maxTimerDelayMs), () =>
       this.#abortController.abort(),
     )
-    // Turn off Node's listener leak warning, because the wait for each neighbour adds a listener to
-    // this signal.
-    setMaxListeners(0, this.#abortController.signal)
   }
 
   /**
