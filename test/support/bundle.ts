@@ -3,7 +3,7 @@
  * revision.
  */
 import { execFile, execFileSync } from 'node:child_process'
-import { hash } from 'node:crypto'
+import { hash, randomUUID } from 'node:crypto'
 import {
   copyFileSync,
   existsSync,
@@ -22,9 +22,16 @@ import { promisify } from 'node:util'
 import { build, type BuildOptions, type Plugin } from 'esbuild'
 import { version } from '../../src/cluster/version.ts'
 import { programBuildOptions } from '../../src/packaging/bundle.ts'
+import { sharedCacheDirectory } from './cache.ts'
 
 const root = join(import.meta.dirname, '../..')
 const cacheDirectory = join(root, 'node_modules', '.cache')
+
+/**
+ * Where earlier releases are built. The name `node_modules` makes Vitest load the bundles as they
+ * are, instead of transforming them.
+ */
+export const releasesDirectory: string = join(sharedCacheDirectory(root), 'node_modules')
 
 /**
  * Bundles a source file for Node.js with code splitting, so that, as in a release, a command loads
@@ -57,13 +64,14 @@ async function buildForNode(
     write: false,
   })
   mkdirSync(dir, { recursive: true })
-  const previousChunks = readdirSync(dir).flatMap((file) =>
-    file.startsWith(`${name}-`) && file.endsWith(ext) ? [join(dir, file)] : [],
+  // An earlier release never changes, so its other chunks belong to a parallel build.
+  const previousChunks = (dir.startsWith(releasesDirectory) ? [] : readdirSync(dir)).flatMap(
+    (file) => (file.startsWith(`${name}-`) && file.endsWith(ext) ? [join(dir, file)] : []),
   )
   for (const { path, contents } of outputFiles.toSorted(
     (a, b) => Number(a.path === outfile) - Number(b.path === outfile),
   )) {
-    const temporaryPath = `${path}.${process.pid}`
+    const temporaryPath = `${path}.${randomUUID()}`
     writeFileSync(temporaryPath, contents, { mode: 0o755 })
     utimesSync(temporaryPath, startedAt, startedAt)
     renameSync(temporaryPath, path)
@@ -141,15 +149,58 @@ export async function buildDebianPackage(): Promise<DebianPackage> {
 }
 
 /**
- * Bundles the CLI, or another source file, of an earlier git revision with that revision's
- * dependencies. Returns the path of the bundle, which stays cached until `node_modules` is removed.
+ * Returns the cache's path for a build of an earlier revision. The name has a hash of all else that
+ * the build depends on: this file, and today's libraries, which include the bundler.
+ */
+function cachedPathOf(revision: string): string {
+  const recipe = readFileSync(join(root, 'test/support/bundle.ts'), 'utf8')
+  const libraries = lockedLibraries(root).map(({ id }) => id)
+  return join(releasesDirectory, `lampfield-${revision}-${hash('sha1', recipe + libraries.join())}`)
+}
+
+function lockedLibraries(source: string): { id: string; isDev: boolean }[] {
+  const { packages } = JSON.parse(readFileSync(join(source, 'package-lock.json'), 'utf8')) as {
+    packages: Record<string, { version: string; dev?: boolean }>
+  }
+  return Object.entries(packages)
+    .filter(([path]) => path !== '')
+    .map(([path, locked]) => ({ id: `${path}@${locked.version}`, isDev: locked.dev === true }))
+}
+
+/**
+ * Bundles the CLI, or another source file, of an earlier git revision with that revision's runtime
+ * dependencies, and returns the path of the cached bundle.
  */
 export async function bundleRevision(revision: string, source = 'cli/main'): Promise<string> {
-  const directory = join(cacheDirectory, `lampfield-${revision}`)
+  const directory = cachedPathOf(revision)
   const outfile = join(directory, `dist/${source}.js`)
   if (existsSync(outfile)) return outfile
   if (!existsSync(directory)) unpackRevision(revision, directory)
-  return buildForNode(join(directory, `src/${source}.ts`), outfile)
+
+  // The libraries that only a release's program uses are development dependencies. Use today's.
+  const nodePaths = [join(root, 'node_modules')]
+  return buildForNode(join(directory, `src/${source}.ts`), outfile, { nodePaths })
+}
+
+/**
+ * Builds the Debian package of an earlier git revision, and returns the path of the cached file. It
+ * is left uncompressed, because compression would take most of the time. It is built with today's
+ * libraries, two of which earlier releases import under aliases that no longer exist.
+ */
+export async function buildDebianPackageOf(revision: string): Promise<string> {
+  const file = `${cachedPathOf(revision)}.deb`
+  if (existsSync(file)) return file
+
+  const script = `work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
+    cd "$work"; git -C "$1" archive "$2" | tar -x
+    sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
+    sed -i -E 's,@chainsafe/libp2p-(noise|yamux),@libp2p/\\1,' src/cluster/network/libp2p-node.ts
+    ln -s "$1/node_modules"; npm run deb; mv *.deb "$3"`
+  const temporaryPath = `${file}.${randomUUID()}`
+  mkdirSync(releasesDirectory, { recursive: true })
+  await promisify(execFile)('sh', ['-ec', script, 'sh', root, revision, temporaryPath])
+  renameSync(temporaryPath, file)
+  return file
 }
 
 function unpackRevision(revision: string, directory: string): void {
@@ -168,7 +219,6 @@ function unpackRevision(revision: string, directory: string): void {
 
   createOnce(directory, (target) => {
     run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"', revision, target)
-    // Use a relative link, because the test servers mount the repository at another path.
     symlinkSync(relative(target, installLibraries(target)), join(target, 'node_modules'))
   })
 }
@@ -178,13 +228,8 @@ function unpackRevision(revision: string, directory: string): void {
  * Revisions that lock the same versions share one installation.
  */
 function installLibraries(source: string): string {
-  const { packages } = JSON.parse(readFileSync(join(source, 'package-lock.json'), 'utf8')) as {
-    packages: Record<string, { version: string; dev?: boolean }>
-  }
-  const versions = Object.entries(packages)
-    .filter(([path, { dev }]) => path !== '' && dev !== true)
-    .map(([path, locked]) => `${path}@${locked.version}`)
-  const directory = join(cacheDirectory, `lampfield-libraries-${hash('sha1', versions.join())}`)
+  const libraries = lockedLibraries(source).flatMap(({ id, isDev }) => (isDev ? [] : [id]))
+  const directory = join(releasesDirectory, `libraries-${hash('sha1', libraries.join())}`)
 
   createOnce(directory, (target) => {
     for (const file of ['package.json', 'package-lock.json']) {
@@ -199,11 +244,15 @@ function installLibraries(source: string): string {
 /** Creates a directory unless it exists. Parallel test suites never see it half filled. */
 function createOnce(directory: string, fill: (target: string) => void): void {
   if (existsSync(directory)) return
-  const temporaryDirectory = `${directory}.${process.pid}`
+  const temporaryDirectory = `${directory}.${randomUUID()}`
   mkdirSync(temporaryDirectory, { recursive: true })
-  fill(temporaryDirectory)
-
-  // A parallel test suite may have created the same directory in the meantime.
-  if (existsSync(directory)) rmSync(temporaryDirectory, { recursive: true })
-  else renameSync(temporaryDirectory, directory)
+  try {
+    fill(temporaryDirectory)
+    renameSync(temporaryDirectory, directory)
+  } catch (error) {
+    // The rename fails if a parallel test suite has created the directory in the meantime.
+    if (!existsSync(directory)) throw error
+  } finally {
+    rmSync(temporaryDirectory, { recursive: true, force: true })
+  }
 }

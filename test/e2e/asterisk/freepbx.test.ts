@@ -3,7 +3,6 @@
  * FreePBX's "Apply Config" does not undo that.
  */
 import { execFileSync } from 'node:child_process'
-import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { buildDebianPackage, bundleRevision } from '../../support/bundle.ts'
 import { atFullLevel } from '../../support/level.ts'
@@ -21,8 +20,6 @@ import { revisions } from '../../support/releases.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { notifyMailboxCommand } from '../../support/pbx/plain-asterisk.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
-
-const root = join(import.meta.dirname, '../../..')
 
 const berlin = { extensions: [100, 101, 300], route: '_2XX' }
 const paris = { extensions: [200, 201, 300], route: '_1XX' }
@@ -276,8 +273,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
     test.for([...atFullLevel('0.6'), '0.7'] as const)(
       'apt, status and check ask a server with the dialplan of %s to run the setup again',
       async (release) => {
-        const program = (await bundleRevision(revisions[release])).slice(root.length)
-        await a!.run(`node /srv${program} asterisk setup --yes`)
+        const program = await bundleRevision(revisions[release])
+        await a!.run(`node ${program} asterisk setup --yes`)
         expect(await upgrade()).toContain('The setup must run again')
         for (const command of ['status', 'asterisk status', 'check']) {
           expect(await a!.run(`lampfield ${command} || true`)).toMatch(

@@ -3,7 +3,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
-import { example, root } from '../../support/manual-pages.ts'
+import { example } from '../../support/manual-pages.ts'
 import { revisions } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
@@ -211,7 +211,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await b.run('cp /usr/local/bin/lampfield /var/tmp/')
       await b.write(
         '/usr/local/bin/lampfield',
-        `#!/bin/sh\nexec node /srv${(await bundleRevision(revision)).slice(root.length)} "$@"\n`,
+        `#!/bin/sh\nexec node ${await bundleRevision(revision)} "$@"\n`,
       )
     }
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
@@ -276,9 +276,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     test.for(atFullLevel('0.5'))(
       'check and the status ask a server with the dialplan of %s to run the setup again',
       async (release) => {
-        await b.run(
-          `node /srv${(await bundleRevision(revisions[release])).slice(root.length)} asterisk setup --yes`,
-        )
+        await b.run(`node ${await bundleRevision(revisions[release])} asterisk setup --yes`)
         for (const command of ['check', 'asterisk status']) {
           expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
         }

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
-import { buildDebianPackage } from '../../support/bundle.ts'
+import { buildDebianPackage, buildDebianPackageOf } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
 import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
@@ -41,20 +41,13 @@ const asteriskFiles = {
     '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
 }
 
-/**
- * Builds the packages of the earlier releases and of the current source. The former are left
- * uncompressed, because compression would take most of the time. They are built with today's
- * libraries, two of which they import under aliases that no longer exist.
- */
+/** Builds the packages of the earlier releases and of the current source. */
 async function buildPackages(): Promise<void> {
-  const script = `mkdir "$3"; cd "$3"; git -C "$1" archive "$2" | tar -x
-    sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
-    sed -i -E 's,@chainsafe/libp2p-(noise|yamux),@libp2p/\\1,' src/cluster/network/libp2p-node.ts
-    ln -s "$1/node_modules"; npm run deb; mv *.deb "../$3.deb"`
   for (const release of new Set(releases)) {
-    await execFileAsync('sh', ['-ec', script, 'sh', root, revisions[release], release], {
-      cwd: directory,
-    })
+    await copyFile(
+      await buildDebianPackageOf(revisions[release]),
+      join(directory, `${release}.deb`),
+    )
   }
   const { uncompressed } = await buildDebianPackage()
   await copyFile(join(root, uncompressed), join(directory, 'today.deb'))

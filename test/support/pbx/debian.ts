@@ -1,20 +1,12 @@
 /** Boots fresh Debian systems, with systemd and without Node.js, in Linux namespaces. */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import {
-  accessSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-} from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { TestContext } from 'vitest'
+import { sharedCacheDirectory } from '../cache.ts'
 import { until } from '../wait.ts'
 
 const execFileAsync = promisify(execFile)
@@ -137,21 +129,7 @@ export class DebianSystem {
   }
 }
 
-/**
- * The directory in which Debian root file systems are cached, because creating one takes minutes.
- */
-const cacheDirectory =
-  process.env['LAMPFIELD_TEST_CACHE'] ??
-  join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
-
-function isWritable(directory: string): boolean {
-  try {
-    accessSync(directory, constants.W_OK)
-    return true
-  } catch {
-    return false
-  }
-}
+const cacheDirectory = sharedCacheDirectory(join(import.meta.dirname, '../../..'))
 
 const withSystemd = (packages: readonly string[]): string[] => ['adduser', 'systemd', ...packages]
 const rootOf = (suite: string, packages: readonly string[]): string =>

@@ -9,7 +9,7 @@ import { readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { bundle } from '../bundle.ts'
+import { bundle, releasesDirectory } from '../bundle.ts'
 import { Lan, type Lifetime } from '../lan.ts'
 import { until } from '../wait.ts'
 import { debianWithAsterisk } from './debian.ts'
@@ -28,10 +28,10 @@ export interface PbxTemplate {
 
 /**
  * Makes a directory the root file system of the new namespaces. Changes go to an in-memory overlay,
- * and disappear with the namespaces.
+ * and disappear with the namespaces. The repository is at /srv, and earlier releases keep their path.
  */
 const boot = `set -e
-root=$1 repository=$2 node=$3 scratch=$4
+root=$1 repository=$2 node=$3 scratch=$4 releases=$5
 mount -t tmpfs tmpfs "$scratch"
 mkdir "$scratch/upper" "$scratch/work" "$scratch/root"
 mount -t overlay overlay -o "lowerdir=$root,upperdir=$scratch/upper,workdir=$scratch/work" "$scratch/root"
@@ -39,6 +39,8 @@ cd "$scratch/root"
 mount -t proc proc proc
 mount --rbind /dev dev
 mount --bind "$repository" srv
+mkdir -p "$releases" ".$releases"
+mount --bind -o ro "$releases" ".$releases"
 touch usr/bin/node
 mount --bind "$node" usr/bin/node
 pivot_root . mnt
@@ -111,6 +113,7 @@ export class PbxServer {
       repository,
       process.execPath,
       scratch,
+      releasesDirectory,
     ]
     const namespaceProcess = spawn('ip', command, { stdio: ['ignore', 'pipe', 'inherit'] })
     lifetime.onTestFinished(async () => {
