@@ -2,7 +2,6 @@
  * Generates the benchmark figures that other documents quote. They are read from the tables in
  * measurements.md, so the documents cannot disagree with those tables.
  */
-import { products } from '../products.ts'
 import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
 import { readSection } from './sections.ts'
 import { formatFigure, formatCapped, type Summary } from './statistics.ts'
@@ -24,7 +23,6 @@ interface Quotation {
 export const quotations: readonly Quotation[] = [
   { file: 'README.md', section: 'bench', quote: formatConvergence },
   { file: 'README.md', section: 'recovery', quote: formatRecovery },
-  { file: 'README.md', section: 'versus', quote: formatAlternatives },
   { file: 'bench/README.md', section: 'bench', quote: formatFindings },
   { file: 'src/manual/limits.md', section: 'bench', quote: formatExtrapolation },
 ]
@@ -47,7 +45,7 @@ function formatConvergence(tables: string): string {
 
 function formatRecovery(tables: string): string {
   const rows = ['Lampfield', 'SIP publication', 'res_corosync']
-  const columns = ['a change', 'Asterisk crashes', 'power loss', 'a partition heals', 'a restart']
+  const columns = ['Asterisk crashes', 'a restart', 'power loss', 'a partition heals']
   const cellsOf = (row: string): string[] =>
     columns.map((column) => describeTime(readFigure(tables, 'recovery', row, `${column} (ms)`)))
 
@@ -60,31 +58,6 @@ function formatRecovery(tables: string): string {
   )
   const version = versionOf(tables, 'recovery', 'Asterisk')
   return `The median time for which a remote lamp stays wrong, on two real servers with Asterisk ${version} and ${releaseOf(tables, 'recovery')}:\n\n${table}`
-}
-
-function formatAlternatives(tables: string): string {
-  const section = readSection(tables, 'versus') ?? ''
-  const rows = ['Lampfield', 'y-websocket', 'automerge-repo', 'NATS JetStream', 'Redis']
-
-  function cellsOf(row: string): string[] {
-    const { serve, reportsFailure } = products[row]!
-    const timeOf = (measure: string): string =>
-      describeTime(readFigure(tables, 'versus', row, measure))
-    const rate = readSummary(section, row, '20,000 at once (changes/s)')
-
-    return [
-      `${row} ${versionOf(tables, 'versus', row)}`,
-      serve === undefined ? 'none' : 'one',
-      timeOf('single change (ms)'),
-      rate === undefined ? 'did not finish' : formatFigure(rate.median),
-      reportsFailure ? timeOf('silent host detected (ms)') : 'not measured',
-    ]
-  }
-
-  return tableOf(
-    ['', 'central server', 'a change', 'a burst (changes/s)', 'a silent host is detected'],
-    rows.map(cellsOf),
-  )
 }
 
 /** Reads the version of a product from the text below a suite's table. */
