@@ -2,6 +2,8 @@
  * Feature flags that any server can change. `PUT /checkout` enables the flag "checkout", `DELETE
  * /checkout` disables it, and `GET /checkout` returns its value.
  */
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { createNode, defineChannel, LampfieldError, type Node } from 'lampfield'
 import { serve } from './serve.ts'
 
@@ -17,7 +19,7 @@ const flags = defineChannel({
 /** Each node locks its data directory, so take the first one that no other copy is using. */
 async function startNode(): Promise<Node> {
   for (let copy = 1; ; copy += 1) {
-    const dataDirectory = `flags-data/${copy}`
+    const dataDirectory = join(tmpdir(), 'lampfield-flags', String(copy))
     const node = createNode({ cluster: 'flags', channels: [flags], dataDirectory })
     try {
       await node.start()

@@ -12,12 +12,13 @@ const node = createNode({ cluster: 'chat', channels: [online] })
 await node.start()
 
 let port = 8080
-const http = createServer((_, response) => response.end('Connect a WebSocket.')).listen(port)
+const http = createServer((_, response) => response.end('Connect a WebSocket.'))
+http.listen(port, '127.0.0.1')
 const server = new WebSocketServer({ server: http })
-server.on('listening', () => console.log(`Listening on ws://localhost:${port}/`))
+server.on('listening', () => console.log(`Listening on ws://127.0.0.1:${port}/`))
 server.on('error', (error: NodeJS.ErrnoException) => {
   if (error.code !== 'EADDRINUSE') throw error
-  http.listen(++port)
+  http.listen(++port, '127.0.0.1')
 })
 
 server.on('connection', (socket, { url = '' }) => {

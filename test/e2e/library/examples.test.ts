@@ -32,10 +32,12 @@ class ExampleProcess {
   start(): void {
     const cwd = join(directory, this.host)
     mkdirSync(cwd, { recursive: true })
+    // Hosts share /tmp, where `flags` saves its data. The other examples keep tsx's cache there.
+    const ownTmp = this.args.at(-1)!.includes('flags') ? { TMPDIR: cwd } : {}
     this.#process = spawn('ip', ['netns', 'exec', this.host, process.execPath, ...this.args], {
       cwd,
       // Lets tsx resolve `lampfield` to the sources, as it does inside a clone.
-      env: { ...process.env, TSX_TSCONFIG_PATH: join(root, 'tsconfig.json') },
+      env: { ...process.env, ...ownTmp, TSX_TSCONFIG_PATH: join(root, 'tsconfig.json') },
       stdio: ['ignore', 'pipe', 'pipe'],
     })
     this.#process.stdout!.on('data', (data) => void (this.output += data))
@@ -240,6 +242,10 @@ describe('two copies on one host', () => {
     open(a, 'ann')
     open(b, 'bob')
     await expectOutput([a, b], 'Online: ["ann","bob"]')
+    const sockets = execFileSync('ip', ['netns', 'exec', a.host, 'ss', '-Htln'], {
+      encoding: 'utf8',
+    })
+    expect(sockets.match(/\S+:808\d\b/g)?.sort()).toEqual(['127.0.0.1:8080', '127.0.0.1:8081'])
 
     await interruptTwice(a)
     await expect.poll(() => b.output).toMatch(/\["bob"\]\n$/)
@@ -249,6 +255,7 @@ describe('two copies on one host', () => {
     const [a, b] = await startTwoCopies(context, 'flags')
     a.request('checkout', 'PUT')
     await expectOutput([a, b], 'checkout is on')
+    await expectOutput([a, b], `Saving the flags in ${join(directory, a.host, 'lampfield-flags')}`)
 
     await interruptTwice(a)
     await interruptTwice(b)
