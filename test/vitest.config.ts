@@ -77,6 +77,8 @@ const config: ViteUserConfig = defineConfig({
           // Share modules between test files, because loading libp2p takes longer than running most
           // of these files. The slow tier does the same.
           isolate: false,
+          // The concurrent tests of the bridge mostly wait.
+          maxConcurrency: 12,
         },
       },
       { extends: true, test: { name: 'slow', include: slow, isolate: false } },

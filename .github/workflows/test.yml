@@ -25,7 +25,7 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       # Unset CI, so that tests that need root or Prometheus are reported as skipped instead of failing.
-      - run: unset CI && npm ci && npm test
+      - run: unset CI && npm ci && npm test && npm run test:slow -- .portable.
 
   macos:
     runs-on: macos-latest
@@ -39,7 +39,7 @@ jobs:
           node-version: 24
           cache: npm
       - run: npm ci && npx lampfield demo
-      - run: unset CI && npm test
+      - run: unset CI && npm test && npm run test:slow -- .portable.
 
   windows:
     runs-on: windows-latest

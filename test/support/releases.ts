@@ -27,9 +27,13 @@ export function releasesSince(oldest: Release): Release[] {
 
 /** Loads `createNode` from an earlier release, for use as the `release` of a virtual server. */
 export async function libraryOf(release: Release): Promise<typeof createNode> {
-  const path = await bundleRevision(revisions[release], 'index')
-  // Workaround: Yjs warns if it finds this marker of another copy (yjs/yjs#438). Each release has
-  // its own copy, and the releases exchange only bytes.
+  return (await importLibrary(await bundleRevision(revisions[release], 'index'))).createNode
+}
+
+/** Loads another copy of the library from a bundle. */
+export function importLibrary(path: string): Promise<typeof import('lampfield')> {
+  // Workaround: Yjs warns if it finds this marker of another copy (yjs/yjs#438). Each bundle has
+  // its own copy, and the copies exchange only bytes.
   Reflect.deleteProperty(globalThis, '__ $YJS$ __')
-  return ((await import(path)) as typeof import('lampfield')).createNode
+  return import(path)
 }

@@ -5,6 +5,7 @@
 import { defineChannel, latestReducer } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { waitUntil } from '../../support/virtual-wait.ts'
 
 const notes = {
   name: 'notes',
@@ -43,7 +44,7 @@ describe('a channel callback that throws for a key written by another node', () 
       ])
 
       await writer!.node.unset('notes', 'bad')
-      await cluster.waitFor(() => alarms().length === 0, 70_000)
+      await waitUntil(cluster, () => alarms().length === 0, 70_000, 500)
     },
   )
 })

@@ -21,6 +21,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../../src/cluster/environment.ts'
 import { bundle } from '../../../support/bundle.ts'
 import { makeTempDirectory } from '../../../support/machine.ts'
+import { importLibrary } from '../../../support/releases.ts'
 
 const directory = makeTempDirectory()
 const bundledLibrary = await bundle('src/index.ts')
@@ -106,7 +107,7 @@ describe('the lock of the data directory', () => {
   const attempts = {
     'the same library': (data: string) => tryStart(createNode(optionsFor(data))),
     'a second copy of the library': async (data: string) =>
-      tryStart((await import(bundledLibrary)).createNode(optionsFor(data))),
+      tryStart((await importLibrary(bundledLibrary)).createNode(optionsFor(data))),
     'a symbolic link'(data: string) {
       symlinkSync(data, `${data}-link`)
       return tryStart(createNode(optionsFor(`${data}-link`)))
