@@ -33,7 +33,7 @@ Sizes. A LIST has commas. Each curve has a point for each value of its own list,
   --nodes LIST         nodes in the cluster, 2 to 200
   --keys N             keys that each node changes
   --loss LIST          packet loss in percent, 0 to 50; for the simulated suites and tcp-loss
-  --partition LIST     duration of a simulated network partition in seconds, up to 3600
+  --partition LIST     duration of a network partition in seconds, up to 3600; for cuts and outages
   --seed N             seed of the simulation (default 1)
   --heartbeat MS       heartbeat interval in the suite cost (default 5000)
 
@@ -192,7 +192,10 @@ function validateNames(names: readonly string[], table: object): string[] {
 
 function assertSizesFit({ suites: chosen, sizes }: BenchOptions, values: FlagValues): void {
   const plans = chosen.flatMap((name) => suites[name]!.plan?.(sizes) ?? [])
-  const givenFlag = sizeFlags.find((flag) => values[flag] !== undefined)
+  const givenFlag = sizeFlags.find(
+    (flag) =>
+      values[flag] !== undefined && !chosen.some((name) => suites[name]!.columnsFlag === flag),
+  )
   if (givenFlag !== undefined && plans.length === 0) {
     exitWithUsageError(`the sizes of ${chosen.join(', ')} are fixed: leave out --${givenFlag}`)
   }

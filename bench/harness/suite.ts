@@ -67,9 +67,11 @@ export interface Suite {
    * its x value, as in "8 nodes".
    */
   readonly axis?: Axis
+  /** The size option whose values are the columns of a suite that has no `plan`. */
+  readonly columnsFlag?: 'partition'
   /**
    * Returns the rows that the suite will produce, so that they can be printed one by one as they
-   * complete. Only suites whose sizes can be set on the command line implement this.
+   * complete. Only suites whose rows can be set on the command line implement this.
    */
   plan?(sizes: Sizes): Plan
   run(bench: Bench): Promise<void>

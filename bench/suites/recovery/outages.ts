@@ -13,7 +13,9 @@ import { formatCount, type Bench, type Row, type Suite } from '../../harness/sui
 import { now } from '../../harness/time.ts'
 
 const pairsPerNetwork = 7
-const lengthsSeconds = [5, 60, 300]
+
+const lengthsSecondsOf = ({ sizes }: Bench): readonly number[] =>
+  sizes.partitionSeconds ?? [5, 60, 300]
 
 /**
  * A partition lasts up to this much longer than planned, so that its end is not in step with a
@@ -67,6 +69,7 @@ export const outages: Suite = {
   title: `Time to heal, by the length of the partition, in ${formatCount(pairsPerNetwork, 'pair')} of daemons for each row`,
   network: 'namespaces',
   needs: ['perl', 'nft'],
+  columnsFlag: 'partition',
 
   async run(bench) {
     await using cleanup = new Cleanup()
@@ -75,7 +78,7 @@ export const outages: Suite = {
     for (const [name, createPair] of Object.entries(networks)) {
       const row = bench.beginRow(name)
       // Fix the order of the rows, which would otherwise follow the first result of each.
-      row.add(measureOf(lengthsSeconds[0]!))
+      row.add(measureOf(lengthsSecondsOf(bench)[0]!))
       for (const _ of range(pairsPerNetwork)) {
         const pair = await createPair(cleanup)
         const { hosts, mdns } = pair
@@ -137,7 +140,7 @@ async function measurePair(
   cluster: Cluster,
   pair: HostPair,
 ): Promise<void> {
-  for (const [round, seconds] of lengthsSeconds.entries()) {
+  for (const [round, seconds] of lengthsSecondsOf(bench).entries()) {
     const victim = pair.hasCrashes === true ? await startTemporaryNodes(bench, pair, 1) : undefined
     await sleep(linkSettleMs + Math.random() * timerCycleMs)
     pair.setConnected(false)
