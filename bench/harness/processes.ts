@@ -5,7 +5,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { basename } from 'node:path'
-import { sum } from './numbers.ts'
+import { range, sum } from './numbers.ts'
 import { isWindows } from '../../src/user-io/platform.ts'
 
 export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
@@ -39,6 +39,17 @@ export function cpuMs(executable?: string): number {
     ({ name }) => executable === undefined || name === executable,
   )
   return sum(selected.flatMap(({ pid }) => unlessExited(() => cpuMsOf(pid))))
+}
+
+/** Returns the numbers of the cores on which this process may run. */
+export function allowedCores(): number[] {
+  const status = readFileSync('/proc/self/status', 'latin1')
+  const list = /^Cpus_allowed_list:\s*(\S+)/m.exec(status)![1]!
+
+  return list.split(',').flatMap((span) => {
+    const [first = 0, last = first] = span.split('-').map(Number)
+    return range(last - first + 1).map((offset) => first + offset)
+  })
 }
 
 export interface Memory {

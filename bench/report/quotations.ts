@@ -4,8 +4,8 @@
  */
 import { limitMs, partitionMs } from '../suites/asterisk/recovery.ts'
 import { readSection } from './sections.ts'
-import { formatFigure, formatCapped, type Summary } from './statistics.ts'
-import { readSummary } from './table.ts'
+import { formatFigure, formatCapped } from './statistics.ts'
+import { readSummary, type TableCell } from './table.ts'
 
 /**
  * Thrown when a published table lacks a figure that a document quotes, because it was measured with
@@ -44,17 +44,25 @@ function formatConvergence(tables: string): string {
 }
 
 function formatRecovery(tables: string): string {
-  const rows = ['Lampfield', 'SIP publication', 'res_corosync']
   const columns = ['Asterisk crashes', 'a restart', 'power loss', 'a partition heals']
-  const cellsOf = (row: string): string[] =>
-    columns.map((column) => describeTime(readFigure(tables, 'recovery', row, `${column} (ms)`)))
+  const cellsOf = (section: string, row: string): string[] =>
+    columns.map((column) => describeTime(readFigure(tables, section, row, `${column} (ms)`)))
+
+  // Few builds of Asterisk have res_corosync, so its row is usually from a run on another Asterisk.
+  const corosyncRow = readSection(tables, 'recovery')?.includes('| res_corosync ')
+    ? ['res_corosync', ...cellsOf('recovery', 'res_corosync')]
+    : [
+        `res_corosync (Asterisk ${versionOf(tables, 'res_corosync', 'Asterisk')})`,
+        ...cellsOf('res_corosync', 'res_corosync'),
+      ]
+  const rows = ['Lampfield', 'SIP publication'].map((row) => [row, ...cellsOf('recovery', row)])
 
   const table = tableOf(
     [
       '',
       ...columns.map((column) => column.replace('partition', `${partitionMs / 1000} s partition`)),
     ],
-    rows.map((row) => [row, ...cellsOf(row)]),
+    [...rows, corosyncRow],
   )
   const version = versionOf(tables, 'recovery', 'Asterisk')
   return `The median time for which a remote lamp stays wrong, on two real servers with Asterisk ${version} and ${releaseOf(tables, 'recovery')}:\n\n${table}`
@@ -79,31 +87,37 @@ function releaseOf(tables: string, suite: string): string {
  * Formats a median recovery time. Adds "at times over 30 s" if some repetitions never recovered,
  * which the median alone would hide.
  */
-export function describeTime({ median, high }: Summary): string {
+export function describeTime(cell: TableCell): string {
+  const { median, high } = cell
   const overLimit = formatCapped(Infinity, limitMs)
-  if (median === Infinity) return overLimit
+  if (median === Infinity) return withSampleNote(overLimit, cell)
 
   const time = median < 1000 ? `${formatFigure(median)} ms` : `${formatFigure(median / 1000)} s`
-  return high === Infinity ? `${time}, at times ${overLimit}` : time
+  return high === Infinity ? `${time}, at times ${overLimit}` : withSampleNote(time, cell)
+}
+
+/** Every quoted figure passes through here, so that none hides that it rests on one sample. */
+function withSampleNote(text: string, { isOneSample }: TableCell): string {
+  return isOneSample === true ? `${text} (one sample)` : text
 }
 
 function formatFindings(tables: string): string {
-  const change = columnReader(tables, 'headline', 'single change (ms)')
-  const memory = columnReader(tables, 'memory', 'resident (MB)')
+  const change = columnReader(tables, 'headline', 'single change (ms)', 'ms')
+  const memory = columnReader(tables, 'memory', 'resident (MB)', 'MB')
   const nodeVersion = readSection(tables, 'memory')?.match(/Node\sv(\d+)/)?.[1]
-  const dropped = columnReader(tables, 'headline', 'silent host detected (ms)')
-  const found = columnReader(tables, 'discovery', 'it has found all others (ms)')
-  const received = columnReader(tables, 'convergence', 'received by each node (kB)')
-  const idle = columnReader(tables, 'versus', 'idle: processor (% of a core)')
+  const dropped = columnReader(tables, 'headline', 'silent host detected (ms)', 'ms')
+  const found = columnReader(tables, 'discovery', 'it has found all others (ms)', 'ms')
+  const received = columnReader(tables, 'convergence', 'received by each node (kB)', 'kB')
+  const idle = columnReader(tables, 'versus', 'idle: processor (% of a core)', '%')
   const rate = columnReader(tables, 'versus', '20,000 at once (changes/s)')
 
   return [
-    `- [Convergence](measurements.md#convergence): three daemons converge ${change(daemon)} ms after a change, and corosync after ${change('corosync')} ms.`,
-    `- [Failure detection](measurements.md#convergence): the states of a silent host are dropped after ${dropped(daemon)} ms. corosync reports it after ${dropped('corosync')} ms.`,
-    `- [Discovery](measurements.md#discovery): a node has found 7 others by mDNS ${found('8 nodes')} ms after its start.`,
-    `- [Traffic](measurements.md#traffic): when all nodes write at once, each receives ${received('10 nodes')} kB among 10 simulated nodes, and ${received('100 nodes')} kB among 100.`,
-    `- [Idle CPU](measurements.md#compared-with-other-products): one of three daemons uses ${idle(daemon)} % of a core, corosync ${idle('corosync')} %, and Serf ${idle('Serf')} %.`,
-    `- [Memory](measurements.md#memory): an idle daemon uses ${memory('idle')} MB with Node.js ${nodeVersion}.`,
+    `- [Convergence](measurements.md#convergence): three daemons converge ${change(daemon)} after a change, and corosync after ${change('corosync')}.`,
+    `- [Failure detection](measurements.md#convergence): the states of a silent host are dropped after ${dropped(daemon)}. corosync reports it after ${dropped('corosync')}.`,
+    `- [Discovery](measurements.md#discovery): a node has found 7 others by mDNS ${found('8 nodes')} after its start.`,
+    `- [Traffic](measurements.md#traffic): when all nodes write at once, each receives ${received('10 nodes')} among 10 simulated nodes, and ${received('100 nodes')} among 100.`,
+    `- [Idle CPU](measurements.md#compared-with-other-products): one of three daemons uses ${idle(daemon)} of a core, corosync ${idle('corosync')}, and Serf ${idle('Serf')}.`,
+    `- [Memory](measurements.md#memory): an idle daemon uses ${memory('idle')} with Node.js ${nodeVersion}.`,
     `- [Throughput](measurements.md#compared-with-other-products): the library replicates ${rate('Lampfield')} changes a second. corosync delivers ${rate('corosync')}, or ${rate('corosync, many changes in a message')} with batching.`,
   ].join('\n')
 }
@@ -113,25 +127,31 @@ function formatFindings(tables: string): string {
  * grow linearly with the number of nodes in a full mesh, which Lampfield uses for up to 200 nodes.
  */
 function formatExtrapolation(tables: string): string {
-  const measured = (suite: string, row: string, measure: string): number =>
-    readFigure(tables, suite, row, measure).median
+  const pairMs = readFigure(
+    tables,
+    'connection',
+    'each later one',
+    'processor time at both ends (ms)',
+  )
+  const changeMicroseconds = readFigure(tables, 'scale', '16 nodes', 'processor for a change (µs)')
+  const changeBytes = readFigure(tables, 'scale', '16 nodes', 'sent for a change (bytes)')
 
-  const pairMs = measured('connection', 'each later one', 'processor time at both ends (ms)')
-  const changeMicroseconds = measured('scale', '16 nodes', 'processor for a change (µs)')
-  const changeBytes = measured('scale', '16 nodes', 'sent for a change (bytes)')
-
-  const costsPerMember = {
-    'CPU for one change a second on every server (% of a core)': (100 * changeMicroseconds) / 1e6,
-    'traffic for these changes (Mbit/s)': (8 * changeBytes) / 1e6,
-    'CPU time for the handshakes after a start (s)': pairMs / 2 / 1000,
-  }
   const sizes = [50, 100, 200]
+  const rowOf = (name: string, cell: TableCell, toRowUnit: number): string[] => [
+    withSampleNote(name, cell),
+    ...sizes.map((nodes) => formatFigure(nodes * cell.median * toRowUnit)),
+  ]
   return tableOf(
     ['cost of one node, extrapolated', ...sizes.map((nodes) => `${formatFigure(nodes)} nodes`)],
-    Object.entries(costsPerMember).map(([name, cost]) => [
-      name,
-      ...sizes.map((nodes) => formatFigure(nodes * cost)),
-    ]),
+    [
+      rowOf(
+        'CPU for one change a second on every server, in % of a core',
+        changeMicroseconds,
+        100 / 1e6,
+      ),
+      rowOf('traffic for these changes, in Mbit/s', changeBytes, 8 / 1e6),
+      rowOf('CPU time for the handshakes after a start, in seconds', pairMs, 1 / 2 / 1000),
+    ],
   )
 }
 
@@ -141,11 +161,19 @@ function tableOf(head: readonly string[], body: readonly (readonly string[])[]):
 }
 
 /** Returns a function that looks up a row's formatted median in one column of a published table. */
-function columnReader(tables: string, suite: string, measure: string): (row: string) => string {
-  return (row) => formatFigure(readFigure(tables, suite, row, measure).median)
+function columnReader(
+  tables: string,
+  suite: string,
+  measure: string,
+  unit = '',
+): (row: string) => string {
+  return (row) => {
+    const cell = readFigure(tables, suite, row, measure)
+    return withSampleNote(`${formatFigure(cell.median)} ${unit}`.trimEnd(), cell)
+  }
 }
 
-function readFigure(tables: string, suite: string, row: string, measure: string): Summary {
+function readFigure(tables: string, suite: string, row: string, measure: string): TableCell {
   const figure = readSummary(readSection(tables, suite) ?? '', row, measure)
   if (figure === undefined) {
     throw new MissingFigureError(`the table of ${suite} lacks "${measure}" for "${row}"`)

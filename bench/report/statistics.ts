@@ -9,6 +9,10 @@ export interface Summary {
   readonly high: number
 }
 
+/** Follows each figure that rests on one sample. */
+export const oneSampleMark = '†'
+export const oneSampleNote = `${oneSampleMark} One sample: a single reading, or a total over one run.`
+
 export function summarise(samples: readonly number[]): Summary {
   const sorted = samples.toSorted((a, b) => a - b)
   const quantile = (fraction: number): number => sorted[Math.floor(sorted.length * fraction)]!

@@ -1,6 +1,6 @@
 /** Renders a suite's results as a Markdown table, and parses figures back out of such a table. */
 import { labelOf, type SuiteResult, type ResultRow } from './result.ts'
-import { formatCapped, summarise, type Summary } from './statistics.ts'
+import { formatCapped, oneSampleMark, summarise, type Summary } from './statistics.ts'
 
 export const cellLegend =
   'A cell such as "500 (330 to 670)" has the median, and the spread in brackets: the whole range, or ' +
@@ -39,11 +39,15 @@ export function padCells(cells: readonly string[], widths: readonly number[]): s
   return cells.map((cell, column) => cell.padEnd(widths[column]!))
 }
 
+export interface TableCell extends Summary {
+  readonly isOneSample?: boolean
+}
+
 /**
  * Parses the median and spread from one cell of a Markdown table, or returns undefined if there is
  * no such cell. "over 30 s" is read as Infinity.
  */
-export function readSummary(markdown: string, row: string, measure: string): Summary | undefined {
+export function readSummary(markdown: string, row: string, measure: string): TableCell | undefined {
   const lines = markdown.match(/^\|.+/gm) ?? []
   const [head = [], ...body] = lines.map((line) => line.split(/ *\| */).slice(1))
   const cell = body.find(([name]) => name === row)?.[head.indexOf(measure)]
@@ -52,7 +56,9 @@ export function readSummary(markdown: string, row: string, measure: string): Sum
     text.startsWith('over') ? Infinity : Number(text),
   )
   if (median === undefined) return undefined
-  return { median, low: low ?? median, high: high ?? median }
+
+  const isOneSample = cell?.endsWith(oneSampleMark) === true
+  return { median, low: low ?? median, high: high ?? median, isOneSample }
 }
 
 function formatCell(samples: readonly number[], limitMs = Infinity): string {
@@ -64,5 +70,6 @@ function formatCell(samples: readonly number[], limitMs = Infinity): string {
   const [low, median, high] = [summary.low, summary.median, summary.high].map((value) =>
     formatCapped(value, limitMs),
   )
+  if (samples.length === 1) return `${median} ${oneSampleMark}`
   return low === high ? median! : `${median} (${low} to ${high})`
 }

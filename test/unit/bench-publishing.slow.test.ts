@@ -1,0 +1,92 @@
+/** Tests what the published tables and their quotations say about the origin of a figure. */
+import { describe, expect, test } from 'vitest'
+import { tablesFile, withResult } from '../../bench/report/publish.ts'
+import { quotations } from '../../bench/report/quotations.ts'
+import { SuiteResult } from '../../bench/report/result.ts'
+import { readSection } from '../../bench/report/sections.ts'
+import { suites } from '../../bench/suites.ts'
+import { read } from '../support/manual-pages.ts'
+
+/** Returns measurements.md after a run of a suite in which every cell got the same samples. */
+function publish(
+  suite: string,
+  rows: readonly string[],
+  measures: readonly string[],
+  samples: readonly number[],
+): string {
+  const result = new SuiteResult(suite, suites[suite]!, { seed: 1, heartbeatMs: 1, isQuick: false })
+  for (const name of rows) {
+    for (const measure of measures) result.add({ name }, measure, samples)
+  }
+  result.remarks.add('All servers ran Asterisk 99.1.')
+  return withResult(read(tablesFile), result, { machine: 'Lampfield 9.9.9', load: 1 })
+}
+
+function quote(tables: string, file: string, section: string): string {
+  return quotations.find((each) => each.file === file && each.section === section)!.quote(tables)
+}
+
+const recoveryColumns = ['Asterisk crashes', 'a restart', 'power loss', 'a partition heals'].map(
+  (column) => `${column} (ms)`,
+)
+
+describe('a figure that rests on one sample', () => {
+  const cases = [
+    {
+      suite: 'recovery',
+      rows: ['Lampfield', 'SIP publication'],
+      measures: recoveryColumns,
+      file: 'README.md',
+      section: 'recovery',
+      line: /^\| Lampfield .*/m,
+    },
+    {
+      suite: 'memory',
+      rows: ['idle'],
+      measures: ['resident (MB)'],
+      file: 'bench/README.md',
+      section: 'bench',
+      line: /.*an idle daemon.*/,
+    },
+    {
+      suite: 'scale',
+      rows: ['16 nodes'],
+      measures: ['processor for a change (µs)', 'sent for a change (bytes)'],
+      file: 'src/manual/limits.md',
+      section: 'bench',
+      line: /.*traffic for.*/,
+    },
+  ]
+
+  test.for(cases)('says so in the table of $suite, and in $file', (each) => {
+    const tables = publish(each.suite, each.rows, each.measures, [70])
+
+    expect(readSection(tables, each.suite)).toMatch(/\| 70 † [^]*^† One sample/m)
+    expect(quote(tables, each.file, each.section).match(each.line)?.[0]).toContain('(one sample)')
+  })
+
+  test.for(cases)('differs from equal samples in $suite, and in $file', (each) => {
+    const tables = publish(each.suite, each.rows, each.measures, [70, 70])
+
+    expect(readSection(tables, each.suite)).not.toContain('†')
+    expect(quote(tables, each.file, each.section).match(each.line)?.[0]).not.toContain('sample')
+  })
+})
+
+describe('the row of res_corosync', () => {
+  test('outlasts a run without that module, and keeps its own version of Asterisk', () => {
+    const tables = publish('recovery', ['Lampfield', 'SIP publication'], recoveryColumns, [70, 70])
+    const comparison = quote(tables, 'README.md', 'recovery')
+
+    expect(readSection(tables, 'res_corosync')).toBe(readSection(read(tablesFile), 'res_corosync'))
+    expect(comparison).toContain('with Asterisk 99.1 and Lampfield 9.9.9')
+    expect(comparison).toMatch(/^\| res_corosync \(Asterisk (?!99)[\d.]+\) \| (?!70 ms)/m)
+  })
+
+  test('is quoted from a run that has that module', () => {
+    const rows = ['Lampfield', 'SIP publication', 'res_corosync']
+    const tables = publish('recovery', rows, recoveryColumns, [70, 70])
+
+    expect(quote(tables, 'README.md', 'recovery')).toContain('| res_corosync | 70 ms |')
+  })
+})
