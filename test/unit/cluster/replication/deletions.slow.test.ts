@@ -231,39 +231,48 @@ describe('the values of a departed server', () => {
 })
 
 describe('a cluster with an earlier release', () => {
-  test.for(['0.3', '0.4', '0.5', '0.6', '0.7', '0.8', '0.9', '1.0', '1.1', '1.2', '1.3'] as const)(
-    'converges on values, deletions and expiries with %s',
-    async (release) => {
-      const [cluster, a, b, old] = await startVirtualCluster(3, {
-        ...nodeOptions,
-        channels: ['mwi'],
-      })
-      await old.stop()
-      old.release = await libraryOf(release)
-      await old.start()
-      const counts = { newMessages: 1, oldMessages: 0 }
-      for (let number = 0; number < 900; number += 1) {
-        void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
-      }
-      // Create a three-way tie: every server writes this mailbox with time 0, which marks a first
-      // report from Asterisk.
-      for (const [newMessages, { node }] of [old, b, a].entries()) {
-        void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
-      }
-      await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
-      await cluster.pass(2000)
-      await b.stop()
-      await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
-      await cluster.pass(20_000)
-      expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
-      expect(a.node.list('mwi')).toHaveLength(899)
-      const bytesReceived = (): number =>
-        a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
-      const before = bytesReceived()
-      await cluster.pass(60_000)
-      // The departed server's values alone take 30 kB, so this limit shows that they are not being
-      // sent again.
-      expect(bytesReceived() - before).toBeLessThan(20_000)
-    },
-  )
+  test.for([
+    '0.3',
+    '0.4',
+    '0.5',
+    '0.6',
+    '0.7',
+    '0.8',
+    '0.9',
+    '1.0',
+    '1.1',
+    '1.2',
+    '1.3',
+    '1.4',
+  ] as const)('converges on values, deletions and expiries with %s', async (release) => {
+    const [cluster, a, b, old] = await startVirtualCluster(3, {
+      ...nodeOptions,
+      channels: ['mwi'],
+    })
+    await old.stop()
+    old.release = await libraryOf(release)
+    await old.start()
+    const counts = { newMessages: 1, oldMessages: 0 }
+    for (let number = 0; number < 900; number += 1) {
+      void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
+    }
+    // Create a three-way tie: every server writes this mailbox with time 0, which marks a first
+    // report from Asterisk.
+    for (const [newMessages, { node }] of [old, b, a].entries()) {
+      void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
+    }
+    await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
+    await cluster.pass(2000)
+    await b.stop()
+    await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
+    await cluster.pass(20_000)
+    expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
+    expect(a.node.list('mwi')).toHaveLength(899)
+    const bytesReceived = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
+    const before = bytesReceived()
+    await cluster.pass(60_000)
+    // The departed server's values alone take 30 kB, so this limit shows that they are not being
+    // sent again.
+    expect(bytesReceived() - before).toBeLessThan(20_000)
+  })
 })

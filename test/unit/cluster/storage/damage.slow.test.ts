@@ -201,7 +201,7 @@ describe('a damaged store', () => {
 })
 
 describe('a store with checksums', () => {
-  test.for(['0.5', '0.6', '0.7', '0.8', '0.9', '1.0', '1.1', '1.2', '1.3'] as const)(
+  test.for(['0.5', '0.6', '0.7', '0.8', '0.9', '1.0', '1.1', '1.2', '1.3', '1.4'] as const)(
     'survives a downgrade to %s and back',
     async (release) => {
       const dataDirectory = await createDataDirectoryWith(phoneNumbers)
