@@ -15,6 +15,12 @@ import type { Problem } from '../api/schemas.ts'
  */
 const baseUrl = location.origin + location.pathname.replace(/\/[^/]*$/, '')
 
+/**
+ * This header gets a request past the daemon's cross-origin check. The header also prevents a 401
+ * response from opening the browser's password dialog while the user is working.
+ */
+const headers = { 'x-requested-with': 'lampfield' }
+
 export function urlOf({ path, parameters }: HttpRequest): string {
   const query = parameters.toString()
   return query === '' ? baseUrl + path : `${baseUrl}${path}?${query}`
@@ -40,9 +46,7 @@ export async function sendRequest<Id extends JsonRoute>(
   const isForm = method === 'PUT'
   const response = await fetch(isForm ? baseUrl + path : urlOf(httpRequest), {
     method,
-    // This header gets the request past the daemon's cross-origin check. The header also prevents a
-    // 401 response from opening the browser's password dialog while the user is working.
-    headers: { 'x-requested-with': 'lampfield' },
+    headers,
     body: isForm ? parameters : null,
     signal: AbortSignal.timeout(timeoutMs),
   })
@@ -60,6 +64,24 @@ export async function fetchJson<Id extends JsonRoute>(
 ): Promise<{ readonly data: ResponseOf<Id>; readonly headers: Headers }> {
   const response = await sendRequest(id, request)
   return { data: (await response.json()) as ResponseOf<Id>, headers: response.headers }
+}
+
+/**
+ * Returns the daemon's message if it refuses event streams because too many are open. An
+ * `EventSource` does not reveal why it failed, so this asks for a stream of its own.
+ */
+export async function fetchStreamRefusal(timeoutMs: number): Promise<string | undefined> {
+  const response = await fetch(urlOf(buildRequest('getEvents', { query: {} })), {
+    headers,
+    signal: AbortSignal.timeout(timeoutMs),
+  })
+  if (response.headers.get('content-type')?.startsWith('application/problem+json') !== true) {
+    await response.body?.cancel()
+    return undefined
+  }
+
+  const { code, detail } = (await response.json()) as Problem
+  return code === 'limit-reached' ? detail : undefined
 }
 
 /** The result of a request. Both fields are absent while there is no result to show yet. */

@@ -1,5 +1,5 @@
 /**
- * The web UI's warning banners. They report a lost connection to the daemon, a changed access
+ * The web UI's warning banners. They report a lost or refused connection to the daemon, a changed access
  * token, dead servers, alarms and lesser problems, and a cluster that has no key.
  */
 import type { JSX } from 'preact'
@@ -8,7 +8,7 @@ import type { LiveCluster } from './live-cluster.ts'
 import { formatTime } from './format.ts'
 
 export function Banners({ live }: { readonly live: LiveCluster }): JSX.Element {
-  const { node, connection, lastSeenAt } = live
+  const { node, connection, streamRefusal, lastSeenAt } = live
   const conditions = node?.conditions ?? []
   const deadServers = conditions.filter(({ kind }) => kind === 'server-dead')
   const notes = conditions.filter(({ severity }) => severity === 'note')
@@ -23,6 +23,11 @@ export function Banners({ live }: { readonly live: LiveCluster }): JSX.Element {
       {connection === 'lost' && (
         <p role="alert" class="banner" data-tone="bad">
           <b>Connection lost</b> Showing the states as of {formatTime(lastSeenAt)}. Reconnecting…
+        </p>
+      )}
+      {connection === 'waiting' && (
+        <p role="alert" class="banner" data-tone="bad">
+          <b>No live updates</b> {streamRefusal}, or use the web UI of another server. Retrying…
         </p>
       )}
       {connection === 'refused' && (

@@ -3,7 +3,7 @@
  * events, while other data, such as the node's status and the member list, is polled.
  */
 import type { Hint, Member, NodeInfo, StreamedEvent } from '../api/schemas.ts'
-import { fetchJson, UnauthorizedError } from './api.ts'
+import { fetchJson, fetchStreamRefusal, UnauthorizedError } from './api.ts'
 import { logFailure } from './browser.ts'
 import { EventStream } from './event-stream.ts'
 import { isDeparture, addRecentEvent } from './recent-events.ts'
@@ -19,6 +19,11 @@ const pollIntervalMs = 2000
  * few connections that a browser opens.
  */
 const timeoutMs = 4000
+/**
+ * When the daemon has too many event streams, the web UI sends no requests for a while. The pause
+ * doubles with each refusal, so that hundreds of waiting web UIs cost the daemon little.
+ */
+const backoffMs = { first: 5000, max: 60_000 }
 const hintsPollIntervalMs = 30_000
 /**
  * The web UI polls for the expiry times of shared values, because extending a value's lifetime
@@ -40,9 +45,11 @@ export interface ClusterOverview {
   readonly recentEvents: readonly StreamedEvent[]
   /**
    * State of the connection to the daemon. `refused` means that the daemon no longer accepts the
-   * token.
+   * token, and `waiting` that it has too many event streams.
    */
-  readonly connection: 'connecting' | 'live' | 'lost' | 'refused'
+  readonly connection: 'connecting' | 'live' | 'lost' | 'refused' | 'waiting'
+  /** The daemon's message, while `connection` is `waiting`. */
+  readonly streamRefusal?: string
   /** When the last response or event arrived from the daemon, in milliseconds since the epoch. */
   readonly lastSeenAt: number
   /**
@@ -62,7 +69,11 @@ export class DaemonConnection {
     canWrite: false,
   }
   readonly #stream = new EventStream({
-    onStatus: (connection) => this.#updateOverview({ connection }),
+    onStatus: (connection) => {
+      this.#nextBackoffMs = backoffMs.first
+      this.#updateOverview({ connection })
+    },
+    onOpenFailure: () => void this.#onOpenFailure(),
     onSnapshot: (channel, values) => {
       this.states.applySnapshot(channel, values)
       this.#updateOverview({ lastSeenAt: Date.now() })
@@ -78,6 +89,8 @@ export class DaemonConnection {
   readonly #lastFetchedAt = { hints: -Infinity, expiries: -Infinity }
   #isPolling = false
   #consecutiveFailures = 0
+  #nextBackoffMs = backoffMs.first
+  #pausedUntil = 0
   #onChange = (): void => {}
 
   constructor(readonly states: StateStore) {}
@@ -145,13 +158,15 @@ export class DaemonConnection {
 
   async #poll(): Promise<void> {
     if (this.#isPolling || this.overview.connection === 'refused') return
+    if (performance.now() < this.#pausedUntil) return
+
     const stream = this.#stream
     this.#isPolling = true
     try {
       await this.refresh()
       this.#consecutiveFailures = 0
       const mustOpen = !stream.isOpen || stream.needsSnapshot
-      if (mustOpen && !document.hidden) {
+      if (mustOpen && !document.hidden && performance.now() >= this.#pausedUntil) {
         stream.open({ withPastEvents: this.overview.recentEvents.length === 0 })
       }
     } catch (error) {
@@ -164,6 +179,18 @@ export class DaemonConnection {
       }
     }
     this.#isPolling = false
+  }
+
+  async #onOpenFailure(): Promise<void> {
+    const streamRefusal = await fetchStreamRefusal(timeoutMs).catch((error: unknown) =>
+      logFailure('the event stream was not opened', error),
+    )
+    if (this.#stream.isOpen || this.overview.connection === 'refused') return
+    if (streamRefusal === undefined) return this.#updateOverview({ connection: 'lost' })
+
+    this.#pausedUntil = performance.now() + this.#nextBackoffMs
+    this.#nextBackoffMs = Math.min(2 * this.#nextBackoffMs, backoffMs.max)
+    this.#updateOverview({ connection: 'waiting', streamRefusal })
   }
 
   #applyEvent(event: StreamedEvent): void {

@@ -21,6 +21,8 @@ const pastEventCount = 1000
 
 export interface StreamHandlers {
   onStatus(status: 'live' | 'lost'): void
+  /** Called when the stream could not be opened. */
+  onOpenFailure(): void
   onSnapshot(channel: string, values: SnapshotEvent['values']): void
   /**
    * Called for each event. `isPast` is true for an old event that is replayed only to fill the list
@@ -72,11 +74,11 @@ export class EventStream {
     })
     // After an error, the browser would reconnect the event stream by itself, which could open a
     // password dialog. Close the stream instead, and let the next status poll reopen it. Report a
-    // lost connection only if the stream never opened, because the daemon also closes healthy
+    // failure only if the stream never opened, because the daemon also closes healthy
     // streams to make room for other tabs.
     source.addEventListener('error', () => {
       this.close()
-      if (!hasOpened) this.handlers.onStatus('lost')
+      if (!hasOpened) this.handlers.onOpenFailure()
     })
   }
 

@@ -27,6 +27,7 @@ const connectionPills = {
   connecting: { tone: 'warn', text: 'Connecting' },
   live: { tone: 'good', text: 'Live' },
   lost: { tone: 'bad', text: 'Reconnecting' },
+  waiting: { tone: 'bad', text: 'Waiting' },
   refused: { tone: 'bad', text: 'Logged out' },
 }
 const noticeDurationMs = 6000

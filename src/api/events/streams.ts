@@ -13,8 +13,8 @@ import type { EventHistory } from './history.ts'
 import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from '../schemas.ts'
 
 /**
- * Limit on open event streams. It is enough for several users, each with the web UI and a few
- * scripts.
+ * Limit on open event streams. TCP and the control socket are counted separately, so that open web
+ * UIs cannot lock out `lampfield watch`.
  */
 const maxStreams = 64
 /**
@@ -60,6 +60,7 @@ export interface StreamRequest {
 }
 
 interface OpenStream extends StreamRequest {
+  readonly isOverTcp: boolean
   readonly matchesKey: (key: string) => boolean
   /** Set when this stream must close to make room for a newer stream from the same browser. */
   isReplaced: boolean
@@ -106,14 +107,18 @@ export class EventStreams {
    * this node does not subscribe to the requested channel.
    */
   open(request: StreamRequest, response: ServerResponse): Readable {
-    if (this.#streams.size >= maxStreams) {
+    const isOverTcp = response.req.socket.remoteAddress !== undefined
+    if ([...this.#streams].filter((other) => other.isOverTcp === isOverTcp).length >= maxStreams) {
       throw new LampfieldError(
         'limit-reached',
         `${maxStreams} event streams are open: close one of them first`,
       )
     }
-    if (request.channel !== undefined) this.node.snapshot(request.channel)
-    const stream = { ...request, matchesKey: createGlobMatcher(request.pattern), isReplaced: false }
+    // Any read throws if this node does not subscribe to the channel.
+    if (request.channel !== undefined) this.node.get(request.channel, '')
+
+    const matchesKey = createGlobMatcher(request.pattern)
+    const stream = { ...request, isOverTcp, matchesKey, isReplaced: false }
     this.#streams.add(stream)
     if (request.reader !== undefined) this.#evictOldestStreamIfOverLimit(request.reader)
     response.once('close', () => this.#streams.delete(stream))
