@@ -21,14 +21,22 @@ type EventOf<Type extends EventType> = Type extends EventType
  */
 export type RecordedEvent = EventOf<EventType>
 
+export interface RingLimits {
+  readonly events: number
+  /** Limit on the total length of the keys and values of all events. */
+  readonly characters: number
+}
+
 export class EventRing {
+  /** Sequence number of the oldest event that is still in the buffer. */
+  firstSequence = 1
   /** Sequence number of the newest event, or 0 if there is none yet. */
   lastSequence = 0
   /**
-   * Timestamp of the newest event that has been overwritten. The buffer holds every event after
+   * Timestamp of the newest event that has been dropped. The buffer holds every event after
    * this time.
    */
-  lastOverwrittenAt = 0
+  lastDroppedAt = 0
   readonly #types: EventType[] = []
   readonly #timesMs: number[] = []
   readonly #channels: string[] = []
@@ -42,13 +50,16 @@ export class EventRing {
   /** For each `change` event, the value that the key had before. Unused for other event types. */
   readonly #previousValues: unknown[] = []
   readonly #entryTimes: number[] = []
+  /** The number of characters in each event's key and values. */
+  readonly #lengths: number[] = []
+  /** Invariant: `#characterCount` is the sum of `#lengths` over the events in the buffer. */
+  #characterCount = 0
 
-  constructor(readonly capacity: number) {}
-
-  /** Sequence number of the oldest event that is still in the buffer. */
-  get firstSequence(): number {
-    return Math.max(1, this.lastSequence - this.capacity + 1)
-  }
+  /** `onDrop` receives each event that leaves the buffer, with the server that it concerns. */
+  constructor(
+    private readonly limits: RingLimits,
+    private readonly onDrop: (sequence: number, entity: string) => void,
+  ) {}
 
   addChange({ channel, key, by, before, after }: NodeEvents['change'], timeMs: number): void {
     this.#append('change', timeMs, after, channel, key, by, before)
@@ -63,7 +74,8 @@ export class EventRing {
     detail: NodeEvents[Type],
     timeMs: number,
   ): void {
-    this.#append(type, timeMs, detail)
+    const { entity } = detail as { readonly entity?: string }
+    this.#append(type, timeMs, detail, '', '', entity)
   }
 
   /**
@@ -71,7 +83,7 @@ export class EventRing {
    * `lastSequence`.
    */
   get(sequence: number): RecordedEvent {
-    const slot = (sequence - 1) % this.capacity
+    const slot = this.#slotOf(sequence)
     const type = this.#types[slot]!
     const timeMs = this.#timesMs[slot]!
     const channel = this.#channels[slot]!
@@ -93,7 +105,7 @@ export class EventRing {
   /** Yields the recorded `entry` and `change` events for a key, oldest first. */
   *eventsOfKey(channel: string, key: string): Generator<RecordedEvent> {
     for (let sequence = this.firstSequence; sequence <= this.lastSequence; sequence += 1) {
-      const slot = (sequence - 1) % this.capacity
+      const slot = this.#slotOf(sequence)
       if (this.#keys[slot] === key && this.#channels[slot] === channel) yield this.get(sequence)
     }
   }
@@ -108,9 +120,10 @@ export class EventRing {
     before?: unknown,
     entryTime = 0,
   ): void {
-    const slot = this.lastSequence % this.capacity
-    if (this.lastSequence >= this.capacity) this.lastOverwrittenAt = this.#timesMs[slot]!
+    if (this.lastSequence - this.firstSequence + 1 === this.limits.events) this.#dropOldest()
+
     this.lastSequence += 1
+    const slot = this.#slotOf(this.lastSequence)
     this.#types[slot] = type
     this.#timesMs[slot] = timeMs
     this.#channels[slot] = channel
@@ -119,5 +132,33 @@ export class EventRing {
     this.#values[slot] = value
     this.#previousValues[slot] = before
     this.#entryTimes[slot] = entryTime
+
+    // A previous value counts too, because after a deletion nothing else holds that value.
+    this.#lengths[slot] = key.length + lengthOf(value) + lengthOf(before)
+    this.#characterCount += this.#lengths[slot]
+    while (this.#characterCount > this.limits.characters) this.#dropOldest()
   }
+
+  #dropOldest(): void {
+    const sequence = this.firstSequence
+    const slot = this.#slotOf(sequence)
+    this.firstSequence += 1
+    this.lastDroppedAt = this.#timesMs[slot]!
+    this.#characterCount -= this.#lengths[slot]!
+    this.onDrop(sequence, this.#entities[slot]!)
+
+    this.#keys[slot] = ''
+    this.#entities[slot] = ''
+    this.#values[slot] = undefined
+    this.#previousValues[slot] = undefined
+  }
+
+  #slotOf(sequence: number): number {
+    return (sequence - 1) % this.limits.events
+  }
+}
+
+function lengthOf(value: unknown): number {
+  if (value === undefined) return 0
+  return typeof value === 'string' ? value.length : JSON.stringify(value).length
 }

@@ -7,20 +7,30 @@
 import type { Clock } from '../../cluster/environment.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'
 import type { Node } from '../../cluster/node.ts'
-import type { NodeEvents } from '../../cluster/views.ts'
-import { EventRing, type RecordedEvent } from './event-ring.ts'
+import type { MemberStatus, NodeEvents } from '../../cluster/views.ts'
+import { EventRing, type RecordedEvent, type RingLimits } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
- * Capacity of the event history, which uses about 15 MB when full. A device state change produces
- * two events: one for the entry, and one for the resulting cluster state. At 28 changes per second,
- * the history therefore covers an hour.
+ * The size of the event history. A device state change produces two events: one for the entry, and
+ * one for the resulting cluster state. At 28 changes per second, the history therefore covers an
+ * hour, and uses about 15 MB. The limit on characters leaves 80 for each event, so that it only
+ * shortens the history of long keys and values.
  */
-const maxRecordedEvents = 200_000
+const historyLimits: RingLimits = { events: 200_000, characters: 16_000_000 }
+
+/** A server that is alive, or that an event in the history concerns. */
+interface NamedServer {
+  name: string
+  /** The names of the live servers with this entity ID. A standby pair has two. */
+  liveNames: readonly string[]
+  /** Sequence number of the newest event that concerns this server. */
+  lastSequence: number
+}
 
 export class EventHistory {
-  readonly #events = new EventRing(maxRecordedEvents)
-  readonly #namesByEntity = new Map<string, string>()
+  readonly #events: EventRing
+  readonly #serversByEntity = new Map<string, NamedServer>()
   readonly #waiters = new Set<() => void>()
   readonly #abortController = new AbortController()
   readonly #startedAt: number
@@ -28,15 +38,13 @@ export class EventHistory {
   constructor(
     node: Node,
     readonly clock: Clock,
+    limits: RingLimits = historyLimits,
   ) {
     this.#startedAt = clock.wallMs()
-    for (const { entity, name } of node.members()) this.#namesByEntity.set(entity, name)
+    this.#events = new EventRing(limits, (sequence, entity) => this.#onDrop(sequence, entity))
+    for (const { entity, name, status } of node.members()) this.#recordName(entity, name, status)
+
     const { signal } = this.#abortController
-    node.addEventListener(
-      'member',
-      ({ detail }) => this.#namesByEntity.set(detail.entity, detail.name),
-      { signal },
-    )
     const recordEvents = <Type extends EventType>(
       type: Type,
       addToRing: (detail: NodeEvents[Type], timeMs: number) => void,
@@ -47,11 +55,22 @@ export class EventHistory {
       }
       node.addEventListener(type, listener, { signal })
     }
-    recordEvents('entry', (detail, timeMs) => this.#events.addEntry(detail, timeMs))
-    recordEvents('change', (detail, timeMs) => this.#events.addChange(detail, timeMs))
-    for (const type of ['member', 'alarm'] as const) {
-      recordEvents(type, (detail, timeMs) => this.#events.addMemberOrAlarm(type, detail, timeMs))
-    }
+    recordEvents('entry', (detail, timeMs) => {
+      this.#retainName(detail.entity)
+      this.#events.addEntry(detail, timeMs)
+    })
+    recordEvents('change', (detail, timeMs) => {
+      this.#retainName(detail.by)
+      this.#events.addChange(detail, timeMs)
+    })
+    recordEvents('member', (detail, timeMs) => {
+      this.#recordName(detail.entity, detail.name, detail.to)
+      this.#retainName(detail.entity)
+      this.#events.addMemberOrAlarm('member', detail, timeMs)
+    })
+    recordEvents('alarm', (detail, timeMs) =>
+      this.#events.addMemberOrAlarm('alarm', detail, timeMs),
+    )
   }
 
   /** Sequence number of the newest recorded event. */
@@ -71,7 +90,7 @@ export class EventHistory {
 
   /**
    * Returns up to `count` events that follow the given sequence number. Returns undefined if the
-   * next event has already been overwritten, or if the sequence number has not been issued yet.
+   * next event has already been dropped, or if the sequence number has not been issued yet.
    */
   eventsAfter(sequence: number, count: number): RecordedEvent[] | undefined {
     const { firstSequence, lastSequence } = this.#events
@@ -126,17 +145,17 @@ export class EventHistory {
     return {
       channel,
       key,
-      since: formatIsoTime(Math.max(sinceMs, this.#startedAt, this.#events.lastOverwrittenAt)),
+      since: formatIsoTime(Math.max(sinceMs, this.#startedAt, this.#events.lastDroppedAt)),
       events,
     }
   }
 
   /**
-   * Returns the name of a server, even if it has left the cluster. Falls back to the entity ID if
-   * the name is unknown.
+   * Returns the name of a server, even if it has left the cluster, for as long as an event concerns
+   * that server. Falls back to the entity ID if the name is unknown.
    */
   nameOf(entity: string): string {
-    return this.#namesByEntity.get(entity) ?? entity
+    return this.#serversByEntity.get(entity)?.name ?? entity
   }
 
   /** Converts a recorded event to the JSON form that API clients receive. */
@@ -164,6 +183,27 @@ export class EventHistory {
         return { type, timestamp, ...detail, from: detail.from ?? null }
       case 'alarm':
         return { type, timestamp, ...detail }
+    }
+  }
+
+  #recordName(entity: string, name: string, status: MemberStatus): void {
+    const server = this.#serversByEntity.get(entity) ?? { name, liveNames: [], lastSequence: 0 }
+    const otherNames = server.liveNames.filter((other) => other !== name)
+    server.name = name
+    server.liveNames = status === 'dead' || status === 'left' ? otherNames : otherNames.concat(name)
+    this.#serversByEntity.set(entity, server)
+  }
+
+  /** Keeps a server's name until the event that is recorded next is dropped. */
+  #retainName(entity: string): void {
+    const server = this.#serversByEntity.get(entity)
+    if (server !== undefined) server.lastSequence = this.#events.lastSequence + 1
+  }
+
+  #onDrop(sequence: number, entity: string): void {
+    const server = this.#serversByEntity.get(entity)
+    if (server?.lastSequence === sequence && server.liveNames.length === 0) {
+      this.#serversByEntity.delete(entity)
     }
   }
 }

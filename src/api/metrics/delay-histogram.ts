@@ -4,7 +4,7 @@
  * the labels on every observation.
  */
 import type { Node } from '../../cluster/node.ts'
-import type { NodeEvents } from '../../cluster/views.ts'
+import type { MemberView, NodeEvents } from '../../cluster/views.ts'
 import type { EventHistory } from '../events/history.ts'
 
 const metricName = 'lampfield_change_seconds'
@@ -31,6 +31,8 @@ const bucketBoundsMs = [
  * from a catch-up sync rather than from a new change.
  */
 const maxDelayMs = 60_000
+/** How often a new server makes the histogram drop old ones, which matters if nobody scrapes it. */
+const pruneIntervalMs = 60_000
 
 interface Series {
   /**
@@ -43,26 +45,32 @@ interface Series {
 
 export class DelayHistogram {
   readonly #seriesByEntity = new Map<string, Series>()
+  /**
+   * When each server joined the cluster or came back. Values that a server wrote before then arrive
+   * through a catch-up sync, so their age must not be recorded as replication delay.
+   */
+  readonly #aliveSinceByEntity = new Map<string, number>()
 
   constructor(
-    node: Node,
-    readonly history: Pick<EventHistory, 'clock' | 'shutdownSignal' | 'nameOf'>,
+    private readonly node: Node,
+    { clock, shutdownSignal: signal }: Pick<EventHistory, 'clock' | 'shutdownSignal'>,
   ) {
-    const { clock, shutdownSignal: signal } = history
     const startedAt = clock.wallMs()
-    /**
-     * When each server joined the cluster or came back. Values that a server wrote before then
-     * arrive through a catch-up sync, so their age must not be recorded as replication delay.
-     */
-    const aliveSinceByEntity = new Map<string, number>()
+    let prunedAt = clock.now()
 
     const onMember = ({ entity, from, to }: NodeEvents['member']): void => {
-      if (to === 'alive' && from !== 'suspect') aliveSinceByEntity.set(entity, clock.wallMs())
+      if (to !== 'alive' || from === 'suspect') return
+
+      if (clock.now() >= prunedAt + pruneIntervalMs) {
+        prunedAt = clock.now()
+        this.#retainOnly(this.#listServers())
+      }
+      this.#aliveSinceByEntity.set(entity, clock.wallMs())
     }
 
     const onEntry = ({ entity, value, time }: NodeEvents['entry']): void => {
       if (value === undefined || entity === node.entity) return
-      if (time < (aliveSinceByEntity.get(entity) ?? startedAt)) return
+      if (time < (this.#aliveSinceByEntity.get(entity) ?? startedAt)) return
 
       const delayMs = clock.wallMs() - time
       if (delayMs <= maxDelayMs) this.#recordDelay(entity, Math.max(0, delayMs))
@@ -74,8 +82,11 @@ export class DelayHistogram {
 
   /** Renders the histogram in the Prometheus text format. */
   formatMetrics(): string {
+    const servers = this.#listServers()
+    this.#retainOnly(servers)
+
     const lines = [...this.#seriesByEntity].flatMap(([entity, { counts, sumMs }]) => {
-      const labels = `member="${this.history.nameOf(entity).replaceAll(/["\\]/g, '\\$&')}",entity="${entity}"`
+      const labels = `member="${servers.get(entity)!.name.replaceAll(/["\\]/g, '\\$&')}",entity="${entity}"`
       let cumulativeCount = 0
       const buckets = bucketBoundsMs.map((boundMs, index) => {
         cumulativeCount += counts[index]!
@@ -93,6 +104,23 @@ export class DelayHistogram {
       ...lines,
       '',
     ].join('\n')
+  }
+
+  /** Returns the members that have not left, by entity ID. A pair is named after its active server. */
+  #listServers(): Map<string, MemberView> {
+    const servers = new Map<string, MemberView>()
+    for (const member of this.node.members()) {
+      if (member.status === 'left' || (member.standby && servers.has(member.entity))) continue
+      servers.set(member.entity, member)
+    }
+    return servers
+  }
+
+  /** A temporary node has a new entity ID at each start, so old series would pile up. */
+  #retainOnly(servers: ReadonlyMap<string, MemberView>): void {
+    for (const byEntity of [this.#seriesByEntity, this.#aliveSinceByEntity]) {
+      for (const entity of byEntity.keys()) if (!servers.has(entity)) byEntity.delete(entity)
+    }
   }
 
   #recordDelay(entity: string, delayMs: number): void {
