@@ -124,13 +124,17 @@ export function bulkHandlers({ node, daemon }: RouteDependencies) {
 }
 
 /**
- * Checks the body of an import request before schema validation. Throws if a value is null or a
- * number too large to be exact, because the validator would coerce it to the wrong string. A body
- * without a `values` array is returned unchanged, for the validator to reject.
+ * Checks the body of an import request before schema validation. Throws if the body has no `values`
+ * array. Also throws if a value is null or a number too large to be exact, because the validator
+ * would coerce it to the wrong string.
  */
 function parseImportBody(body: unknown): unknown {
   const { values } = (body ?? {}) as RequestFields
-  if (!Array.isArray(values)) return body
+  if (!Array.isArray(values)) {
+    throw invalidArgument(
+      'nothing was imported: send application/json in the form {"values": [{"key": "family/key", "value": "text"}]}',
+    )
+  }
 
   const parseItem = (item: RequestFields, index: number): RequestFields =>
     anObject.test(item)

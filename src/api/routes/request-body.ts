@@ -6,6 +6,8 @@
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
+import type { TObject } from 'typebox'
+import { anObject } from '../../model/arguments.ts'
 import { invalidArgument, LampfieldError } from '../../model/error.ts'
 
 declare module 'fastify' {
@@ -51,10 +53,23 @@ export function addBodyParsers(app: FastifyInstance): void {
 
     const { parseFields = withoutNulls } = request.routeOptions.config
     request.query = parseFields({
-      ...(request.body as RequestFields),
+      ...parametersInBody(request),
       ...(request.query as RequestFields),
     })
   })
+}
+
+/**
+ * Returns the fields of the body that are parameters of the route. The rest is not copied, because
+ * the body of a malformed import can have millions of fields, items or characters.
+ */
+function parametersInBody({ body, routeOptions }: FastifyRequest): RequestFields {
+  if (!anObject.test(body)) return {}
+
+  const fields = body as RequestFields
+  const query = routeOptions.schema?.querystring as TObject | undefined
+  const names = Object.keys(query?.properties ?? {}).filter((name) => Object.hasOwn(fields, name))
+  return Object.fromEntries(names.map((name) => [name, fields[name]]))
 }
 
 /**

@@ -165,3 +165,24 @@ describe('an unknown field', () => {
     })
   })
 })
+
+describe('a body of the wrong form', () => {
+  test.for([
+    ['[{"key":"a/b","value":"x"}]', json],
+    ['{"a/b":"x"}', json],
+    ['"a/b"', json],
+    ['a/b,x', 'text/plain'],
+    ['{"values":[{"key":"a/b","value":"x"}]}', form],
+  ] as const)('gets the right form of an import: %s as %s', async ([body, type]) => {
+    for (const route of ['POST /api/v1/db', 'PUT /api/v1/db?family=a']) {
+      const { status, text } = await send(route, body, type)
+      expect(status).toBe(400)
+      expect(JSON.parse(text).detail).toContain('application/json in the form {"values": [{"key":')
+    }
+  })
+
+  test('is ignored if the query has the parameters, as with the empty array of PHP', async () => {
+    await send('PUT /api/v1/db/a/b?value=x', '[]')
+    expect(storedValue()).toBe('x')
+  })
+})
