@@ -16,9 +16,6 @@ export const conditionPollIntervalMs = 250
 export type Truthy<Result> = Exclude<Result, false | null | undefined>
 
 export interface WaitUntilOptions {
-  readonly clock: Clock
-  /** Subscribes `listener` to all of the node's events, until `signal` is aborted. */
-  readonly listen: (listener: () => void, signal: AbortSignal) => void
   /** The application's signal for cancelling the wait. */
   readonly signal: AbortSignal | undefined
   /** Aborted when the node stops, which makes the wait reject with `not-running`. */
@@ -32,60 +29,103 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) throw abortedError(signal)
 }
 
-/**
- * Evaluates `condition` repeatedly, and resolves with its first result that is not false, null or
- * undefined.
- */
-export function waitUntil<Result>(
-  condition: () => Result,
-  { clock, listen, signal, leaving }: WaitUntilOptions,
-): Promise<Truthy<Result>> {
-  const settled = new AbortController()
-  return new Promise((resolve, reject) => {
-    const fail = (error: unknown): void => {
-      settled.abort()
-      reject(error)
-    }
+/** The pending calls of `Node.until`. They share one subscription to events, and one timer. */
+export class Waiters {
+  readonly #evaluations = new Set<() => void>()
+  /** Invariant: the subscription and the timer are active while `#evaluations` is not empty. */
+  #subscription = new AbortController()
+  #isEvaluationQueued = false
 
-    const evaluate = (): void => {
-      if (settled.signal.aborted) return
-      try {
-        const result = condition()
-        if (isPromise(result)) {
-          warnOnce(
-            'the condition of until must be synchronous: it returned a promise, which ends the wait whatever its value',
-          )
-        }
-        if (result === false || result === null || result === undefined) return
-        settled.abort()
-        resolve(result as Truthy<Result>)
-      } catch (error) {
-        fail(error)
+  /** `listen` subscribes `listener` to all of the node's events, until `signal` is aborted. */
+  constructor(
+    private readonly clock: Clock,
+    private readonly listen: (listener: () => void, signal: AbortSignal) => void,
+  ) {}
+
+  /**
+   * Evaluates `condition` repeatedly, and resolves with its first result that is not false, null or
+   * undefined.
+   */
+  until<Result>(
+    condition: () => Result,
+    { signal, leaving }: WaitUntilOptions,
+  ): Promise<Truthy<Result>> {
+    return new Promise((resolve, reject) => {
+      const notRunningError = (): LampfieldError =>
+        new LampfieldError('not-running', 'the node stopped before the condition was met')
+      throwIfAborted(signal)
+      if (leaving.aborted) throw notRunningError()
+
+      const fail = (error: unknown): void => {
+        stopWaiting()
+        reject(error)
       }
-    }
+      const evaluate = (): void => {
+        try {
+          const result = condition()
+          if (!endsWait(result)) return
+          stopWaiting()
+          resolve(result)
+        } catch (error) {
+          fail(error)
+        }
+      }
 
-    // Evaluate in a microtask, so that a burst of events causes only one evaluation.
-    let isEvaluationQueued = false
-    const evaluateSoon = (): void => {
-      if (isEvaluationQueued) return
-      isEvaluationQueued = true
-      queueMicrotask(() => {
-        isEvaluationQueued = false
-        evaluate()
-      })
-    }
+      const cancels = [
+        this.#add(evaluate),
+        onAbort(signal, () => fail(abortedError(signal))),
+        onAbort(leaving, () => fail(notRunningError())),
+      ]
+      const stopWaiting = (): void => {
+        for (const cancel of cancels) cancel()
+      }
+      evaluate()
+    })
+  }
 
-    listen(evaluateSoon, settled.signal)
-    const cancels = [
-      every(clock, conditionPollIntervalMs, evaluate),
-      onAbort(signal, () => fail(abortedError(signal))),
-      onAbort(leaving, () => {
-        fail(new LampfieldError('not-running', 'the node stopped before the condition was met'))
-      }),
-    ]
-    for (const cancel of cancels) onAbort(settled.signal, cancel)
-    evaluate()
-  })
+  #add(evaluate: () => void): Cancel {
+    if (this.#evaluations.size === 0) this.#subscribe()
+    this.#evaluations.add(evaluate)
+
+    return () => {
+      this.#evaluations.delete(evaluate)
+      if (this.#evaluations.size === 0) this.#subscription.abort()
+    }
+  }
+
+  #subscribe(): void {
+    this.#subscription = new AbortController()
+    const { signal } = this.#subscription
+    const stopPolling = every(this.clock, conditionPollIntervalMs, () => this.#evaluateAll())
+    onAbort(signal, stopPolling)
+    this.listen(() => this.#evaluateSoon(), signal)
+  }
+
+  /** Evaluates in a microtask, so that a burst of events causes only one evaluation. */
+  #evaluateSoon(): void {
+    if (this.#isEvaluationQueued) return
+    this.#isEvaluationQueued = true
+    queueMicrotask(() => {
+      this.#isEvaluationQueued = false
+      this.#evaluateAll()
+    })
+  }
+
+  #evaluateAll(): void {
+    // A condition may start another wait, which must not extend this loop.
+    for (const evaluate of Array.from(this.#evaluations)) {
+      if (this.#evaluations.has(evaluate)) evaluate()
+    }
+  }
+}
+
+function endsWait<Result>(result: Result): result is Truthy<Result> {
+  if (isPromise(result)) {
+    warnOnce(
+      'the condition of until must be synchronous: it returned a promise, which ends the wait whatever its value',
+    )
+  }
+  return result !== false && result !== null && result !== undefined
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import { onAbort, type Cancel, type Clock } from '../environment.ts'
 import { channelKeyIdOf, type ChannelKey } from '../feed/segment.ts'
+import type { ExpiryTimers } from './expiry-timers.ts'
 
 export interface Lifetime {
   readonly ttlMs?: number | undefined
@@ -23,6 +24,7 @@ export class Lifetimes {
   /** `onEnd` is called with an entry's key when its time to live runs out or its signal fires. */
   constructor(
     private readonly clock: Clock,
+    private readonly timers: ExpiryTimers,
     private readonly onEnd: (key: ChannelKey) => void,
   ) {}
 
@@ -49,7 +51,7 @@ export class Lifetimes {
       cancel()
       this.onEnd(key)
     }
-    const cancelTimer = ttlMs === undefined ? undefined : this.clock.after(ttlMs, expire)
+    const cancelTimer = ttlMs === undefined ? undefined : this.timers.after(ttlMs, expire)
     const cancel = (): void => {
       cancelTimer?.()
       stopListening()

@@ -6,12 +6,13 @@
  */
 import { isLasting, isPersistent, keyErrorMessage, type AnyChannel } from '../../model/channel.ts'
 import type { WriteMetadata, WrittenEntry } from '../../model/crdt/version.ts'
-import type { Work } from '../event-queue.ts'
+import type { EventSink, Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
 import type { ChannelKey } from '../feed/segment.ts'
 import type { Settings } from '../options.ts'
 import { ignoreWriteError, type PersistedExpiry, type NodeStore } from '../storage/node-store.ts'
 import type { EntryLimit } from './entry-limit.ts'
+import { ExpiryTimers } from './expiry-timers.ts'
 import type { Gossip } from './gossip.ts'
 import type { LastingValues } from './lasting/lasting-values.ts'
 import type { DotGenerator } from './lasting/dot-generator.ts'
@@ -49,6 +50,7 @@ export interface LocalWriterDependencies {
   readonly gossip: Pick<Gossip, 'commitSoon'>
   readonly acks: Pick<Acknowledgements, 'onWrite'>
   readonly store: Pick<NodeStore, 'persistEntry'>
+  readonly events: Pick<EventSink<never>, 'run'>
 }
 
 /** The keys of one channel that the periodic `cleanUp` still has to examine. */
@@ -69,7 +71,9 @@ export class LocalWriter {
   #isStopped = false
 
   constructor(private readonly deps: LocalWriterDependencies) {
-    this.#lifetimes = new Lifetimes(deps.settings.clock, (key) => this.#onLifetimeEnd(key))
+    const { clock } = deps.settings
+    const timers = new ExpiryTimers(clock, deps.events)
+    this.#lifetimes = new Lifetimes(clock, timers, (key) => this.#onLifetimeEnd(key))
   }
 
   /**

@@ -1,0 +1,52 @@
+/**
+ * Timers for values with a time to live. Their tasks run in time slices, because the values of a
+ * whole import can expire at the same moment, and Node.js runs all due timers without a pause.
+ */
+import type { Cancel, Clock } from '../environment.ts'
+import type { EventSink, Work } from '../event-queue.ts'
+
+export class ExpiryTimers {
+  /** The tasks whose time has come, oldest first. */
+  readonly #dueTasks = new Set<() => void>()
+  #hasJob = false
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly jobs: Pick<EventSink<never>, 'run'>,
+  ) {}
+
+  /** Calls `task` soon after `delayMs`. Each timer needs a function of its own as its task. */
+  after(delayMs: number, task: () => void): Cancel {
+    const cancelTimer = this.clock.after(delayMs, () => {
+      this.#dueTasks.add(task)
+      if (!this.#hasJob) this.#startJob()
+    })
+    return () => {
+      cancelTimer()
+      this.#dueTasks.delete(task)
+    }
+  }
+
+  #startJob(): void {
+    this.#hasJob = true
+    this.jobs.run(this.#runDueTasks())
+  }
+
+  *#runDueTasks(): Work {
+    // Let the other due timers fire first, or each of them would get a time slice of its own.
+    yield true
+
+    for (const task of this.#dueTasks) {
+      this.#dueTasks.delete(task)
+      try {
+        task()
+      } catch (error) {
+        // The error ends this job, so the remaining tasks need another.
+        this.#startJob()
+        throw error
+      }
+      yield
+    }
+    this.#hasJob = false
+  }
+}
