@@ -24,6 +24,12 @@ import { Watchdog } from './watchdog.ts'
 const allowHeaders: SipHeaders = [['allow', 'PUBLISH, MESSAGE, OPTIONS']]
 const defaultExpiresSeconds = 3600
 
+/**
+ * Asterisk keeps a copy of the entity tag from every response until it stops, so the tag must be
+ * short. Without a tag, each PUBLISH would look like the first one after a restart.
+ */
+const entityTag = '1'
+
 export interface AsteriskConnectionOptions extends EntityIdentityOptions {
   readonly settings: AsteriskSettings
   readonly udp: Udp
@@ -35,6 +41,8 @@ export class AsteriskConnection {
   readonly identity: EntityIdentity
   readonly links: Readonly<Record<EventPackage, Link>>
   readonly #watchdog: Watchdog
+  /** The Call-ID and the CSeq number of Asterisk's latest PUBLISH for each event package. */
+  readonly #lastPublishes = new Map<EventPackage, { callId: string | undefined; cseq: number }>()
 
   constructor(private readonly options: AsteriskConnectionOptions) {
     const { sipListen, asterisk } = options.settings
@@ -122,6 +130,9 @@ export class AsteriskConnection {
       return { status: 489, headers: [['allow-events', eventPackages.join(', ')]] }
     }
 
+    // Count the request before parsing its body, or a malformed body would look like a lost request.
+    if (this.#recordPublish(event, request) === 'after a gap') this.links[event].onLostReports()
+
     const message = request.body === '' ? undefined : parseStateMessage(request.body)
     if (message !== undefined) this.#recordAsteriskEntityId(message.eid)
     if (isInitialPublish(request)) this.links[event].onInitialPublish()
@@ -135,10 +146,25 @@ export class AsteriskConnection {
     return {
       status: 200,
       headers: [
-        ['sip-etag', 'lampfield'],
+        ['sip-etag', entityTag],
         ['expires', expires],
       ],
     }
+  }
+
+  /**
+   * Records a PUBLISH, and returns whether requests are missing before it. Asterisk numbers the
+   * requests of each publication consecutively, including the requests that it fails to send.
+   */
+  #recordPublish(event: EventPackage, request: SipRequest): 'in order' | 'after a gap' {
+    const callId = headerOf(request, 'call-id')
+    const cseq = Number.parseInt(headerOf(request, 'cseq') ?? '', 10)
+    const last = this.#lastPublishes.get(event)
+    const isContinued = last !== undefined && last.callId === callId && !isInitialPublish(request)
+
+    // A delayed duplicate must not make the next request look like a gap.
+    this.#lastPublishes.set(event, { callId, cseq: isContinued ? Math.max(last.cseq, cseq) : cseq })
+    return isContinued && cseq > last.cseq + 1 ? 'after a gap' : 'in order'
   }
 
   /**

@@ -9,7 +9,8 @@
  * ```text
  * any state ── an initial PUBLISH ──► starting ────┐
  * absent ── Asterisk responds ──────► catching up ─┼── the marker returns ──► in step
- * refused ── a timer expires ───────► catching up ─┘
+ * refused ── a timer expires ───────► catching up ─┤
+ * in step ── a report is lost ──────► catching up ─┘
  * any state ── silence ──► absent          any state ── an error response ──► refused
  * ```
  */
@@ -65,6 +66,13 @@ const refusedStateRetryDelayMs = 1000
  */
 const authenticatedProbeIntervalMs = 60_000
 
+/**
+ * Limits on repairs, which are the catch-ups after lost reports. A repair can lose reports too, and
+ * is then repeated, but only up to `maxInARow` times. After a repair, the link stays in step for
+ * `pauseMs`, because live changes are held back during each catch-up.
+ */
+const repairLimits = { maxInARow: 3, pauseMs: 5000 }
+
 export interface LinkOptions extends PublicationOptions {
   readonly event: EventPackage
   readonly identity: EntityIdentity
@@ -95,6 +103,12 @@ export class Link {
    */
   readonly #backlog = new Map<string, Report>()
 
+  /** Whether reports have been lost since the last handshake. */
+  #hasLostReports = false
+  /** The number of repairs since the link was last in step. */
+  #repairCount = 0
+  #nextRepairAt = Number.NEGATIVE_INFINITY
+
   /**
    * The SIP publication for requests that carry no real state: handshakes, liveness probes and
    * markers. Sharing one publication makes Asterisk process these requests in order.
@@ -113,7 +127,10 @@ export class Link {
 
   constructor(private readonly options: LinkOptions) {
     this.#controlPublication = new Publication(options)
-    this.publisher = new StatePublisher(options, () => this.#backOff(refusedStateRetryDelayMs))
+    this.publisher = new StatePublisher(
+      { ...options, isPaced: options.event === 'asterisk-mwi' },
+      () => this.#backOff(refusedStateRetryDelayMs),
+    )
   }
 
   get state(): LinkState {
@@ -151,6 +168,7 @@ export class Link {
     if (this.#state !== 'starting') {
       this.#mustRequestAllStates = this.#state === 'catching up' || this.#state === 'refused'
     }
+    this.#repairCount = 0
     this.#resetToState('starting')
     this.#backlog.clear()
 
@@ -163,6 +181,29 @@ export class Link {
     this.#mustRequestAllStates = true
     this.#resetToState('catching up')
     this.#sendHandshake()
+  }
+
+  /**
+   * Handles the loss of reports, which Asterisk never sends again. A link that is not in step checks
+   * for the loss at the end of its catch-up.
+   */
+  onLostReports(): void {
+    if (this.#hasLostReports) return
+    this.#hasLostReports = true
+    this.#mustRequestAllStates = true
+    if (!this.isInStep) return
+
+    // Use a timer even without a delay, so that the report that revealed the loss is still live.
+    const { clock } = this.options
+    const delayMs = Math.max(0, this.#nextRepairAt - clock.now())
+    this.#cancelRetry = clock.after(delayMs, () => this.#repair())
+  }
+
+  #repair(): void {
+    const { event, log } = this.options
+    log.info(`asterisk: reports for ${event} were lost, so the node requests all states again`)
+    this.#repairCount += 1
+    this.catchUp()
   }
 
   /**
@@ -194,6 +235,19 @@ export class Link {
   }
 
   #finishCatchUp(): void {
+    const { event, clock, log } = this.options
+    if (this.#hasLostReports) {
+      // The backlog may lack a device, which the reconcilers would take for a deleted one.
+      if (this.#repairCount < repairLimits.maxInARow) return this.#repair()
+      log.warn(
+        `asterisk: reports for ${event} keep getting lost, so lamps may be wrong: ` +
+          'check the firewall between Asterisk and this node',
+      )
+    }
+    if (this.#repairCount > 0) this.#nextRepairAt = clock.now() + repairLimits.pauseMs
+    this.#repairCount = 0
+    this.#hasLostReports = false
+
     for (const [key, report] of this.#backlog) this.#dispatchReport(key, report)
     const keys = new Set(this.#backlog.keys())
     this.#backlog.clear()
@@ -312,6 +366,7 @@ export class Link {
     const { event, identity, onAccepted } = this.options
     const refresh = { type: 'refresh', eid: identity.asteriskId } as const
     this.#markerId = newMarkerId()
+    this.#hasLostReports = false
     this.#sendControlMessage(
       this.#mustRequestAllStates ? refresh : createSilentMarker(event),
       () => {

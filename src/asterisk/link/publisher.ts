@@ -3,6 +3,7 @@
  * states of one device or mailbox are delivered in order, but if the queue grows long, a new state
  * replaces the older ones that are still waiting.
  */
+import type { Cancel, Clock } from '../../cluster/environment.ts'
 import { isSuccess } from '../sip/message.ts'
 import { Publication, type PublicationOptions } from '../sip/publication.ts'
 import type { StateMessage } from './state-message.ts'
@@ -19,6 +20,22 @@ const coalesceThreshold = 500
  */
 const concurrentPublications = 4
 
+/**
+ * The token bucket of a paced publisher: 100 states at once, and then 200 a second. Asterisk accepts
+ * mailbox counts faster than it can notify the phones, and ignores all new SIP requests while 500
+ * notifications wait.
+ */
+const pacing = { burst: 100, intervalMs: 5 }
+
+export interface StatePublisherOptions extends PublicationOptions {
+  readonly clock: Clock
+  /**
+   * Whether to limit the rate of states. A paced publisher sends the most recently changed key first,
+   * so that a single change does not wait for a backlog.
+   */
+  readonly isPaced: boolean
+}
+
 interface QueuedState {
   readonly key: string
   readonly message: StateMessage
@@ -33,10 +50,19 @@ export class StatePublisher {
   readonly #keysInFlight = new Set<string>()
   #publications: Publication[] = []
   #queuedCount = 0
+  /**
+   * The keys of a paced publisher in the order of their changes. Invariant: it has every key of
+   * `#queues`. It may also have duplicates, and keys that are no longer queued.
+   */
+  #changedKeys: string[] = []
+  /** When the token bucket will be full again. Each state moves this time further ahead. */
+  #bucketFullAt = Number.NEGATIVE_INFINITY
+  /** Cancels the wait for the next token. Undefined unless states are waiting for a token. */
+  #cancelPause: Cancel | undefined
 
   /** `onRefused` is called when Asterisk rejects a state, after the publisher has closed itself. */
   constructor(
-    private readonly options: PublicationOptions,
+    private readonly options: StatePublisherOptions,
     private readonly onRefused: () => void,
   ) {}
 
@@ -65,6 +91,9 @@ export class StatePublisher {
     this.#queues.clear()
     this.#keysInFlight.clear()
     this.#queuedCount = 0
+    this.#changedKeys = []
+    this.#cancelPause?.()
+    this.#cancelPause = undefined
   }
 
   /**
@@ -75,13 +104,14 @@ export class StatePublisher {
     if (!this.isOpen) return
 
     const queue = this.#queues.get(key) ?? []
-    if (this.#queuedCount >= coalesceThreshold) {
+    if (this.#queuedCount >= coalesceThreshold || this.#cancelPause !== undefined) {
       this.#queuedCount -= queue.length
       queue.length = 0
     }
     queue.push({ key, message, onDelivered })
     this.#queues.set(key, queue)
     this.#queuedCount += 1
+    if (this.options.isPaced) this.#changedKeys.push(key)
 
     this.#drain()
   }
@@ -89,10 +119,30 @@ export class StatePublisher {
   #drain(): void {
     for (const publication of this.#publications) {
       if (publication.isBusy) continue
-      const state = this.#dequeue()
-      if (state === undefined) return
-      this.#deliver(state, publication)
+      const key = this.options.isPaced ? this.#newestKey() : this.#oldestKey()
+      if (key === undefined) return
+      if (this.options.isPaced && !this.#takeTokenOrPause()) return
+      this.#deliver(this.#dequeue(key), publication)
     }
+  }
+
+  /** Takes a token from the bucket. If there is none, drains the queue later, and returns false. */
+  #takeTokenOrPause(): boolean {
+    if (this.#cancelPause !== undefined) return false
+
+    const { clock } = this.options
+    const now = clock.now()
+    const waitMs = this.#bucketFullAt - (pacing.burst - 1) * pacing.intervalMs - now
+    if (waitMs <= 0) {
+      this.#bucketFullAt = Math.max(this.#bucketFullAt, now) + pacing.intervalMs
+      return true
+    }
+
+    this.#cancelPause = clock.after(Math.ceil(waitMs), () => {
+      this.#cancelPause = undefined
+      this.#drain()
+    })
+    return false
   }
 
   #deliver({ key, message, onDelivered }: QueuedState, publication: Publication): void {
@@ -111,19 +161,33 @@ export class StatePublisher {
     })
   }
 
-  /**
-   * Removes and returns the next state whose key has no request in flight. Keys are served
-   * round-robin, so that a busy key does not delay the others.
-   */
-  #dequeue(): QueuedState | undefined {
-    for (const [key, queue] of this.#queues) {
-      if (this.#keysInFlight.has(key)) continue
-
-      this.#queues.delete(key)
-      if (queue.length > 1) this.#queues.set(key, queue)
-      this.#queuedCount -= 1
-      return queue.shift()
+  /** Returns the key that has waited longest, of those that have no request in flight. */
+  #oldestKey(): string | undefined {
+    for (const key of this.#queues.keys()) {
+      if (!this.#keysInFlight.has(key)) return key
     }
     return undefined
+  }
+
+  /** Returns the queued key that changed last, of those that have no request in flight. */
+  #newestKey(): string | undefined {
+    for (let index = this.#changedKeys.length - 1; index >= 0; index -= 1) {
+      const key = this.#changedKeys[index]!
+      if (!this.#queues.has(key)) this.#changedKeys.splice(index, 1)
+      else if (!this.#keysInFlight.has(key)) return key
+    }
+    return undefined
+  }
+
+  /**
+   * Removes and returns the oldest state of a queued key. The key moves to the end of `#queues`, so
+   * that a busy device does not delay the others.
+   */
+  #dequeue(key: string): QueuedState {
+    const queue = this.#queues.get(key)!
+    this.#queues.delete(key)
+    if (queue.length > 1) this.#queues.set(key, queue)
+    this.#queuedCount -= 1
+    return queue.shift()!
   }
 }

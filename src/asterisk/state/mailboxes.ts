@@ -55,6 +55,11 @@ export class MailboxReconciler implements Reconciler {
    * node does not know what Asterisk has cached.
    */
   readonly #asteriskCache = new Map<string, CachedCounts>()
+  /**
+   * The mailboxes that were deleted from the cluster, and whose empty counts Asterisk has not
+   * accepted yet. A catch-up discards the publisher's queue, and the cluster no longer lists them.
+   */
+  readonly #unclearedMailboxes = new Set<string>()
 
   constructor(private readonly options: MailboxReconcilerOptions) {
     this.#cluster = new ClusterChannel(options.node, 'mwi', options.log)
@@ -104,6 +109,10 @@ export class MailboxReconciler implements Reconciler {
   onCaughtUp(): void {
     for (const mailbox of this.#ledger.keys()) this.#ledger.update(mailbox, { unacknowledged: [] })
     this.#reconcileAll()
+
+    const uncleared = [...this.#unclearedMailboxes]
+    this.#unclearedMailboxes.clear()
+    for (const mailbox of uncleared) this.#reconcile(mailbox, { isReplaced: true })
   }
 
   /**
@@ -237,7 +246,9 @@ export class MailboxReconciler implements Reconciler {
 
     const sent = { kind: 'sent', value } as const
     this.#asteriskCache.set(mailbox, sent)
+    if (this.#cluster.get(mailbox) === undefined) this.#unclearedMailboxes.add(mailbox)
     link.publisher.send(mailbox, message, () => {
+      this.#unclearedMailboxes.delete(mailbox)
       if (this.#asteriskCache.get(mailbox) !== sent) return
       this.#asteriskCache.set(mailbox, { kind: 'delivered', value, at: clock.now() })
     })

@@ -17,7 +17,10 @@ type HeaderReader = (name: string) => string | undefined
  * rest without a limit.
  */
 interface OutboundPublication {
+  readonly callId: string
   readonly queue: Body[]
+  /** The CSeq number of the last request, which counts even if it could not be sent. */
+  cseq: number
   sending?: { readonly branch: string; cancel: Cancel } | undefined
   tag?: string | undefined
 }
@@ -110,6 +113,11 @@ export class ScriptedAsterisk {
   isLocked = false
   /** Simulates overload, during which Asterisk ignores all incoming datagrams. */
   isOverloaded = false
+  /**
+   * Returns whether sending a report fails, as it does when a firewall refuses the packet or the
+   * node's name does not resolve. Asterisk then discards the report.
+   */
+  failsToSend: (report: Body) => boolean = () => false
   /** The `Custom:` states saved in AstDB. Only locally set states are saved, not received ones. */
   readonly #storedCustomStates = new Map<string, DeviceState>()
   /**
@@ -176,7 +184,11 @@ export class ScriptedAsterisk {
       (data) => this.#receive(data.toString()),
       () => {},
     )
-    for (const name of eventPackages) this.#outbound.set(name, { queue: [] })
+    for (const name of eventPackages) {
+      // A real publication begins with a random Call-ID and a random CSeq number.
+      const unique = this.#branchCount
+      this.#outbound.set(name, { callId: `${name}-${unique}`, queue: [], cseq: 1000 + 7 * unique })
+    }
     for (const [device, state] of this.ownStates) {
       if (isCustom(device)) this.#storedCustomStates.set(device, state)
     }
@@ -353,12 +365,16 @@ export class ScriptedAsterisk {
   #sendNext(name: EventPackage, outbound: OutboundPublication): void {
     const next = outbound.sending === undefined ? outbound.queue.shift() : undefined
     if (next === undefined) return
+    outbound.cseq += 1
+    if (this.failsToSend(next)) return this.#sendNext(name, outbound)
+
     const tag = outbound.tag === undefined ? '' : `SIP-If-Match: ${outbound.tag}\r\n`
     const text = this.#buildRequest(
       'PUBLISH',
-      name,
+      outbound.callId,
       `Event: ${name}\r\n${tag}Expires: 60\r\nContent-Type: application/json\r\n`,
       JSON.stringify(next),
+      outbound.cseq,
     )
     const sending = (outbound.sending = {
       branch: `z9hG4bKPj${this.#branchCount}`,
@@ -380,11 +396,11 @@ export class ScriptedAsterisk {
     send(timers.firstMs)
   }
 
-  #buildRequest(method: string, callId: string, headers: string, body: string): string {
+  #buildRequest(method: string, callId: string, headers: string, body: string, cseq = 1): string {
     const branch = `z9hG4bKPj${++this.#branchCount}`
     return (
       `${method} sip:lampfield@127.0.0.1:${this.#nodePort} SIP/2.0\r\nVia: SIP/2.0/UDP 127.0.0.1:${this.#port};rport;branch=${branch}\r\n` +
-      `From: <sip:lampfield@127.0.0.1>;tag=a\r\nTo: <sip:lampfield@127.0.0.1>\r\nCall-ID: ${callId}\r\nCSeq: ${this.#branchCount} ${method}\r\n` +
+      `From: <sip:lampfield@127.0.0.1>;tag=a\r\nTo: <sip:lampfield@127.0.0.1>\r\nCall-ID: ${callId}\r\nCSeq: ${cseq} ${method}\r\n` +
       `${headers}Max-Forwards: 70\r\nContent-Length:  ${Buffer.byteLength(body)}\r\n\r\n${body}`
     )
   }

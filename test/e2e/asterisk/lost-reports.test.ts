@@ -1,0 +1,135 @@
+/**
+ * Tests with a real Asterisk that a node catches up after lost reports, and at no other time. The
+ * node authenticates with a realm and a password that are easy to misread.
+ */
+import { execFileSync } from 'node:child_process'
+import { beforeAll, describe, expect, test, type TestContext } from 'vitest'
+import { createHosts } from '../../support/lan.ts'
+import { sizeAtLevel } from '../../support/level.ts'
+import { hasPrerequisites } from '../../support/machine.ts'
+import { fileLifetime } from '../../support/pbx/lifetime.ts'
+import { notifyMailboxCommand, plainAsterisk } from '../../support/pbx/plain-asterisk.ts'
+import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+import { sleep, until } from '../../support/wait.ts'
+
+const globalSection = '[global]\ntype = global\ndefault_realm = Example, Inc.\n'
+const template = {
+  ...plainAsterisk,
+  files: {
+    ...plainAsterisk.files,
+    'pjsip.conf': globalSection + plainAsterisk.files['pjsip.conf'],
+  },
+}
+
+describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Asterisk', () => {
+  const lifetime = fileLifetime()
+  let host: string
+  let server: PbxServer
+
+  const setInAsterisk = (name: string, state: string): Promise<unknown> =>
+    server.manager.action('Setvar', { Variable: `DEVICE_STATE(Custom:${name})`, Value: state })
+
+  const untilNodeShows = (name: string, state: string): Promise<void> =>
+    until(async () => (await server.run(`lampfield get Custom:${name}`)) === state)
+
+  /** Returns a function that counts the lines with `text` that the node has logged since now. */
+  async function watchLog(text: string): Promise<() => Promise<number>> {
+    const count = async (): Promise<number> =>
+      (await server.run('cat /var/log/lampfield')).split(text).length
+    const before = await count()
+    return async () => (await count()) - before
+  }
+  const watchCatchUps = (): Promise<() => Promise<number>> => watchLog('is catching up')
+
+  /** Makes the kernel refuse the matching reports, until the returned function is called. */
+  function refuseReports(t: TestContext, match = ''): () => void {
+    const nft = (command: string): void =>
+      void execFileSync('ip', ['netns', 'exec', host, 'nft', command])
+    const rule = `udp dport 5070 ${match} drop`
+    nft(`table inet test { chain output { type filter hook output priority 0; ${rule}; }; }`)
+    const allow = (): void => nft('flush ruleset')
+    t.onTestFinished(allow)
+    return allow
+  }
+
+  beforeAll(async () => {
+    ;[host] = createHosts(lifetime, 1)
+    server = (await startPbxServers(lifetime, [template], [host]))[0]!
+    const config = '/etc/lampfield/lampfield.conf'
+    await server.write(config, '[asterisk]\nusername = lampfield\npassword = >se\\;cret\n')
+    await server.run(`chmod 600 ${config}`)
+    expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
+
+    await server.run("sed -i '/^type=auth$/a nonce_lifetime=1' /etc/asterisk/pjsip_lampfield.conf")
+    await server.console('module reload res_pjsip.so')
+    await server.run('lampfield -rx "core set debug 1"')
+  })
+
+  test('causes no catch-up in a busy hour, in which nonces expire, or with a reload', async () => {
+    expect(await server.console('pjsip show auth lampfield-auth')).toMatch(/nonce_lifetime +: 1$/m)
+    const catchUps = await watchCatchUps()
+    const rounds = sizeAtLevel({ gate: 2, full: 20 })
+
+    for (let round = 1; round <= rounds; round += 1) {
+      const state = round % 2 === 0 ? 'INUSE' : 'RINGING'
+      await Promise.all([
+        ...Array.from({ length: 300 }, (_, phone) => setInAsterisk(`phone${phone}`, state)),
+        server.run(notifyMailboxCommand(round, 0)),
+        server.run(`lampfield set Custom:door ${state}`),
+      ])
+      await until(async () => (await server.device('Custom:door')) === state)
+      if (round % 2 === 1) await server.console('core reload')
+      await sleep(1100)
+    }
+    await setInAsterisk('last', 'INUSE')
+    await untilNodeShows('last', 'INUSE')
+
+    expect(await server.run('lampfield mwi get 100')).toContain(`${rounds} new`)
+    expect(await catchUps()).toBe(0)
+  })
+
+  test('causes no catch-up beyond its own reports when it restarts', async () => {
+    const repairs = await watchLog('were lost')
+    const linksInStep = await watchLog('is in step')
+
+    await server.killAsterisk()
+    await server.startAsterisk()
+    await until(async () => (await linksInStep()) >= 2)
+    await setInAsterisk('restarted', 'INUSE')
+    await untilNodeShows('restarted', 'INUSE')
+
+    expect(await repairs()).toBe(0)
+  })
+
+  test('has the end of a call repaired that it could not report', async (t) => {
+    await setInAsterisk('call', 'INUSE')
+    await untilNodeShows('call', 'INUSE')
+    const catchUps = await watchCatchUps()
+
+    const allow = refuseReports(t)
+    await setInAsterisk('call', 'NOT_INUSE')
+    await sleep(500)
+    allow()
+    expect(await server.run('lampfield get Custom:call')).toBe('INUSE')
+    await setInAsterisk('next', 'INUSE')
+
+    await untilNodeShows('call', 'NOT_INUSE')
+    expect(await catchUps()).toBe(1)
+  })
+
+  test('causes no loop of catch-ups if each one loses a report', async (t) => {
+    const catchUps = await watchCatchUps()
+    const warnings = await watchLog('keep getting lost')
+
+    // Only the report of the long name exceeds this size.
+    refuseReports(t, 'udp length > 800')
+    await setInAsterisk('x'.repeat(400), 'INUSE')
+    await setInAsterisk('after', 'INUSE')
+    await until(async () => (await warnings()) > 0)
+    await sleep(sizeAtLevel({ gate: 0, full: 20_000 }))
+    await setInAsterisk('after', 'NOT_INUSE')
+    await untilNodeShows('after', 'NOT_INUSE')
+
+    expect([await catchUps(), await warnings()]).toEqual([1, 1])
+  })
+})

@@ -1,0 +1,118 @@
+/** Tests, in virtual time, how a node repairs the loss of reports that Asterisk could not send. */
+import { describe, expect, test } from 'vitest'
+import { startSitePair } from '../../support/bridge/site-pair.ts'
+import type { VirtualSite } from '../../support/bridge/virtual-site.ts'
+
+const deviceRefreshesOf = ({ asterisk }: VirtualSite): number =>
+  asterisk.refreshes['asterisk-devicestate']
+
+/** Makes a change that Asterisk fails to report. */
+function loseReportOf({ asterisk }: VirtualSite, change: () => void): void {
+  const { failsToSend } = asterisk
+  asterisk.failsToSend = () => true
+  change()
+  asterisk.failsToSend = failsToSend
+}
+
+describe('a report that Asterisk cannot send', () => {
+  test('is repaired after the next report of a device, and no other lamp changes', async () => {
+    const [cluster, a, b] = await startSitePair()
+    for (const phone of ['PJSIP/100', 'PJSIP/101']) a.asterisk.set(phone, 'INUSE')
+    await cluster.pass(1000)
+    b.asterisk.receivedStates.length = 0
+
+    loseReportOf(a, () => a.asterisk.set('PJSIP/100', 'NOT_INUSE'))
+    a.asterisk.set('PJSIP/102', 'RINGING')
+    await cluster.pass(200)
+
+    expect(b.asterisk.receivedStates).toEqual(['PJSIP/102 RINGING', 'PJSIP/100 NOT_INUSE'])
+    expect(a.asterisk.refreshes).toEqual({ 'asterisk-devicestate': 1, 'asterisk-mwi': 0 })
+  })
+
+  test('is repaired after the next report of a mailbox', async () => {
+    const [cluster, a, b] = await startSitePair()
+    a.asterisk.setMailbox('100@default', 1)
+    await cluster.pass(1000)
+
+    loseReportOf(a, () => a.asterisk.setMailbox('100@default', 0, 1))
+    a.asterisk.setMailbox('101@default', 1)
+    await cluster.pass(200)
+
+    expect(b.asterisk.mailboxes.get('100@default')).toMatchObject({ new: 0, old: 1 })
+  })
+
+  test('is repaired if the repair loses a report too, whose lamp stays on', async () => {
+    const [cluster, a, b] = await startSitePair()
+    for (const phone of ['PJSIP/100', 'PJSIP/101']) a.asterisk.set(phone, 'INUSE')
+    await cluster.pass(1000)
+    b.asterisk.receivedStates.length = 0
+
+    loseReportOf(a, () => a.asterisk.set('PJSIP/100', 'NOT_INUSE'))
+    let failures = 0
+    a.asterisk.failsToSend = ({ device }) => device === 'PJSIP/101' && failures++ === 0
+    a.asterisk.set('PJSIP/102', 'RINGING')
+    await cluster.pass(200)
+
+    expect(failures).toBe(2)
+    expect(b.asterisk.receivedStates).toEqual(['PJSIP/102 RINGING', 'PJSIP/100 NOT_INUSE'])
+  })
+
+  test('causes no endless repairs if every repair loses it again', async () => {
+    const [cluster, a, b] = await startSitePair()
+
+    a.asterisk.failsToSend = ({ device }) => device === 'PJSIP/100'
+    a.asterisk.set('PJSIP/100', 'INUSE')
+    a.asterisk.set('PJSIP/101', 'INUSE')
+    await cluster.pass(30_000)
+    a.asterisk.set('PJSIP/101', 'NOT_INUSE')
+    await cluster.pass(10_000)
+
+    expect(deviceRefreshesOf(a)).toBe(3)
+    expect(a.warnings).toEqual([expect.stringContaining('keep getting lost')])
+    expect(b.asterisk.device('PJSIP/101')).toBe('NOT_INUSE')
+  })
+
+  test('causes one repair every five seconds at most, and the last loss is repaired too', async () => {
+    const [cluster, a, b] = await startSitePair()
+
+    for (let phone = 0; phone < 20; phone += 1) {
+      loseReportOf(a, () => a.asterisk.set(`PJSIP/${phone}`, 'INUSE'))
+      a.asterisk.set('PJSIP/busy', phone % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+      await cluster.pass(450)
+    }
+    await cluster.pass(10_000)
+
+    expect(deviceRefreshesOf(a)).toBe(3)
+    expect(b.asterisk.device('PJSIP/19')).toBe('INUSE')
+  })
+})
+
+test('retransmissions, a reload and a restart of Asterisk cause no repair', async () => {
+  const [cluster, a] = await startSitePair()
+
+  a.asterisk.isOverloaded = true
+  a.asterisk.set('PJSIP/100', 'INUSE')
+  a.asterisk.setMailbox('100@default', 1)
+  a.asterisk.set('PJSIP/101', 'INUSE')
+  await cluster.pass(2000)
+  a.asterisk.isOverloaded = false
+  a.asterisk.reload()
+  await cluster.pass(5000)
+  a.asterisk.kill()
+  await a.asterisk.start(500)
+  await cluster.pass(5000)
+
+  expect(a.bridge!.status().link).toBe('in step')
+  expect(a.asterisk.refreshes).toEqual({ 'asterisk-devicestate': 0, 'asterisk-mwi': 0 })
+})
+
+test('the entity tag, of which Asterisk keeps every copy, has one character', async () => {
+  const [cluster, a] = await startSitePair()
+  const tags: string[] = []
+  a.onEffect = (effect) => tags.push(...(effect.match(/(?<=^sip-etag: )[^\r]*/m) ?? []))
+
+  a.asterisk.set('PJSIP/100', 'INUSE')
+  await cluster.pass(100)
+
+  expect(tags).toEqual([expect.stringMatching(/^\w$/)])
+})

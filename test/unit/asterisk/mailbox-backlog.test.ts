@@ -1,0 +1,79 @@
+/** Tests, in virtual time, how a node paces a backlog of mailbox counts for its Asterisk. */
+import { describe, expect, test } from 'vitest'
+import { startSitePair } from '../../support/bridge/site-pair.ts'
+import type { VirtualSite } from '../../support/bridge/virtual-site.ts'
+
+const mailboxes = Array.from({ length: 400 }, (_, index) => `${1000 + index}@default`)
+
+function leaveMessages({ node }: VirtualSite): void {
+  for (const mailbox of mailboxes) void node.set('mwi', mailbox, { newMessages: 1, oldMessages: 0 })
+}
+
+const litMailboxesOf = ({ asterisk }: VirtualSite): string[] =>
+  mailboxes.filter((mailbox) => asterisk.hasMessageWaiting(mailbox))
+
+describe('a backlog of mailboxes', () => {
+  test('reaches Asterisk at 200 a second after the first 100, and is no fault', async () => {
+    const [cluster, a, b] = await startSitePair()
+
+    leaveMessages(a)
+    await cluster.waitFor(() => litMailboxesOf(b).length > 0)
+    await cluster.pass(1000)
+    expect(litMailboxesOf(b).length).toBeGreaterThan(290)
+    expect(litMailboxesOf(b).length).toBeLessThanOrEqual(301)
+    expect(b.bridge!.status()).toMatchObject({ link: 'in step', problems: [] })
+
+    await cluster.pass(600)
+    expect(litMailboxesOf(b)).toEqual(mailboxes)
+    expect(b.asterisk.receivedStates).toHaveLength(mailboxes.length)
+  })
+
+  test('delays neither device states nor a new message', async () => {
+    const [cluster, a, b] = await startSitePair()
+    leaveMessages(a)
+    await cluster.pass(500)
+    const waiting = mailboxes.findLast((mailbox) => !b.asterisk.hasMessageWaiting(mailbox))!
+
+    a.asterisk.setMailbox('100@default', 1)
+    a.asterisk.setMailbox(waiting, 2)
+    for (const mailbox of mailboxes) void a.node.set('device_state', `Custom:${mailbox}`, 'INUSE')
+    await cluster.pass(100)
+    expect(b.asterisk.hasMessageWaiting('100@default')).toBe(true)
+    expect(b.asterisk.mailboxes.get(waiting)?.new).toBe(2)
+
+    await cluster.pass(400)
+    expect(b.asterisk.remoteStates.size).toBe(mailboxes.length)
+    expect(litMailboxesOf(b).length).toBeLessThan(mailboxes.length)
+  })
+
+  test('never overwrites a count that Asterisk has reported meanwhile', async () => {
+    const [cluster, a, b] = await startSitePair()
+    leaveMessages(a)
+    await cluster.pass(500)
+    const waiting = mailboxes.find((mailbox) => !b.asterisk.hasMessageWaiting(mailbox))!
+
+    b.asterisk.setMailbox(waiting, 0, 1)
+    await cluster.pass(2000)
+
+    expect(b.asterisk.receivedStates).not.toContain(`${waiting} 1/0`)
+    expect(b.asterisk.mailboxes.get(waiting)).toMatchObject({ new: 0, old: 1 })
+  })
+
+  test('of deletions turns off every lamp, although a catch-up interrupts it', async () => {
+    const [cluster, a, b] = await startSitePair()
+    leaveMessages(a)
+    await cluster.pass(2500)
+
+    for (const mailbox of mailboxes) void a.node.unset('mwi', mailbox)
+    await cluster.pass(500)
+    expect(litMailboxesOf(b)).not.toEqual([])
+    b.asterisk.failsToSend = ({ uniqueid }) => uniqueid === '100@default'
+    b.asterisk.setMailbox('100@default', 1)
+    b.asterisk.failsToSend = () => false
+    b.asterisk.setMailbox('101@default', 1)
+    await cluster.pass(2500)
+
+    expect(b.asterisk.refreshes['asterisk-mwi']).toBe(1)
+    expect(litMailboxesOf(b)).toEqual([])
+  })
+})
