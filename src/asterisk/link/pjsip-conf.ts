@@ -21,6 +21,44 @@ export interface PjsipOptions {
   readonly hasEndpoint?: boolean
 }
 
+/**
+ * Returns a message for each setting that Asterisk would misread, and for which its configuration
+ * files or SIP have no escape. The messages never contain the password.
+ */
+export function findUnwritableSettings({ name, credentials }: AsteriskSettings): string[] {
+  const messages: string[] = []
+  // The name is used in section headers, in SIP URIs and in the dialplan.
+  if (/[^\w.+~!*'=-]/.test(name)) {
+    messages.push(
+      `Asterisk cannot use the name ${JSON.stringify(name)} in [asterisk] of lampfield.conf: ` +
+        'use only ASCII letters, digits, "-", "_" and ".".',
+    )
+  }
+  if (credentials === undefined) return messages
+
+  const { username, password } = credentials
+  if (!isConfValue(username) || /"|\\$/.test(username)) {
+    messages.push(
+      `Asterisk cannot use the username ${JSON.stringify(username)} in [asterisk] of lampfield.conf: ` +
+        'remove any quotation marks, surrounding spaces and final backslash.',
+    )
+  }
+  if (!isConfValue(password)) {
+    messages.push(
+      'Asterisk cannot use the password or password_file in [asterisk] of lampfield.conf: ' +
+        `write one line of 1 to ${maxConfValueBytes} bytes that neither begins nor ends with a space.`,
+    )
+  }
+  return messages
+}
+
+/** Asterisk skips a line of 8 KiB, and escaping can double the length of a value. */
+const maxConfValueBytes = 4000
+
+/** Asterisk trims a value, and has no quotation marks that would prevent it. */
+const isConfValue = (text: string): boolean =>
+  /^(?![\0- ])[^\0\r\n]+(?<![\0- ])$/.test(text) && Buffer.byteLength(text) <= maxConfValueBytes
+
 /** Returns the pjsip.conf sections that make Asterisk exchange its states with this node. */
 export function formatPjsipConf(
   settings: AsteriskSettings,
@@ -124,4 +162,5 @@ const identifyMatchOf = ({ sipListen }: AsteriskSettings): string =>
 const formatTransportLine = (transport: string | undefined): string =>
   transport === undefined ? '' : `\ntransport=${escapeConfValue(transport)}`
 
-const escapeConfValue = (text: string): string => text.replaceAll(';', '\\;')
+/** A leading `>` gets a space, because Asterisk would read `=>` as the assignment operator. */
+const escapeConfValue = (text: string): string => text.replaceAll(';', '\\;').replace(/^>/, ' >')

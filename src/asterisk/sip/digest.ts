@@ -5,6 +5,7 @@ import type { Credentials } from '../settings.ts'
 const hashByAlgorithm = new Map([
   ['MD5', 'md5'],
   ['SHA-256', 'sha256'],
+  ['SHA-512-256', 'sha512-256'],
 ])
 
 export interface DigestRequest {
@@ -55,7 +56,16 @@ export function createAuthorizationHeader(
 }
 
 /** Returns whether a challenge means that the nonce has expired, not that the password is wrong. */
-export const isNonceStale = (challenge: string): boolean => /stale\s*=\s*"?true/i.test(challenge)
+export const isNonceStale = (challenge: string): boolean =>
+  challengeParameterOf(challenge, 'stale')?.toLowerCase() === 'true'
 
-const challengeParameterOf = (challenge: string, name: string): string | undefined =>
-  new RegExp(`\\b${name}\\s*=\\s*"?([^",]+)`, 'i').exec(challenge)?.[1]
+/** Matches one parameter. A quoted value can contain commas, and text that looks like a parameter. */
+const parameterPattern = /(?<![\w-])([\w-]+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|([^\s,]+))/g
+
+/** Returns a parameter's value. Backslashes stay in it, because Asterisk hashes them too. */
+function challengeParameterOf(challenge: string, name: string): string | undefined {
+  for (const [, foundName = '', quoted, token] of challenge.matchAll(parameterPattern)) {
+    if (foundName.toLowerCase() === name) return quoted ?? token
+  }
+  return undefined
+}

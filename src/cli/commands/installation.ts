@@ -15,6 +15,7 @@ import {
 } from '../../daemon/configuration/configuration.ts'
 import { bridgeSettingsOf } from '../../daemon/configuration/settings.ts'
 import { formatSystemdUnit, unitAccessWarning } from '../../daemon/systemd.ts'
+import { invalidArgument } from '../../model/error.ts'
 import { command, type Command } from '../command.ts'
 
 export const configFlag = {
@@ -107,8 +108,11 @@ export const installationCommands: readonly Command[] = [
       const configuration = readConfiguration(options, terminal.env)
       if (configuration.errors.length > 0) throw configurationError(configuration)
 
-      const { formatPjsipConf } = await import('./on-demand.ts')
-      terminal.stdout.write(formatPjsipConf(bridgeSettingsOf(configuration.settings)))
+      const { findUnwritableSettings, formatPjsipConf } = await import('./on-demand.ts')
+      const settings = bridgeSettingsOf(configuration.settings)
+      const problems = findUnwritableSettings(settings)
+      if (problems.length > 0) throw invalidArgument(problems.join('\n'))
+      terminal.stdout.write(formatPjsipConf(settings))
     },
   }),
   command({

@@ -6,7 +6,7 @@
  * module makes the bundler split the shared code into more files, and every extra file slows down
  * the start of all commands.
  */
-export { formatPjsipConf } from '../../asterisk/link/pjsip-conf.ts'
+export { findUnwritableSettings, formatPjsipConf } from '../../asterisk/link/pjsip-conf.ts'
 export { findStartErrors } from '../../daemon/start-checks.ts'
 export { formatCsv } from '../import/csv.ts'
 export { formatFamilyCaseHint, readImportFile } from '../import/import-file.ts'

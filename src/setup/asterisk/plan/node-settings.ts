@@ -27,7 +27,7 @@ export function planNodeSettings(
   const manualKeys = findManualKeys(file, currentLines)
   const wantedLines = settings
     .filter(([key]) => !manualKeys.has(key))
-    .map(([key, value]) => `${key} = ${value}`)
+    .map(([key, value]) => `${key} = ${value.replaceAll(';', '\\;')}`)
   const generatedLines = wantedLines.map(markLine)
   if (generatedLines.toSorted().join('\n') === currentLines.filter(isGenerated).sort().join('\n')) {
     return

@@ -3,7 +3,11 @@
  * Lampfield node, and the sections through which Asterisk and the node publish states to each
  * other.
  */
-import { formatPjsipConf, formatWizardConf } from '../../../asterisk/link/pjsip-conf.ts'
+import {
+  findUnwritableSettings,
+  formatPjsipConf,
+  formatWizardConf,
+} from '../../../asterisk/link/pjsip-conf.ts'
 import { formatAddress, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import { checkSorcery } from '../check/prerequisites.ts'
 import { isReadFromFile, type SorceryObjectType } from '../inspect/sorcery.ts'
@@ -27,7 +31,10 @@ export function planPjsip(
     types.unshift('transport')
     reasons.push(`by a new UDP transport at ${formatAddress(settings.asterisk)}`)
   }
-  editor.findings.blockers.push(...checkSorcery(editor.pbx, types))
+  editor.findings.blockers.push(
+    ...findUnwritableSettings(settings),
+    ...checkSorcery(editor.pbx, types),
+  )
 
   const content = formatPjsipConf(settings, { transport, hasEndpoint }) + transportConf
   const isSecret = hasEndpoint && settings.credentials !== undefined
