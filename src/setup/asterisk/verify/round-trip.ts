@@ -54,16 +54,27 @@ async function observeBridge(client: ApiClient, settings: AsteriskSettings): Pro
     if (sipListen !== plannedAddress) {
       return { problems: [`The node listens at ${sipListen}, and not at ${plannedAddress}.`] }
     }
+    // A banned node gets no response at all, although Asterisk's own reports may still arrive.
+    const isAnswered = link === 'refused' || link === 'in step'
+    const advice = isAnswered ? [] : [formatBanAdvice(settings)]
     if (problems.length > 0) {
       const { conditions } = await client.node()
       return {
-        problems: formatProblemsFor('asterisk setup', problems, conditions),
+        problems: [...formatProblemsFor('asterisk setup', problems, conditions), ...advice],
         isRefused: link === 'refused',
       }
     }
-    return { problems: roundTrip ? [] : ['Asterisk has not reported its states.'] }
+    return { problems: roundTrip ? [] : ['Asterisk has not reported its states.', ...advice] }
   } catch (error) {
     if (!(error instanceof LampfieldError)) throw error
     return { problems: [error.message] }
   }
 }
+
+/**
+ * Asterisk logs each request of a node that it does not know, and the stock jail of fail2ban counts
+ * those lines. The jail spares 127.0.0.1, but not the other loopback addresses.
+ */
+const formatBanAdvice = ({ sipListen: { host } }: AsteriskSettings): string =>
+  `If fail2ban runs, it may have banned the node: add ${host} to its ignoreip, and run ` +
+  `"fail2ban-client unban ${host}".`
