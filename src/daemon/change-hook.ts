@@ -18,12 +18,6 @@ import type { HookRunner } from './hook-runner.ts'
 const maxPendingChanges = 10_000
 
 /**
- * Longest wait for the node to join the cluster at startup. After this, the hook treats incoming
- * states as ordinary changes, even if the node has not joined.
- */
-const joinTimeoutMs = 30_000
-
-/**
  * Maps a channel and a key, such as `device_state PJSIP/100`, to that key's state as it is passed
  * to the hook program.
  */
@@ -132,15 +126,16 @@ export class ChangeHook {
 
   /**
    * Waits for the node to join the cluster, and then runs the hook for every key that changed
-   * during a planned restart.
+   * during a planned restart. The wait has no limit, because a state that arrives during a slow
+   * join is old too.
    */
   async catchUp(): Promise<void> {
     try {
-      await this.node.until((node) => node.hasJoined(), {
-        signal: AbortSignal.timeout(joinTimeoutMs),
-      })
+      await this.node.until((node) => node.hasJoined())
     } catch (error) {
+      // The node has stopped with only a part of the states, so there is nothing to compare.
       this.log.debug(`on_change no longer waits for the initial sync: ${messageOf(error)}`)
+      return
     }
 
     const saved = this.#phase.kind === 'resuming' ? this.#phase.saved : undefined
