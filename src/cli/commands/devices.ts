@@ -3,7 +3,7 @@
  * and the `hints` command.
  */
 import type { ApiClient } from '../../api/client/client.ts'
-import { ifUnreachable, ifUnsubscribed } from '../../api/client/fallbacks.ts'
+import { ifUnsubscribed } from '../../api/client/fallbacks.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
 import { shellQuote } from '../../model/name.ts'
 import { colourize, formatTable, formatTime, printWarning } from '../../user-io/terminal.ts'
@@ -86,7 +86,9 @@ export const deviceCommands: readonly Command[] = [
       const newState = parseDeviceState(state)
       await client.setDeviceState(device, newState, parseTtlOption(options))
 
-      const warning = isLit(newState) ? undefined : await findStillLitWarning(device, client)
+      // `--for` marks a script that reports its share of a lamp. Cron would mail every warning.
+      const isClearedByHand = !isLit(newState) && options.for === undefined
+      const warning = isClearedByHand ? await findStillLitWarning(device, client) : undefined
       if (warning !== undefined) printWarning(terminal, warning)
 
       const hasProvider = /[:/]/.test(device)
@@ -138,10 +140,7 @@ const isLit = (state: unknown): boolean => litStates.has(state)
 /** Returns a warning if other servers keep a lamp on that this server has just tried to turn off. */
 async function findStillLitWarning(device: string, client: ApiClient): Promise<string | undefined> {
   // The state is already set, so the command succeeds even if the node cannot explain it.
-  const explanation = await client
-    .explain('device_state', device)
-    .catch(ifUnsubscribed(undefined))
-    .catch(ifUnreachable(undefined))
+  const explanation = await client.explain('device_state', device).catch(() => undefined)
   if (explanation === undefined || !isLit(explanation.value)) return undefined
 
   const { key, entries } = explanation

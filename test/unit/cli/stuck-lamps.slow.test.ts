@@ -1,5 +1,5 @@
 /** Checks what `set` tells an administrator who tries to clear a lamp on the wrong server. */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import type { DeviceState } from '../../../src/index.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
@@ -50,6 +50,26 @@ describe('set', () => {
       expect(await runSet(paris, device, own)).toEqual({ code: 0, out: '', err: '' })
     },
   )
+
+  test('is silent with --for, as in a cron job that reports its share of a lamp', async () => {
+    await reportInLyon('Custom:backup', 'INUSE')
+    const args = ['set', 'Custom:backup', 'NOT_INUSE', '--for', '90s']
+    expect(await cli([...args, '--data-dir', paris.directory])).toEqual({
+      code: 0,
+      out: '',
+      err: '',
+    })
+  })
+
+  test('succeeds if only the request for the other reports fails', async (t) => {
+    const explain = vi.spyOn(paris.node, 'explain').mockImplementation(() => {
+      throw new Error('a fault in the node')
+    })
+    t.onTestFinished(() => explain.mockRestore())
+
+    expect(await runSet(paris, 'PJSIP/105', 'NOT_INUSE')).toEqual({ code: 0, out: '', err: '' })
+    expect(explain).toHaveBeenCalledOnce()
+  })
 
   test('is silent if it clears the lamp', async () => {
     await reportInLyon('PJSIP/104', 'INUSE')
