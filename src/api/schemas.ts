@@ -492,11 +492,19 @@ export const EventsQuery = Type.Object({
     }),
   ),
   lastEventId: Type.Optional(
-    Type.String({ maxLength: 64, description: 'The same as the Last-Event-ID header.' }),
+    Type.String({
+      maxLength: 64,
+      description: 'The same as the Last-Event-ID header, which wins if both are given.',
+    }),
   ),
   past: withDefault(
     0,
-    Type.Integer({ minimum: 0, maximum: 1000, description: 'Begin with this many past events.' }),
+    Type.Integer({
+      minimum: 0,
+      maximum: 1000,
+      description:
+        'Begin with this many past events, unless the request has a Last-Event-ID header.',
+    }),
   ),
   reader: Type.Optional(
     Type.String({

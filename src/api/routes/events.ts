@@ -12,12 +12,13 @@ export function eventHandlers({ streams }: RouteDependencies) {
       exposeHeadRoute: false,
       handler({ query, headers }, reply) {
         const types = new Set(query.types.split(',').map(parseEventType))
-        const lastEventIdHeader = headers['last-event-id']
-        const lastEventId =
-          query.lastEventId ??
-          (typeof lastEventIdHeader === 'string' ? lastEventIdHeader : undefined)
+        // An `EventSource` that reconnects repeats its first URL, so only its header is current.
+        const header = headers['last-event-id']
+        const isResuming = typeof header === 'string' && header !== ''
+        const lastEventId = isResuming ? header : query.lastEventId
+        const past = isResuming ? 0 : query.past
         reply.header('x-accel-buffering', 'no')
-        return streams.open({ ...query, types, lastEventId }, reply.raw)
+        return streams.open({ ...query, types, lastEventId, past }, reply.raw)
       },
     },
   } satisfies Partial<Handlers>
