@@ -5,7 +5,7 @@
 import type { Clock } from '../environment.ts'
 import type { Seed } from '../membership/connectivity/seed.ts'
 import type { Seeds } from '../membership/connectivity/seeds.ts'
-import { hostOf } from '../network/address.ts'
+import { formatPeerAddress, hostOf } from '../network/address.ts'
 import type { ConnectFailure } from '../network/network.ts'
 import type { Lack } from './completeness.ts'
 
@@ -52,8 +52,9 @@ export class Refusals {
       // failure concerns another cluster's node on the same host.
       if (hostOf(seed.address) !== host || !seed.hasAccepted) continue
 
+      const server = formatPeerAddress(seed.address)
       if (kind === 'no-node') this.#seedsWithoutNode.add(seed)
-      else this.#latestBySeed.set(seed, { lack: { cause: kind, server: host }, expiresAt })
+      else this.#latestBySeed.set(seed, { lack: { cause: kind, server }, expiresAt })
     }
   }
 

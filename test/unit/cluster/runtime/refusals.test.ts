@@ -49,7 +49,7 @@ describe('a configured peer whose handshake fails', () => {
     refusals.onConnectFailure({ kind: 'cluster-key', host })
 
     await cluster.pass(59_000)
-    expect(refusals.current).toEqual({ cause: 'cluster-key', server: host })
+    expect(refusals.current).toEqual({ cause: 'cluster-key', server: `${host}:4001` })
     await cluster.pass(2000)
     expect(refusals.current).toBeUndefined()
   })
