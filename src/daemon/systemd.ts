@@ -4,6 +4,7 @@ import { constants, fstatSync, realpathSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { maxTimerDelayMs, type Log, type LogLevel } from '../cluster/environment.ts'
+import { shellQuote } from '../model/name.ts'
 
 /**
  * Sends systemd a notification, such as `READY=1` or `WATCHDOG=1`. It runs `systemd-notify`,
@@ -130,13 +131,13 @@ export function formatSystemdUnit(user: string, config: string | undefined): str
   // Builds a quoted command line that runs this CLI from the unit file.
   const formatCommand = (...words: readonly string[]): string =>
     [...programPaths(), ...words]
-      .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)
+      .map((word) => `"${word.replaceAll(/["\\]/g, '\\$&').replaceAll(/[%$]/g, '$&$&')}"`)
       .join(' ')
   const startCommand = formatCommand('start', ...(config === undefined ? [] : ['--config', config]))
   const checkCommand = formatCommand('config', 'check', ...(config === undefined ? [] : [config]))
   const usesNotifications = !systemdLosesNotifications()
   return `# Install it as root:
-#   useradd --system ${user} && mkdir -p /etc/lampfield && chown -R ${user} /etc/lampfield
+#   useradd --system ${shellQuote(user)} && mkdir -p /etc/lampfield && chown -R ${shellQuote(user)} /etc/lampfield
 #   lampfield systemd > /etc/systemd/system/lampfield.service
 #   systemctl daemon-reload && systemctl enable --now lampfield
 

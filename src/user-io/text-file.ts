@@ -7,6 +7,7 @@ import { isAscii, isUtf8 } from 'node:buffer'
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { TextDecoder } from 'node:util'
 import { LampfieldError } from '../model/error.ts'
+import { shellQuote } from '../model/name.ts'
 import { isWindows } from './platform.ts'
 
 /** The decoded contents of a hand-edited text file. */
@@ -98,7 +99,7 @@ export function readSecretFile(path: string, description: string): TextFile {
   if (isWindows() || (statSync(path).mode & 0o007) === 0) return file
   throw new LampfieldError(
     'file-invalid',
-    `other users can read ${description} ${path}: run chmod 600 ${path}, or mount it with mode 0440`,
+    `other users can read ${description} ${path}: run chmod 600 ${shellQuote(path)}, or mount it with mode 0440`,
   )
 }
 

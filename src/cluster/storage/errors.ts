@@ -4,6 +4,7 @@
  */
 import { types } from 'node:util'
 import { LampfieldError } from '../../model/error.ts'
+import { shellQuote } from '../../model/name.ts'
 
 /**
  * Returns the innermost cause of an error. abstract-level wraps the real reason in a generic
@@ -65,7 +66,8 @@ export function damagedStoreError(
   reason: string,
   options?: ErrorOptions,
 ): LampfieldError {
-  const remedy = `restore a copy, or move it away (mv ${directory} ${directory}.damaged) and start again`
+  const command = `mv ${shellQuote(directory)} ${shellQuote(`${directory}.damaged`)}`
+  const remedy = `restore a copy, or move it away (${command}) and start again`
   const message = `the store in ${directory} is damaged (${reason}). It was left as it is: ${remedy}`
   return new LampfieldError('store-damaged', message, options)
 }
