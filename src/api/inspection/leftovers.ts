@@ -11,6 +11,7 @@ import type { EntityId } from '../../model/entity-id.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { userFeatures } from '../../model/user-features.ts'
 import { isReachablePhone } from './duplicate-phones.ts'
+import { isSubscribed, readEntries } from './read-entries.ts'
 
 /**
  * Matches the device that FreePBX uses for the lamp of a feature, either for a user
@@ -27,7 +28,7 @@ const maxWarnings = 5
  * do-not-disturb lamp for extension 100 on pbx1, while phone 100 is now on pbx2. Waiting voicemail
  * is checked too. `onlyKey` limits the check to one key.
  */
-export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[] {
+export async function findLeftoverStateWarnings(node: Node, onlyKey?: string): Promise<string[]> {
   if (
     onlyKey !== undefined &&
     !featureLampPattern.test(onlyKey) &&
@@ -36,8 +37,8 @@ export function findLeftoverStateWarnings(node: Node, onlyKey?: string): string[
     return []
   }
 
-  const devices = entriesOf(node, 'device_state')
-  const mailboxes = entriesOf(node, 'mwi')
+  const devices = await readEntries(node, 'device_state')
+  const mailboxes = await readEntries(node, 'mwi')
   const phones = new PhoneIndex(node, devices)
   const reportingServers = findReportingServers(node, devices)
   const isSelected = ({ key, counted, entity }: EntryView): boolean =>
@@ -131,6 +132,8 @@ class PhoneIndex {
    */
   readonly #numbersByServer = new Map<EntityId, Set<string>>()
   readonly #serversWithFollow: ReadonlySet<EntityId>
+  /** For each pair of servers that was compared, how many phone numbers they have in common. */
+  readonly #commonCounts = new Map<string, number>()
 
   constructor(node: Node, devices: readonly EntryView[]) {
     this.#serversWithFollow = new Set(
@@ -176,11 +179,24 @@ class PhoneIndex {
   #serveSameUsers(server: EntityId, phoneServer: EntityId, number: string): boolean {
     if (this.#serversWithFollow.has(server) && this.#serversWithFollow.has(phoneServer)) return true
 
-    const otherUsers = [...(this.#numbersByServer.get(phoneServer) ?? [])].filter(
-      (user) => user !== number,
-    )
-    const commonUsers = otherUsers.filter((user) => this.#numbersByServer.get(server)?.has(user))
-    return commonUsers.length > otherUsers.length / 2
+    // Invariant: `phoneServer` has `number`, because the phone is reachable there.
+    const otherUserCount = this.#numbersByServer.get(phoneServer)!.size - 1
+    const isNumberCommon = this.#numbersByServer.get(server)?.has(number) === true
+    const commonUserCount = this.#countCommonNumbers(server, phoneServer) - Number(isNumberCommon)
+    return commonUserCount > otherUserCount / 2
+  }
+
+  /** The count is cached, because a central voicemail server needs it for every mailbox. */
+  #countCommonNumbers(server: EntityId, phoneServer: EntityId): number {
+    const pair = `${server} ${phoneServer}`
+    let count = this.#commonCounts.get(pair)
+    if (count === undefined) {
+      const numbers = this.#numbersByServer.get(server) ?? []
+      const numbersOfPhoneServer = this.#numbersByServer.get(phoneServer)!
+      count = [...numbers].filter((number) => numbersOfPhoneServer.has(number)).length
+      this.#commonCounts.set(pair, count)
+    }
+    return count
   }
 }
 
@@ -193,12 +209,6 @@ function formatLeftoverWarning(
   const finding = `${name} reports ${reportedState}, but the phone ${remotePhone.key} is on ${remotePhone.name}.`
   return `${finding} If the extension was deleted on ${name}, run there: ${command}`
 }
-
-const isSubscribed = (node: Node, channel: string): boolean =>
-  node.channels().some((role) => role.channel === channel && role.subscribe)
-
-const entriesOf = (node: Node, channel: string): EntryView[] =>
-  isSubscribed(node, channel) ? [...node.entries(channel)] : []
 
 const isFeatureSharedByFollow = (node: Node, key: string): boolean =>
   isSubscribed(node, 'shared_db') && Boolean(node.get('shared_db', key))

@@ -6,6 +6,7 @@ import type { Node } from '../../cluster/node.ts'
 import { findBuiltInChannel } from '../../model/built-in-channels.ts'
 import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
+import { collectEntries } from '../inspection/read-entries.ts'
 import type * as schemas from '../schemas.ts'
 import { resolveKey, notFoundError, type Handlers, type RouteDependencies } from './route.ts'
 
@@ -29,13 +30,12 @@ export function channelHandlers({ node, history }: RouteDependencies) {
         .channels()
         .filter(({ channel, deletions = 0 }) => deletions > 0 || isChannelListed(node, channel)),
 
-    listEntries({ query: { channel, pattern, server } }) {
+    async listEntries({ query: { channel, pattern, server } }) {
       if (server !== undefined && !isMember(node, server)) {
         throw notFoundError(`there is no server ${server}`)
       }
-      return [...node.entries(channel, pattern, { server })].sort((a, b) =>
-        a.key < b.key ? -1 : Number(a.key > b.key),
-      )
+      const entries = await collectEntries(node.entries(channel, pattern, { server }))
+      return entries.sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
     },
 
     explain: ({ params, query }) =>
@@ -59,13 +59,18 @@ function isMember(node: Node, server: string): boolean {
   return names.some((name) => name.toLowerCase() === server.toLowerCase())
 }
 
-function explainWithNotes(node: Node, channel: string, key: string): schemas.Explanation {
+async function explainWithNotes(
+  node: Node,
+  channel: string,
+  key: string,
+): Promise<schemas.Explanation> {
   const explanation = node.explain(channel, key)
   const note =
     channel === 'device_state'
       ? findDuplicatePhonesWarning(explanation.entries, node.members())
       : undefined
-  const messages = [explanation.rule, note, ...findLeftoverStateWarnings(node, explanation.key)]
+  const leftoverWarnings = await findLeftoverStateWarnings(node, explanation.key)
+  const messages = [explanation.rule, note, ...leftoverWarnings]
 
   const rule = messages.filter((message) => message !== undefined).join(' ')
   return { ...explanation, rule, value: explanation.value ?? null }

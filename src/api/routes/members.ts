@@ -4,10 +4,12 @@
  * how long they take to acknowledge a change.
  */
 import type { Node } from '../../cluster/node.ts'
+import { SharedTask } from '../../cluster/waiting.ts'
 import { isLibraryConditionKind, formatConditions, severities } from '../../model/condition.ts'
 import { connectedPeersOf } from '../inspection/connections.ts'
 import { findLeftoverStateWarnings } from '../inspection/leftovers.ts'
 import { findDuplicatePhonesWarning } from '../inspection/duplicate-phones.ts'
+import { readEntries } from '../inspection/read-entries.ts'
 import type * as schemas from '../schemas.ts'
 import { isChannelListed } from './channels.ts'
 import { notFoundError, type Handlers, type RouteDependencies } from './route.ts'
@@ -20,6 +22,9 @@ import { createClientSignal, untilJoined } from './waits.ts'
 const checkTimeoutMs = 10_000
 
 export function memberHandlers({ node }: RouteDependencies) {
+  // All open web UIs ask for a check at the same moment, and each search holds a copy of all entries.
+  const noteSearch = new SharedTask(1, () => findNotes(node))
+
   return {
     listMembers: () => listMembers(node),
 
@@ -29,7 +34,7 @@ export function memberHandlers({ node }: RouteDependencies) {
       throw notFoundError(`there is no server ${server}`)
     },
 
-    check: () => runCheck(node),
+    check: () => runCheck(node, noteSearch),
 
     timeRoundTrips: ({ query }, reply) =>
       node.roundTrips({ changes: query.changes, signal: createClientSignal(reply) }),
@@ -53,20 +58,17 @@ function listMembers(node: Node): schemas.Member[] {
   })
 }
 
-async function runCheck(node: Node): Promise<schemas.Check> {
+async function findNotes(node: Node): Promise<string[]> {
+  const note = findDuplicatePhonesWarning(await readEntries(node, 'device_state'), node.members())
+  const leftoverWarnings = await findLeftoverStateWarnings(node)
+  return note === undefined ? leftoverWarnings : [note, ...leftoverWarnings]
+}
+
+async function runCheck(node: Node, noteSearch: SharedTask<string[]>): Promise<schemas.Check> {
   const farMembers = node.members().filter(({ distance }) => distance === 'far')
   const timeoutMs = Math.max(checkTimeoutMs, ...farMembers.map(({ silenceMaxMs }) => silenceMaxMs))
   const report = await node.check({ signal: AbortSignal.timeout(timeoutMs) })
-
-  const hasDevices = node
-    .channels()
-    .some((role) => role.channel === 'device_state' && role.subscribe)
-  const note = hasDevices
-    ? findDuplicatePhonesWarning(node.entries('device_state'), node.members())
-    : undefined
-  const notes = [note, ...findLeftoverStateWarnings(node)].filter(
-    (candidate) => candidate !== undefined,
-  )
+  const notes = await noteSearch.run()
 
   // Add the problems that only the daemon detects, such as trouble with Asterisk, to the result of
   // the check. Leave out dead servers and the alarms that the replication library raises, because

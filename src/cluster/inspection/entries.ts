@@ -11,6 +11,7 @@ import { isNonEmpty } from '../../model/reducer.ts'
 import { deepCopy, valueErrorMessage } from '../../model/value.ts'
 import { matchesEntry, type ValueVersion } from '../../model/crdt/version.ts'
 import type { Feed } from '../feed/feed.ts'
+import type { ChannelKey } from '../feed/segment.ts'
 import type { DescribedMember } from '../membership/member.ts'
 import type { EntryView, Explanation } from '../views.ts'
 import type { InspectedNode } from './inspected.ts'
@@ -94,24 +95,21 @@ export function expiryOf(node: InspectedNode, state: ClusterState, key: string):
 }
 
 /**
- * Returns the keys whose value was left behind by one of the given servers (`entities`): that
+ * Returns whether a key's value was left behind by one of the given servers (`entities`): that
  * server wrote the current value, and no live member publishes a value for the key. This only
  * happens with lasting keys.
  */
-export function orphanedKeysOf(
+export function isOrphaned(
   node: InspectedNode,
-  state: ClusterState,
+  { channel, key }: ChannelKey,
   entities: readonly EntityId[],
-): string[] {
-  const channel = state.channel.name
-  const live = node.memberlist.live()
-  const isPublishedByLiveMember = (key: string): boolean =>
-    live.some(({ feed }) => (feed.get(channel, key)?.value ?? null) !== null)
+): boolean {
+  const author = node.lasting.valueOf(channel, key)?.entity
+  if (author === undefined || !entities.includes(author)) return false
 
-  return [...state.keys()].filter((key) => {
-    const author = node.lasting.valueOf(channel, key)?.entity
-    return author !== undefined && entities.includes(author) && !isPublishedByLiveMember(key)
-  })
+  return node.memberlist
+    .live()
+    .every(({ feed }) => (feed.get(channel, key)?.value ?? null) === null)
 }
 
 function describeRule(node: InspectedNode, state: ClusterState, key: string): string {

@@ -1,0 +1,27 @@
+/** Reads the entries of a channel without blocking the node, however many there are. */
+import { setImmediate } from 'node:timers/promises'
+import type { Node } from '../../cluster/node.ts'
+import type { EntryView } from '../../cluster/views.ts'
+
+/** Reading this many entries takes a few tens of milliseconds. */
+const entriesPerTurn = 5000
+
+/** Collects the result of `Node.entries`, and lets other work run between batches. */
+export async function collectEntries(entries: Iterable<EntryView>): Promise<EntryView[]> {
+  // A feed that is compacted during a pause can yield a key twice.
+  const entriesById = new Map<string, EntryView>()
+  let count = 0
+  for (const entry of entries) {
+    entriesById.set(`${entry.entity} ${entry.name} ${entry.key}`, entry)
+    count += 1
+    if (count % entriesPerTurn === 0) await setImmediate()
+  }
+  return [...entriesById.values()]
+}
+
+export const isSubscribed = (node: Node, channel: string): boolean =>
+  node.channels().some((role) => role.channel === channel && role.subscribe)
+
+/** Returns all entries of a channel, or none if the node does not subscribe to it. */
+export const readEntries = (node: Node, channel: string): Promise<EntryView[]> =>
+  collectEntries(isSubscribed(node, channel) ? node.entries(channel) : [])
