@@ -124,14 +124,9 @@ export class FailureDetector implements VerdictContext {
   }
 
   /**
-   * Returns the members that this node suspects first-hand, because its own connection to them is
-   * silent or closed.
+   * Returns whether this node suspects a member first-hand, because its own connection to the member
+   * is silent or closed.
    */
-  suspicions(): Head['suspects'] {
-    const suspects = this.memberlist.others().filter((member) => this.isAccusedLocally(member))
-    return suspects.map(({ peer, health }) => ({ peer, heartbeat: health.heartbeat }))
-  }
-
   isAccusedLocally({ status, health }: Member): boolean {
     return (
       status === 'suspect' && health.challenge?.accusers.has(this.memberlist.self.peer) === true
@@ -246,7 +241,9 @@ export class FailureDetector implements VerdictContext {
       // is then more likely than a dead member.
       const isAccuserAcrossWan =
         this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
-      if (isRefuted || isAccuserAcrossWan) continue
+      // Neither doubt applies once this node has lost the member too. The suspicion then only
+      // confirms a crash, and the member's last heartbeat may not have reached the accuser.
+      if ((isRefuted || isAccuserAcrossWan) && !this.isAccusedLocally(member)) continue
 
       const now = this.#detectorClock.advance()
       if (!health.isConnected && !health.isAccused) {
@@ -256,16 +253,12 @@ export class FailureDetector implements VerdictContext {
     }
   }
 
-  /**
-   * Handles a ping from a neighbour. A near neighbour is expected to keep pinging regularly, so if
-   * its next ping is late, this node pings it.
-   */
   onPing(member: Member): void {
     const { path } = member.health
     if (path.kind !== 'connected') return
 
     const now = this.#detectorClock.advance()
-    if (path.timing.isNear) path.timing.pingDueAt = now + pingRing.lateFactor * this.heartbeatMs
+    path.timing.onPingReceived(now, this.heartbeatMs)
     this.#recordTraffic(member, now)
     this.#detectorClock.wakeBy(path.timing.pingDueAt)
   }

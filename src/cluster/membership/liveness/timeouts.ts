@@ -8,10 +8,17 @@ import { handshakeRoundTrips } from '../../network/limits.ts'
 
 /**
  * The nodes of a site form a ring ordered by peer ID. Each node pings the next two, once per
- * `intervalFactor` heartbeat intervals. If a node receives no further ping from a peer within
- * `lateFactor` heartbeat intervals, it pings that peer to check on it.
+ * `intervalFactor` heartbeat intervals. If a node receives two pings from a peer within
+ * `regularFactor` intervals, and then none within `lateFactor`, it pings that peer to check on it.
+ *
+ * `regularFactor` must stay below twice `lateFactor`, so that such checks never look regular.
  */
-export const pingRing = { neighbourCount: 2, intervalFactor: 0.4, lateFactor: 0.5 } as const
+export const pingRing = {
+  neighbourCount: 2,
+  intervalFactor: 0.4,
+  lateFactor: 0.5,
+  regularFactor: 0.75,
+} as const
 
 /** The longest WAN outage that the cluster tolerates without declaring any member dead. */
 const toleratedOutageMs = 10_000

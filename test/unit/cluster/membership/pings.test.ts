@@ -1,0 +1,45 @@
+/** Counts the pings and heartbeats of a LAN whose first handshakes are as slow as real ones. */
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, test, vi } from 'vitest'
+import { waitUntilAllAlive } from '../../../support/virtual-wait.ts'
+
+async function startLan(count: number): Promise<VirtualCluster> {
+  const cluster = new VirtualCluster({ seed: 1 })
+  cluster.hub.isFaithful = true
+  await cluster.add(count)
+  await waitUntilAllAlive(cluster)
+  return cluster
+}
+
+describe('an idle node', () => {
+  test.for([4, 16])('sends at most 5 pings a second among %i nodes', async (count) => {
+    const cluster = await startLan(count)
+    await cluster.pass(5000)
+
+    const pings = cluster.servers.map(({ network }) => vi.spyOn(network, 'greet'))
+    await cluster.pass(10_000)
+
+    const mostPings = Math.max(...pings.map(({ mock }) => mock.calls.length))
+    expect(Math.round(mostPings / 10)).toBe(5)
+  })
+})
+
+describe('a node that gains many far neighbours at once', () => {
+  test('sends one extra heartbeat for all of them', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [hub] = await cluster.add(1)
+    const branches = Array.from({ length: 8 }, (_, index) => `server${index + 2}`)
+    for (const [index, name] of branches.entries()) {
+      cluster.hub.line([name], { roundTripMs: 20 + 5 * index })
+    }
+    await cluster.pass(5000)
+
+    const published = vi.spyOn(hub!.network, 'publish')
+    await cluster.add(branches.length, { peers: [hub!.name] })
+    await cluster.waitFor(() => hub!.network.neighbours.size === branches.length, 1000)
+    await cluster.pass(100)
+
+    // The other message is a regular heartbeat.
+    expect(published.mock.calls.length).toBeLessThanOrEqual(2)
+  })
+})
