@@ -44,8 +44,8 @@ describe.each(suites)('random histories of the engine with $flags', (suite) => {
 
 describe('the oracle of a LAN', () => {
   // The long bound outlasts the random steps, so it cannot fail during them.
-  test('holds at least a quarter of the random faults to a shorter bound than the long one', async () => {
-    const deadlines: string[] = []
+  test('sees a quarter of the random faults reach a shorter bound than the long one', async () => {
+    const deadlines: unknown[] = []
     const options: HistoryOptions = {
       size: 3,
       onFault: (deadline, origin) => void (origin === 'random' && deadlines.push(deadline)),
@@ -57,5 +57,6 @@ describe('the oracle of a LAN', () => {
 
     const timed = deadlines.filter((kind) => kind === 'single' || kind === 'overlapping')
     expect(timed.length / deadlines.length).toBeGreaterThanOrEqual(0.25)
+    expect(deadlines).toContain('single')
   })
 })

@@ -60,7 +60,7 @@ const options: HistoryOptions = {
   size: Number(values.servers),
   isMixed: values.mixed,
   isVerbose: values.verbose,
-  onFault: (deadline, origin) => void faults[origin].push(deadline),
+  onFault: (deadline, origin) => void faults[origin].push(deadline ?? 'none'),
 }
 
 await runHistories(
@@ -78,8 +78,8 @@ await runHistories(
     }),
 )
 if (kind === undefined) {
-  process.stdout.write('The faults that were held to each deadline:\n')
-  for (const [deadline, title] of Object.entries(deadlineKinds)) {
+  process.stdout.write('The faults that lasted until each deadline, beside an observer:\n')
+  for (const [deadline, title] of Object.entries({ ...deadlineKinds, none: 'no deadline' })) {
     const counts = Object.entries(faults).map(
       ([origin, deadlines]) => `${deadlines.filter((each) => each === deadline).length} ${origin}`,
     )

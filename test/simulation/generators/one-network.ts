@@ -7,7 +7,7 @@ import { entityIdOf } from '../../../src/testing/virtual-cluster.ts'
 import { forgeUpdate, corruptRelayedUpdates } from '../../support/hostile-member.ts'
 import { longBoundMs, shortBoundsMs, withdrawalMs } from '../oracle/deadlines.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
-import { Oracle } from '../oracle/oracle.ts'
+import { Oracle, sweepIntervalMs } from '../oracle/oracle.ts'
 import {
   callDevicePrefix,
   maxEntries,
@@ -55,6 +55,8 @@ const maxBytesPerIncarnation = 2 * 100
 /** The time that a node announces for a planned restart. */
 const returnMs = 4000
 const stepCount = 100
+/** The longest that a history waits for the deadline of a random fault. */
+const maxFaultWaitMs = 15_000
 
 /** Runs the single-LAN history for a seed, and throws as soon as an invariant is violated. */
 export async function simulateOneNetwork(
@@ -90,15 +92,18 @@ class OneNetworkHistory extends RandomHistory {
 
   async run(): Promise<void> {
     const { random } = this
+    const { faults } = this.#oracle
     for (const server of this.#servers) await this.#start(server)
     for (let step = 0; step < stepCount; step += 1) {
+      const faultCount = faults.outcomes.length
       await this.#runRandomAction(this.pick(this.#servers))
+      if (faults.outcomes.length > faultCount && this.chance(0.7)) await this.#waitForDeadline()
       await this.#passWithChecks(
         this.pick([random() * 5, random() * 1500, random() * 1500, random() < 0.1 ? 10_000 : 0]),
       )
     }
 
-    const randomFaultCount = this.#world.deadlines.kindsOfFailures.length
+    const randomFaultCount = faults.outcomes.length
 
     if (this.chance(0.2)) await this.#failBehindRestartingRelay()
 
@@ -110,7 +115,7 @@ class OneNetworkHistory extends RandomHistory {
     if (random() <= 0.1) await this.#rollBackBehindPartition(newcomer)
     else await this.#checkSingleFault()
 
-    for (const [index, kind] of this.#world.deadlines.kindsOfFailures.entries()) {
+    for (const [index, kind] of faults.outcomes.entries()) {
       this.options.onFault?.(kind, index < randomFaultCount ? 'random' : 'scripted')
     }
   }
@@ -134,8 +139,7 @@ class OneNetworkHistory extends RandomHistory {
     } else if (draw < 0.85) {
       if (server.status === 'suspended') this.#resume(server)
       else if (server.status === 'down') await this.#start(server)
-      else if (this.chance(0.2)) this.#suspend(server)
-      else await this.#endIncarnation(server)
+      else await this.#failServer(server)
     } else if (draw < 0.88) {
       this.#skewClock(server)
     } else if (draw < 0.885 && this.#servers.length === this.#size) {
@@ -147,15 +151,33 @@ class OneNetworkHistory extends RandomHistory {
     }
   }
 
+  async #failServer(server: TrackedServer): Promise<void> {
+    if (this.chance(0.25)) await this.#settle()
+    if (this.chance(0.2)) this.#suspend(server)
+    else await this.#endIncarnation(server)
+  }
+
+  /** Heals the network and waits, so that the next fault is a single one. */
+  async #settle(): Promise<void> {
+    this.log('the cluster settles')
+    this.#heal()
+    await this.#passWithChecks(this.#world.deadlines.settledAt - this.now + this.random() * 1000)
+  }
+
+  /** Lets nothing else happen until the oracle has checked the latest fault, if it can do so soon. */
+  async #waitForDeadline(): Promise<void> {
+    const waitMs = (this.#oracle.faults.latestCountsAt ?? Infinity) - this.now
+    if (waitMs <= maxFaultWaitMs) await this.#passWithChecks(Math.max(0, waitMs) + sweepIntervalMs)
+  }
+
   // Final checks of each history
 
   async #healAll(): Promise<void> {
-    const { hub } = this
-    this.#world.recordNetworkChange()
-    hub.heal()
-    hub.loss = 0
-    for (const server of this.#servers) if (server.status === 'suspended') this.#resume(server)
-    this.#world.recordFault()
+    this.#heal()
+    for (const server of this.#servers) {
+      if (server.status === 'suspended') this.#resume(server)
+      this.#endStandby(server)
+    }
 
     await this.#passWithChecks(indirectSettleMs + 2000)
     await this.#waitUntilFailedAreDropped()
@@ -307,7 +329,7 @@ class OneNetworkHistory extends RandomHistory {
       this.hub.partition(
         running.slice(Math.max(1, running.indexOf(failing))).map(({ name }) => name),
       )
-      this.#world.recordFault(shortBoundsMs.partition)
+      this.#oracle.recordFailure(shortBoundsMs.partition)
     } else {
       if (kind === 'lossy freeze') this.hub.loss = 0.02
       this.#suspend(failing)
@@ -327,7 +349,7 @@ class OneNetworkHistory extends RandomHistory {
 
     const newcomer = new TrackedServer(this, 'newcomer', entityIdOf(this.#size + 2))
     this.#servers.push(newcomer)
-    await this.#start(newcomer)
+    await this.#start(newcomer, { mayStandBy: false })
     await this.#passWithChecks(3000)
     const bytes = newcomer.node.stats()['bytes_in']!
 
@@ -466,11 +488,37 @@ class OneNetworkHistory extends RandomHistory {
     this.log(server.name, 'has a clock that is wrong by', server.virtual.clockOffsetMs)
   }
 
-  #start(server: TrackedServer): Promise<void> {
+  #start(server: TrackedServer, { mayStandBy = true } = {}): Promise<void> {
     this.#incarnationCount += 1
     server.virtual.workMs = this.pick([0, 0.1, 1])
     this.log(server.name, 'starts, and works', server.virtual.workMs, 'ms at a time')
-    return this.#oracle.start(server)
+    return this.#oracle.start(server, { isStandby: mayStandBy && this.#drawStandby(server) })
+  }
+
+  /**
+   * Decides whether a server's next incarnation starts as a standby, as the daemon does until its
+   * Asterisk has reported. If so, schedules the end of that time.
+   */
+  #drawStandby(server: TrackedServer): boolean {
+    if (!this.chance(0.3)) return false
+
+    const standbyMs = 100 + this.random() * this.pick([300, 2000, 25_000])
+    const startCount = server.startCount + 1
+    this.log(server.name, 'stands by for', standbyMs)
+    this.clock.after(standbyMs, () =>
+      this.hub.host(server.name).run(() => {
+        if (server.startCount === startCount) this.#endStandby(server)
+      }),
+    )
+    return true
+  }
+
+  #endStandby(server: TrackedServer): void {
+    if (!server.isRunning || server.standsByUntil !== Infinity) return
+
+    this.log(server.name, 'becomes active')
+    server.standsByUntil = this.now
+    server.node.standBy(false)
   }
 
   async #endIncarnation(server: TrackedServer): Promise<void> {
@@ -528,8 +576,11 @@ class OneNetworkHistory extends RandomHistory {
     const startAt = this.now + this.random() * 2500
     await server.virtual.stop({ returnMs })
     await this.#passWithChecks(Math.max(0, startAt - this.now))
-    await this.#oracle.start(server, () => {
-      for (const [id, value] of values) this.#set(server, id as string, value)
+    await this.#oracle.start(server, {
+      isStandby: this.#drawStandby(server),
+      prepare: () => {
+        for (const [id, value] of values) this.#set(server, id as string, value)
+      },
     })
     await this.#passWithChecks(1000)
   }
@@ -543,7 +594,7 @@ class OneNetworkHistory extends RandomHistory {
     server.virtual.kill()
     await this.#passWithChecks(500)
     server.virtual.isSetBack = true
-    await this.#start(server)
+    await this.#start(server, { mayStandBy: false })
     server.virtual.isSetBack = false
   }
 
@@ -552,7 +603,7 @@ class OneNetworkHistory extends RandomHistory {
     this.hub.pause(server.name)
     server.status = 'suspended'
     server.suspendedAt = this.now
-    this.#world.recordFault(shortBoundsMs.silence)
+    this.#oracle.recordFailure(shortBoundsMs.silence)
   }
 
   #resume(server: TrackedServer): void {
@@ -573,19 +624,30 @@ class OneNetworkHistory extends RandomHistory {
   }
 
   #changeNetwork(server: TrackedServer): void {
-    this.#world.recordNetworkChange()
     const kind = this.pick(['cut', 'partition', 'heal', 'heal', 'loss'])
+    if (kind === 'heal') return this.#heal()
+
+    this.#world.recordNetworkChange()
     const others = this.#servers
       .filter((other) => other !== server && this.chance(0.5))
       .map(({ name }) => name)
     if (kind === 'cut') {
       for (const other of others.slice(0, 1)) this.hub.cut(server.name, other)
     } else if (kind === 'partition') this.hub.partition(others)
-    else if (kind === 'heal') this.hub.heal()
     else this.hub.loss = this.pick([0, 0.02, 0.02, 0.3])
     this.log('network:', kind, server.name, others, this.hub.loss)
     const isSplit = kind === 'partition' && others.length > 0
-    this.#world.recordFault(isSplit ? shortBoundsMs.partition : undefined)
+    if (isSplit) this.#oracle.recordFailure(shortBoundsMs.partition)
+    else this.#world.recordFault()
+  }
+
+  /** Ends all partitions and the packet loss. */
+  #heal(): void {
+    this.log('network: heal')
+    this.#world.recordNetworkChange()
+    this.hub.heal()
+    this.hub.loss = 0
+    this.#world.recordFault()
   }
 
   #nextCallDevice(): string {

@@ -11,8 +11,8 @@ export interface HistoryOptions {
   readonly isMixed?: boolean
   /** The initial number of servers, in a history on a single LAN. */
   readonly size?: number
-  /** Called at the end of a LAN history for each fault, with the deadline that checked it. */
-  readonly onFault?: (deadline: DeadlineKind, origin: 'random' | 'scripted') => void
+  /** Called at the end of a LAN history for each fault, with the deadline that it has reached. */
+  readonly onFault?: (deadline: DeadlineKind | undefined, origin: 'random' | 'scripted') => void
 }
 
 /**

@@ -48,6 +48,11 @@ export const deadlineKinds = {
 } as const
 export type DeadlineKind = keyof typeof deadlineKinds
 
+export interface Deadline {
+  readonly kind: DeadlineKind
+  readonly at: number
+}
+
 /** Events after a failure that can delay one node's verdict. */
 interface Viewpoint {
   /** When the node last started or resumed. */
@@ -64,7 +69,6 @@ interface Period {
 const overlaps = (a: Period, b: Period): boolean => a.from <= b.to && b.from <= a.to
 
 export class DropDeadlines {
-  readonly #failureTimes: number[] = []
   /** Each period ends with the fault's deadline. */
   readonly #singleFaults: Period[] = []
   readonly #announcedRestarts: Period[] = []
@@ -85,16 +89,10 @@ export class DropDeadlines {
     return this.#lastFaultAt + longBoundMs
   }
 
-  /** The kind of deadline that each failure so far was held to, oldest first. */
-  get kindsOfFailures(): DeadlineKind[] {
-    return this.#failureTimes.map((failedAt) => this.#choose(failedAt, {}).kind)
-  }
-
   /** Records a fault after which a server must be dropped, within `shortBoundMs` if it is single. */
   recordFailure(now: number, shortBoundMs: number): void {
     const isSettled = now >= this.#settledAt
     this.recordDisturbance(now)
-    this.#failureTimes.push(now)
     if (isSettled) this.#singleFaults.push({ from: now, to: now + shortBoundMs + withdrawalMs })
   }
 
@@ -125,10 +123,10 @@ export class DropDeadlines {
   }
 
   /** Returns the deadline for a server that ended or became unreachable at `failedAt`. */
-  deadlineOf(failedAt: number, viewpoint: Viewpoint = {}): number {
-    const { deadline } = this.#choose(failedAt, viewpoint)
+  deadlineOf(failedAt: number, viewpoint: Viewpoint = {}): Deadline {
+    const { kind, at } = this.#choose(failedAt, viewpoint)
     const wasDropped = Math.max(failedAt, viewpoint.runningSince ?? 0) < this.#allDroppedAt
-    return wasDropped ? Math.min(deadline, this.#allDroppedAt + withdrawalMs) : deadline
+    return { kind, at: wasDropped ? Math.min(at, this.#allDroppedAt + withdrawalMs) : at }
   }
 
   /**
@@ -141,14 +139,11 @@ export class DropDeadlines {
     return now < endsAt && this.#recentLoss(delivery) > maxToleratedLoss
   }
 
-  #choose(
-    failedAt: number,
-    { runningSince = 0, lastContactAt = 0 }: Viewpoint,
-  ): { kind: DeadlineKind; deadline: number } {
+  #choose(failedAt: number, { runningSince = 0, lastContactAt = 0 }: Viewpoint): Deadline {
     // For a node that starts or resumes after the failure, two faults overlap.
     const noticeableAt = Math.max(failedAt, runningSince)
     const singleFault = this.#singleFaults.find(({ from }) => from === noticeableAt)
-    if (singleFault !== undefined) return { kind: 'single', deadline: singleFault.to }
+    if (singleFault !== undefined) return { kind: 'single', at: singleFault.to }
 
     // The restart may be that of the server itself, or of its relay.
     const wait = { from: failedAt, to: Math.max(noticeableAt, lastContactAt) + overlapBoundMs }
@@ -156,8 +151,8 @@ export class DropDeadlines {
     wait.to += Math.max(0, ...restarts.map(({ from, to }) => to - from))
 
     const loss = this.#recentLoss(wait)
-    if (loss === 0) return { kind: 'overlapping', deadline: wait.to }
-    return { kind: loss > maxToleratedLoss ? 'heavyLoss' : 'lossy', deadline: this.longDeadline }
+    if (loss === 0) return { kind: 'overlapping', at: wait.to }
+    return { kind: loss > maxToleratedLoss ? 'heavyLoss' : 'lossy', at: this.longDeadline }
   }
 
   /** Returns the highest rate of packet loss during a period, or shortly before it. */

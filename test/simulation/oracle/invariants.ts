@@ -227,7 +227,9 @@ function* noLampFlickers(world: World, observation: Observation): Problems {
   if (observation.kind === 'shown' && observation.last !== undefined) {
     const activeServer = observation.last.server
     const isOlderIncarnation = observation.publication.server.incarnation < activeServer.incarnation
-    if (isOlderIncarnation && world.isSettled(viewer, activeServer, indirectSettleMs)) {
+    const hasLowerRank =
+      isOlderIncarnation && activeServer.standsByUntil < observation.at - maxStaleMs
+    if (hasLowerRank && world.isSettled(viewer, activeServer, indirectSettleMs)) {
       yield `${describePublication(observation)} replaces that of ${activeServer.name}, which counts`
     }
   }
@@ -367,12 +369,7 @@ function mayBeShownUntil(
 ): number {
   const { server, value, time } = shown
   const { isReachable, since } = world.reachability(viewer, server)
-  if (!isReachable) {
-    return world.deadlines.deadlineOf(since, {
-      runningSince: Math.max(viewer.startedAt, viewer.resumedAt),
-      lastContactAt: world.lastContactWith(server),
-    })
-  }
+  if (!isReachable) return world.dropDeadline(viewer, server).at
   if (shown.to === Infinity || world.deadlines.mayBeLate(world.now)) return Infinity
 
   // After a snapshot restore, a server can republish a value with the same timestamp. A node that

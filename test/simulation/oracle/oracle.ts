@@ -6,6 +6,7 @@ import { AssertionError } from 'node:assert'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { ChangeEvent, EntryEvent, MemberEvent } from '../../../src/cluster/views.ts'
 import { shortBoundsMs } from './deadlines.ts'
+import { FaultLog } from './fault-log.ts'
 import { invariants, type Observation } from './invariants.ts'
 import {
   callDevicePrefix,
@@ -19,10 +20,16 @@ import {
 } from './tracked-server.ts'
 import type { World } from './world.ts'
 
-const sweepIntervalMs = 250
+export const sweepIntervalMs = 250
 const numberedInvariants = Object.entries(invariants)
 
+interface Start {
+  readonly prepare?: () => void
+  readonly isStandby?: boolean
+}
+
 export class Oracle {
+  readonly faults: FaultLog
   /**
    * Checks that are deferred to the end of the current step, by when `recordPublication` has
    * recorded the write that caused the event.
@@ -34,10 +41,12 @@ export class Oracle {
   constructor(
     readonly world: World,
     readonly log: (...details: readonly unknown[]) => void,
-  ) {}
+  ) {
+    this.faults = new FaultLog(world)
+  }
 
   /** Starts a server from the contents of its disk, and begins observing it. */
-  async start(server: TrackedServer, prepare?: () => void): Promise<void> {
+  async start(server: TrackedServer, { prepare, isStandby = false }: Start = {}): Promise<void> {
     const { disk } = server.virtual
     server.startCount += 1
     server.shown = new Map()
@@ -48,6 +57,9 @@ export class Oracle {
     const persistedIncarnation = (disk.get('incarnation') as number | undefined) ?? 0
     await server.virtual.start({ prepare: async () => prepare?.() }, (node) => {
       this.#listen(server, node)
+      node.standBy(isStandby)
+      server.hasStartedAsStandby = isStandby
+      server.standsByUntil = isStandby ? Infinity : -Infinity
       server.status = 'running'
       server.startedAt = this.world.now
       this.world.recordFault()
@@ -75,7 +87,13 @@ export class Oracle {
       this.#closePublication(list.at(-1))
     }
     if (returnMs > 0) world.deadlines.recordAnnouncedRestart(world.now, returnMs)
-    world.recordFault(shortBoundsMs[kind] + returnMs)
+    this.recordFailure(shortBoundsMs[kind] + returnMs)
+  }
+
+  /** Records a fault that has just made a server unreachable, with its bound as a single fault. */
+  recordFailure(shortBoundMs: number): void {
+    this.world.recordFault(shortBoundMs)
+    this.faults.add()
   }
 
   /** Records that a server has just set or withdrawn a key. */
@@ -99,6 +117,7 @@ export class Oracle {
 
     this.#sweptAt = this.world.now
     for (const viewer of this.world.running) this.#checkInvariants({ kind: 'sweep', viewer })
+    this.faults.update()
   }
 
   /** Checks that all nodes agree. Call it only after they have had time to converge. */

@@ -58,6 +58,10 @@ export class TrackedServer {
    * clock set back. Other nodes show the previous incarnation until they detect that it is dead.
    */
   isOutranked = false
+  /** Other nodes prefer the previous incarnation to a standby, until they detect that it is dead. */
+  hasStartedAsStandby = false
+  /** When this server stopped being a standby. Infinity while it is one. */
+  standsByUntil = -Infinity
   /** After a planned stop, the nodes that must keep this server's entries. */
   heldFor: readonly TrackedServer[] = []
   /** The times at which this server set or withdrew a burst of per-call devices. */
@@ -98,6 +102,11 @@ export class TrackedServer {
 
   get isRunning(): boolean {
     return this.status === 'running'
+  }
+
+  /** When this server last started or resumed. */
+  get runningSince(): number {
+    return Math.max(this.startedAt, this.resumedAt)
   }
 
   /** Returns the value that this server's node shows for a key. */

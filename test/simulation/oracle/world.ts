@@ -3,7 +3,7 @@
  * know.
  */
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
-import { DropDeadlines, maxToleratedLoss, shortBoundsMs } from './deadlines.ts'
+import { DropDeadlines, maxToleratedLoss, shortBoundsMs, type Deadline } from './deadlines.ts'
 import type { Publication, TrackedServer } from './tracked-server.ts'
 
 /**
@@ -157,16 +157,21 @@ export class World {
     const deadlines = this.servers
       .filter((other) => other !== server && other.entity === server.entity)
       .map(({ status, endedAt }) =>
-        status === 'down' ? this.deadlines.deadlineOf(endedAt) : Infinity,
+        status === 'down' ? this.deadlines.deadlineOf(endedAt).at : Infinity,
       )
-    if (server.isOutranked) deadlines.push(this.deadlines.deadlineOf(server.startedAt))
+    if (server.isOutranked || server.hasStartedAsStandby) {
+      deadlines.push(this.deadlines.deadlineOf(server.startedAt).at)
+    }
     return Math.max(...deadlines)
   }
 
-  /** Returns the last time at which any node lost contact with a server. */
-  lastContactWith(server: TrackedServer): number {
+  /** Returns by when a viewer must have dropped a server that it cannot reach. */
+  dropDeadline(viewer: TrackedServer, server: TrackedServer): Deadline {
     const paths = this.servers.map((other) => this.reachability(other, server))
-    return Math.max(...paths.map(({ isReachable, since }) => (isReachable ? 0 : since)))
+    return this.deadlines.deadlineOf(this.reachability(viewer, server).since, {
+      runningSince: viewer.runningSince,
+      lastContactAt: Math.max(...paths.map(({ isReachable, since }) => (isReachable ? 0 : since))),
+    })
   }
 
   reachability(a: TrackedServer, b: TrackedServer): Reachability {
