@@ -30,8 +30,8 @@ export class JoinSources {
 
   /**
    * Returns the members that a joining node should wait for. Members whose states will not arrive
-   * are left out, for example if they are dead, have left, have failed to sync on two connections in a
-   * row, or exceed the entry limit and are not connected.
+   * are left out, for example if they are dead, have left or restarted, have failed to sync on two
+   * connections in a row, or exceed the entry limit and are not connected.
    */
   membersToAwait(): Member[] {
     const { memberlist, diagnosis, syncClient } = this.deps
@@ -51,6 +51,7 @@ export class JoinSources {
     return memberlist
       .others()
       .filter((member) => !isDeadOrLeft(member) && !isRestartingWithoutFeed(member))
+      .filter((member) => isDescribed(member) || !this.#hasSuccessor(member))
       .filter((member) => canProvideData(member) && diagnosis.failedConnectionCountOf(member) < 2)
   }
 
