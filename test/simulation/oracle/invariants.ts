@@ -269,12 +269,16 @@ const describePublication = ({
 /** Returns whether the viewer has already shown a later value from the same server. */
 function isOutOfOrder(
   { continuedAt }: World,
-  { publication, last, at }: ShownObservation,
+  { viewer, publication, last, at }: ShownObservation & Pick<Observation, 'viewer'>,
 ): boolean {
+  const { server } = publication
+  // A standby yields to its predecessor. A node that has started since can meet the standby first.
+  const mayYield = server.standsByUntil > at - maxStaleMs && viewer.startedAt >= server.endedAt
   return (
-    publication.server === last?.server &&
+    server === last?.server &&
     publication.number < last.number &&
-    continuedAt < at - maxStaleMs
+    continuedAt < at - maxStaleMs &&
+    !mayYield
   )
 }
 
