@@ -45,7 +45,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
   function refuseReports(t: TestContext, match = ''): () => void {
     const nft = (command: string): void =>
       void execFileSync('ip', ['netns', 'exec', host, 'nft', command])
-    const rule = `udp dport 5070 ${match} drop`
+    // Responses pass, because their payload does not begin with "PUBL".
+    const rule = `udp dport 5070 @th,64,32 0x5055424c ${match} drop`
     nft(`table inet test { chain output { type filter hook output priority 0; ${rule}; }; }`)
     const allow = (): void => nft('flush ruleset')
     t.onTestFinished(allow)
@@ -117,19 +118,20 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
     expect(await catchUps()).toBe(1)
   })
 
-  test('causes no loop of catch-ups if each one loses a report', async (t) => {
-    const catchUps = await watchCatchUps()
+  test('causes no loop of catch-ups if each one loses reports', async (t) => {
+    await Promise.all(Array.from({ length: 100 }, (_, lamp) => setInAsterisk(`${lamp}`, 'INUSE')))
+    await untilNodeShows('99', 'INUSE')
+    const repairs = await watchLog('were lost')
     const warnings = await watchLog('keep getting lost')
 
-    // Only the report of the long name exceeds this size.
-    refuseReports(t, 'udp length > 800')
-    await setInAsterisk('x'.repeat(400), 'INUSE')
-    await setInAsterisk('after', 'INUSE')
+    // Refuse the first report, and then every 50th.
+    refuseReports(t, 'numgen inc mod 50 0')
+    await setInAsterisk('0', 'NOT_INUSE')
+    await setInAsterisk('1', 'NOT_INUSE')
     await until(async () => (await warnings()) > 0)
-    await sleep(sizeAtLevel({ gate: 0, full: 20_000 }))
-    await setInAsterisk('after', 'NOT_INUSE')
-    await untilNodeShows('after', 'NOT_INUSE')
+    await sleep(sizeAtLevel({ gate: 500, full: 20_000 }))
 
-    expect([await catchUps(), await warnings()]).toEqual([1, 1])
+    expect([await repairs(), await warnings()]).toEqual([3, 1])
+    expect(await server.run('lampfield get Custom:0')).toBe('NOT_INUSE')
   })
 })
