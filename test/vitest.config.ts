@@ -79,6 +79,9 @@ const config: ViteUserConfig = defineConfig({
           isolate: false,
           // The concurrent tests of the bridge mostly wait.
           maxConcurrency: 12,
+          globalSetup: join(import.meta.dirname, 'support/stray-output.ts'),
+          // Let `console` write to the output that this setup checks.
+          disableConsoleIntercept: true,
         },
       },
       { extends: true, test: { name: 'slow', include: slow, isolate: false } },
