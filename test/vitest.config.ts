@@ -19,18 +19,28 @@ const debian = ['test/e2e/{asterisk,packages}/**/*.test.ts']
 /** The files that only the full level runs. See `support/level.ts`. */
 const fullLevelOnly = isFullLevel
   ? []
-  : ['test/**/large-clusters.long.test.ts', 'test/e2e/packages/build.test.ts']
+  : [
+      'test/**/large-clusters.long.test.ts',
+      'test/e2e/asterisk/{dialplan,freepbx,migration,repetitions,sites}.test.ts',
+      'test/e2e/packages/{build,containers,mirror,upgrade}.test.ts',
+      'test/e2e/network/bench.test.ts',
+      'test/e2e/upgrade/public-interface.test.ts',
+    ]
 
 /** Parts of the paths of the files that take longest, in descending order within each tier. */
 const longestFiles = [
   'large-clusters.long',
   'engine.long',
   'packages/build',
+  'packages/upgrade',
+  'packages/debian',
   'asterisk/setup',
   'asterisk/freepbx.',
   'packages/',
   'wan-links',
   'rolling-upgrade',
+  'bench.slow',
+  'answers.slow',
 ]
 
 /** Starts the longest files first. Otherwise one of them could run last and alone. */
@@ -104,7 +114,7 @@ const config: ViteUserConfig = defineConfig({
         test: {
           name: 'live',
           include: e2e,
-          exclude: debian,
+          exclude: [...debian, ...fullLevelOnly],
           globalSetup: join(import.meta.dirname, 'support/build-web-ui.ts'),
           sequence: { groupOrder: 1 },
         },

@@ -12,6 +12,8 @@ jobs:
   node:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
+    env:
+      TEST_LEVEL: full
     strategy:
       fail-fast: false
       matrix:
@@ -30,6 +32,8 @@ jobs:
   macos:
     runs-on: macos-latest
     timeout-minutes: 30
+    env:
+      TEST_LEVEL: full
     steps:
       - uses: actions/checkout@v7
         with:

@@ -1,6 +1,6 @@
 /**
- * Whether the tests run at the full level, as `.ci/run full` does. That level adds tests which only
- * repeat another test with more seeds, more servers, other releases or another configuration.
+ * Whether the tests run at the full level, as `.ci/run full` does. That level runs every test in
+ * its real size. The gate runs a sample of each kind of test, with fewer seeds, servers and keys.
  */
 export const isFullLevel: boolean = process.env['TEST_LEVEL'] === 'full'
 

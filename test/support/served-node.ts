@@ -1,11 +1,26 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { afterAll } from 'vitest'
 import { silentLog } from '../../src/cluster/environment.ts'
+import { limits } from '../../src/cluster/network/limits.ts'
 import { ApiClient } from '../../src/api/client/client.ts'
 import { ApiServer, type ApiServerOptions } from '../../src/api/server.ts'
 import { createNode, type Node, type NodeOptions } from '../../src/index.ts'
 import { parseHint } from '../../src/model/hint.ts'
+import { isFullLevel } from './level.ts'
+
+/**
+ * At the gate, lets the nodes of the calling file join without searching for other servers first.
+ * A file that starts a lone node for each test would spend most of its time on that search.
+ */
+export function skipSearchForServers(): void {
+  if (isFullLevel) return
+
+  const { discoveryTimeoutMs } = limits
+  Object.assign(limits, { discoveryTimeoutMs: 0 })
+  afterAll(() => void Object.assign(limits, { discoveryTimeoutMs }))
+}
 
 /** A real node on loopback, together with its HTTP API server and a client for it. */
 export class NodeWithApi implements AsyncDisposable {

@@ -15,6 +15,7 @@ import { describeTime, quotations } from '../../bench/report/quotations.ts'
 import { SuiteResult } from '../../bench/report/result.ts'
 import { readSummary } from '../../bench/report/table.ts'
 import { readSection } from '../../bench/report/sections.ts'
+import { fullDescribe, fullTest } from '../support/full-level.ts'
 import { atFullLevel } from '../support/level.ts'
 import { makeTempDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
@@ -116,24 +117,27 @@ describe('npm run bench', () => {
     },
   )
 
-  test('skips a suite that needs namespaces, and saves the rows so far after Ctrl-C', async () => {
-    // The second row (a partition of one hour) would take minutes, which leaves time to interrupt
-    // it.
-    const run = startBench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
-    await until(() => run.err.includes('step 1 of 2 '), 240_000)
-    run.pressCtrlC()
-    await until(() => run.code !== undefined)
-    expect(run.code).toBe(130)
-    const { isComplete, suites } = JSON.parse(run.out) as BenchOutput
-    expect(isComplete).toBe(false)
-    expect(suites[0]!.leftOut).toEqual({
-      'tcp-loss': expect.stringContaining('network namespaces'),
-    })
-    expect(rowNamesOf(suites[1]!)).toEqual(['0.1 s partition'])
-    expect(readHtmlReport()).toContain('<td>0.1 s partition</td>')
-  })
+  fullTest(
+    'skips a suite that needs namespaces, and saves the rows so far after Ctrl-C',
+    async () => {
+      // The second row (a partition of one hour) would take minutes, which leaves time to interrupt
+      // it.
+      const run = startBench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
+      await until(() => run.err.includes('step 1 of 2 '), 240_000)
+      run.pressCtrlC()
+      await until(() => run.code !== undefined)
+      expect(run.code).toBe(130)
+      const { isComplete, suites } = JSON.parse(run.out) as BenchOutput
+      expect(isComplete).toBe(false)
+      expect(suites[0]!.leftOut).toEqual({
+        'tcp-loss': expect.stringContaining('network namespaces'),
+      })
+      expect(rowNamesOf(suites[1]!)).toEqual(['0.1 s partition'])
+      expect(readHtmlReport()).toContain('<td>0.1 s partition</td>')
+    },
+  )
 
-  test('fails if it has to skip every suite', async () => {
+  fullTest('fails if it has to skip every suite', async () => {
     const run = startBench('--only tcp-loss --only discovery')
     await until(() => run.code !== undefined, 240_000)
     expect(run).toMatchObject({ code: 1, err: expect.stringContaining('Nothing was measured.') })
@@ -285,7 +289,7 @@ describe('the timeline of a partition', () => {
   })
 })
 
-describe('--against', () => {
+fullDescribe('--against', () => {
   test('builds release 0.8, which imports noise and yamux under other names', () => {
     const script = `import { buildLampfield } from './bench/harness/build.ts'
       const { createNode } = await import(await buildLampfield('05ed2a6', 'release-0.8'))

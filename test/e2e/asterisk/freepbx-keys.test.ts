@@ -5,6 +5,7 @@
 import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { parseDeviceState } from '../../../src/model/device-state.ts'
 import { extensionStateOf } from '../../../src/model/hint.ts'
+import { fullDescribe, fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -175,7 +176,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       ).toBe('park:701@parkedcalls')
     })
 
-    test.runIf(hasPrerequisites('chromium'))(
+    fullTest.runIf(hasPrerequisites('chromium'))(
       'the web UI of another server shows each person as her hint does',
       async () => {
         const rows = berlin.extensions.map((user) => `${user},User ${user}`).join('\n')
@@ -212,7 +213,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       },
     )
 
-    test('a planned restart does not change the BLF lamp of a second phone', async () => {
+    fullTest('a planned restart does not change the BLF lamp of a second phone', async () => {
       const lamp = await phone(200).watch('101')
       await expect.poll(lamp).toBe('terminated')
       await a.manager.action('Originate', {
@@ -268,54 +269,60 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await pickUpCallFor('102')
     })
 
-    test('a custom **55 in an included context keeps working, and the setup notes the drawback', async () => {
-      const custom = '/etc/asterisk/extensions_custom.conf'
-      const before = await b.run(`cat ${custom}`)
-      const door = `exten => **55,1,NoOp()\n${' same => n,NoOp()\n'.repeat(2)} same => n,Answer()\n same => n,Wait(5)\n`
-      const status = (): Promise<string> => b.run('lampfield asterisk status || true')
+    fullTest(
+      'a custom **55 in an included context keeps working, and the setup notes the drawback',
+      async () => {
+        const custom = '/etc/asterisk/extensions_custom.conf'
+        const before = await b.run(`cat ${custom}`)
+        const door = `exten => **55,1,NoOp()\n${' same => n,NoOp()\n'.repeat(2)} same => n,Answer()\n same => n,Wait(5)\n`
+        const status = (): Promise<string> => b.run('lampfield asterisk status || true')
 
-      await b.write(custom, `${before}\n[from-internal-custom]\ninclude => door\n[door]\n${door}`)
-      await changeDialplan(b, { ...paris, ringGroupMembers: [102] })
-      expect(await status()).toMatch(/must run again.*\*\*55/)
-      expect(await b.run('lampfield asterisk setup')).toMatch(
-        /note: .*each change of a ring group.*\*\*55 at \S+extensions_custom.conf:8.*into \[from-internal-custom\]/,
-      )
-      expect(await phone(200).dial('**55')).toBe(200)
-      await hangUp()
-      await pickUpCallFor('102')
-      await hangUp()
+        await b.write(custom, `${before}\n[from-internal-custom]\ninclude => door\n[door]\n${door}`)
+        await changeDialplan(b, { ...paris, ringGroupMembers: [102] })
+        expect(await status()).toMatch(/must run again.*\*\*55/)
+        expect(await b.run('lampfield asterisk setup')).toMatch(
+          /note: .*each change of a ring group.*\*\*55 at \S+extensions_custom.conf:8.*into \[from-internal-custom\]/,
+        )
+        expect(await phone(200).dial('**55')).toBe(200)
+        await hangUp()
+        await pickUpCallFor('102')
+        await hangUp()
 
-      await changeDialplan(b, paris)
-      expect(await status()).toContain('must run again')
+        await changeDialplan(b, paris)
+        expect(await status()).toContain('must run again')
 
-      await b.write(custom, `${before}\n[from-internal-custom]\n${door}`)
-      expect(await b.run('lampfield asterisk setup')).not.toContain('ring group')
-      expect(await phone(200).dial('**55')).toBe(200)
-    })
+        await b.write(custom, `${before}\n[from-internal-custom]\n${door}`)
+        expect(await b.run('lampfield asterisk setup')).not.toContain('ring group')
+        expect(await phone(200).dial('**55')).toBe(200)
+      },
+    )
 
-    test('the setup replaces no dialplan step but the hang-up after a failed Pickup()', async () => {
-      const replaced: string[] = []
-      for (const [number, steps] of await dialplanOf(a)) {
-        const before = dialplanBefore.get(number)!
-        for (const [priority, step] of steps) {
-          if (step === before.get(priority)) continue
-          const previous = before.get(priority - 1)?.split('(')[0]
-          // A step before the failed Pickup() does not count as replaced if the original step still
-          // runs in a subroutine.
-          if (previous !== 'Pickup' && step.includes('lampfield-own-step')) {
-            const subroutine = await stepsOf(a, number, 'lampfield-own-step')
-            if (subroutine.get(priority) === before.get(priority)) continue
+    fullTest(
+      'the setup replaces no dialplan step but the hang-up after a failed Pickup()',
+      async () => {
+        const replaced: string[] = []
+        for (const [number, steps] of await dialplanOf(a)) {
+          const before = dialplanBefore.get(number)!
+          for (const [priority, step] of steps) {
+            if (step === before.get(priority)) continue
+            const previous = before.get(priority - 1)?.split('(')[0]
+            // A step before the failed Pickup() does not count as replaced if the original step still
+            // runs in a subroutine.
+            if (previous !== 'Pickup' && step.includes('lampfield-own-step')) {
+              const subroutine = await stepsOf(a, number, 'lampfield-own-step')
+              if (subroutine.get(priority) === before.get(priority)) continue
+            }
+            replaced.push(`${number}: ${before.get(priority)} after ${previous}`)
           }
-          replaced.push(`${number}: ${before.get(priority)} after ${previous}`)
         }
-      }
 
-      expect(replaced).toEqual([
-        '**101: Hangup() after Pickup',
-        '**110: Hangup() after Pickup',
-        '**120: Hangup() after Pickup',
-      ])
-    })
+        expect(replaced).toEqual([
+          '**101: Hangup() after Pickup',
+          '**110: Hangup() after Pickup',
+          '**120: Hangup() after Pickup',
+        ])
+      },
+    )
 
     test('a pickup never reaches the carrier, although a call does', async () => {
       await pickUpCallFor('110')
@@ -377,7 +384,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       expect(await call.status).toBe(200)
     })
 
-    describe('through the head office', () => {
+    fullDescribe('through the head office', () => {
       /**
        * Waits until all three servers see the number ringing. Each server that forwards a pickup
        * checks its local Asterisk, which can lag behind the BLF lamp of the phone.
@@ -440,17 +447,20 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       })
     })
 
-    test('the commands suggested by check clear the lamp and AstDB key of a deleted extension', async () => {
-      await b.console('database put DND 110 YES')
-      await b.console('devstate change Custom:DND110 BUSY')
-      const commands = async (): Promise<string | undefined> =>
-        /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
-      await expect.poll(commands).toBeDefined()
+    fullTest(
+      'the commands suggested by check clear the lamp and AstDB key of a deleted extension',
+      async () => {
+        await b.console('database put DND 110 YES')
+        await b.console('devstate change Custom:DND110 BUSY')
+        const commands = async (): Promise<string | undefined> =>
+          /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
+        await expect.poll(commands).toBeDefined()
 
-      await b.run((await commands())!)
-      expect(await b.console('database show DND')).not.toContain('/DND/110')
-      await expect.poll(commands).toBeUndefined()
-    })
+        await b.run((await commands())!)
+        expect(await b.console('database show DND')).not.toContain('/DND/110')
+        await expect.poll(commands).toBeUndefined()
+      },
+    )
 
     test('the voicemail key lights on all servers, but opens only a local mailbox', async () => {
       const lamps = [await phone(200).watch('*98102'), await phone(100).watch('*98102')]
@@ -461,7 +471,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       expect([await phone(100).dial('*98102'), await phone(200).dial('*98102')]).toEqual([200, 404])
     })
 
-    test('the setup notes that no trunk has the context from-internal', async () => {
+    fullTest('the setup notes that no trunk has the context from-internal', async () => {
       const setUpWith = async (change: string): Promise<string> => {
         await a.run(
           `cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`,
@@ -489,15 +499,18 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       return c.run('lampfield asterisk setup')
     }
 
-    test('the setup notes an IAX2 trunk that has from-internal only in its incoming section', async () => {
-      const script = 's/friend/peer/; s/^context/[sister-in]\\ntype=user\\n&/'
+    fullTest(
+      'the setup notes an IAX2 trunk that has from-internal only in its incoming section',
+      async () => {
+        const script = 's/friend/peer/; s/^context/[sister-in]\\ntype=user\\n&/'
 
-      expect(await setUpWithEdit('iax.conf', script)).toMatch(
-        /note: Pickup .*\[sister-in\].* to the outgoing section/,
-      )
-    })
+        expect(await setUpWithEdit('iax.conf', script)).toMatch(
+          /note: Pickup .*\[sister-in\].* to the outgoing section/,
+        )
+      },
+    )
 
-    test('the setup notes a disabled feature code for pickup', async () => {
+    fullTest('the setup notes a disabled feature code for pickup', async () => {
       const script = '/^.app-pickup.$/,/Hangup/d'
 
       expect(await setUpWithEdit('extensions_additional.conf', script)).toMatch(
@@ -517,7 +530,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))(
       await expectThroughout(500, () => other() === 'terminated')
     })
 
-    describe('a queue with an agent of the other server', () => {
+    fullDescribe('a queue with an agent of the other server', () => {
       const untilAgentIs = (state: string): Promise<void> =>
         until(
           async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state),

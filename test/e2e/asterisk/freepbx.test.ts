@@ -5,7 +5,6 @@
 import { execFileSync } from 'node:child_process'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { buildDebianPackage, bundleRevision } from '../../support/bundle.ts'
-import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { sleep, until } from '../../support/wait.ts'
 import {
@@ -270,7 +269,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))(
       expect(await upgrade()).not.toContain('run again')
     })
 
-    test.for([...atFullLevel('0.6'), '0.7'] as const)(
+    test.for(['0.6', '0.7'] as const)(
       'apt, status and check ask a server with the dialplan of %s to run the setup again',
       async (release) => {
         const program = await bundleRevision(revisions[release])

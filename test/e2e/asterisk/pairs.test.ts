@@ -1,7 +1,7 @@
 /** Tests high-availability pairs, both active/standby and active/active, with real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { bundleRevision } from '../../support/bundle.ts'
-import { atFullLevel } from '../../support/level.ts'
+import { fullDescribe, fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { revisions } from '../../support/releases.ts'
@@ -22,7 +22,7 @@ const untilInStep = (server: PbxServer): Promise<void> =>
     (await server.run('lampfield asterisk status || true')).includes('link: in step'),
   )
 
-describe.runIf(canRun)('a standby pair with one entity ID and a floating address', () => {
+fullDescribe.runIf(canRun)('a standby pair with one entity ID and a floating address', () => {
   const lifetime = fileLifetime()
   const floatingAddress = '10.77.0.100'
   const standbyTemplate: PbxTemplate = {
@@ -234,7 +234,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     }
   })
 
-  test('call forwarding is protected by a cluster key and a private password', async () => {
+  fullTest('call forwarding is protected by a cluster key and a private password', async () => {
     await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({
       stderr: expect.stringContaining('needs a cluster key'),
     })
@@ -246,34 +246,37 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     expect(await a.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('a server that 0.4.1 has set up works after the upgrade, with or without a new setup', async () => {
-    const includes = (): Promise<string> =>
-      b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
-    const expectForwardingReplicates = async (): Promise<void> => {
-      await phone(a, 104).dial('*72101')
-      await expectCallResult(101)
-      await phone(b, 104).dial('*73')
-      await expectCallResult(104)
-    }
-    await setUp(release041)
-    await expectForwardingReplicates()
-    await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
-    await expect
-      .poll(() => b.run('lampfield check || true'))
-      .toMatch(/maintenance: "lampfield asterisk setup" must run again.*\nall agree$/)
-    await expectForwardingReplicates()
-    expect(await includes()).toBe('#include')
-    await b.run('lampfield asterisk setup --yes')
-    expect(await includes()).toBe('#tryinclude')
-    expect(await b.run('lampfield asterisk status')).not.toContain('problem')
-    await expectForwardingReplicates()
-  })
+  fullTest(
+    'a server that 0.4.1 has set up works after the upgrade, with or without a new setup',
+    async () => {
+      const includes = (): Promise<string> =>
+        b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
+      const expectForwardingReplicates = async (): Promise<void> => {
+        await phone(a, 104).dial('*72101')
+        await expectCallResult(101)
+        await phone(b, 104).dial('*73')
+        await expectCallResult(104)
+      }
+      await setUp(release041)
+      await expectForwardingReplicates()
+      await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
+      await expect
+        .poll(() => b.run('lampfield check || true'))
+        .toMatch(/maintenance: "lampfield asterisk setup" must run again.*\nall agree$/)
+      await expectForwardingReplicates()
+      expect(await includes()).toBe('#include')
+      await b.run('lampfield asterisk setup --yes')
+      expect(await includes()).toBe('#tryinclude')
+      expect(await b.run('lampfield asterisk status')).not.toContain('problem')
+      await expectForwardingReplicates()
+    },
+  )
 
   describe('after the setup', () => {
     // The earlier tests normally run the setup, but a test filter may have skipped them.
     beforeAll(() => setUp())
 
-    test.for(atFullLevel('0.5'))(
+    fullTest.for(['0.5'] as const)(
       'check and the status ask a server with the dialplan of %s to run the setup again',
       async (release) => {
         await b.run(`node ${await bundleRevision(revisions[release])} asterisk setup --yes`)
@@ -297,25 +300,31 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       }
     })
 
-    test('call forwarding replicates when the user panel sets the lamp before the key', async () => {
-      for (const [lamp, command, result] of [
-        ['BUSY', 'put CF 104 101', 101],
-        ['NOT_INUSE', 'del CF 104', 104],
-      ] as const) {
-        await a.console(`devstate change Custom:CF104 ${lamp}`)
-        await sleep(200)
-        await a.console(`database ${command}`)
-        await expectCallResult(result)
-      }
-    })
+    fullTest(
+      'call forwarding replicates when the user panel sets the lamp before the key',
+      async () => {
+        for (const [lamp, command, result] of [
+          ['BUSY', 'put CF 104 101', 101],
+          ['NOT_INUSE', 'del CF 104', 104],
+        ] as const) {
+          await a.console(`devstate change Custom:CF104 ${lamp}`)
+          await sleep(200)
+          await a.console(`database ${command}`)
+          await expectCallResult(result)
+        }
+      },
+    )
 
-    test('the stale lamp of a deleted extension is corrected without a note from check', async () => {
-      await a.console('devstate change Custom:DND103 BUSY')
-      await expectLamps('Custom:DND103', 'UNAVAILABLE')
-      await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
-    })
+    fullTest(
+      'the stale lamp of a deleted extension is corrected without a note from check',
+      async () => {
+        await a.console('devstate change Custom:DND103 BUSY')
+        await expectLamps('Custom:DND103', 'UNAVAILABLE')
+        await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
+      },
+    )
 
-    test('call forwarding replicates across a reboot of either server', async () => {
+    fullTest('call forwarding replicates across a reboot of either server', async () => {
       await phone(a, 104).dial('*72101')
       await expectCallResult(101)
       await switchOff(b)
@@ -332,7 +341,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
     })
 
-    test('** picks up for an extension that both servers have, without a loop', async () => {
+    fullTest('** picks up for an extension that both servers have, without a loop', async () => {
       const dialled = phone(a, 100).dial('101')
       await expectLamps('PJSIP/101', 'RINGING')
       expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
@@ -347,7 +356,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       ).toHaveLength(3)
     })
 
-    test('** answers a call of the other server for a member of a ring group', async () => {
+    fullTest('** answers a call of the other server for a member of a ring group', async () => {
       await hangUpAll([a, b], phones.get(b)!)
       const dialled = phone(a, 100).dial('104')
       await expectLamps('PJSIP/104', 'RINGING')
@@ -356,14 +365,14 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await hangUpAll([a, b], phones.get(a)!)
     })
 
-    test('check accepts a user who is registered only at the other server', async () => {
+    fullTest('check accepts a user who is registered only at the other server', async () => {
       await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
       await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
       await expectLamps('PJSIP/107', 'NOT_INUSE')
       expect(await a.run('lampfield check || true')).not.toContain('run there')
     })
 
-    test('an idle node with 40 users adds few lines to the logs of Asterisk', async () => {
+    fullTest('an idle node with 40 users adds few lines to the logs of Asterisk', async () => {
       for (let user = 400; user < 440; user++) {
         await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
       }
@@ -395,7 +404,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await expect.poll(() => b.console('database show DND')).toContain('/DND/439')
     })
 
-    test('neither a command nor a message without the password sets a forwarding', async () => {
+    fullTest('neither a command nor a message without the password sets a forwarding', async () => {
       await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({
         stderr: expect.stringContaining('set them in Asterisk'),
       })
@@ -422,7 +431,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await expectCallResult(104)
     })
 
-    test('a value with dialplan syntax is not sent to Asterisk', async () => {
+    fullTest('a value with dialplan syntax is not sent to Asterisk', async () => {
       await a.run(
         "lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES",
       )
@@ -430,7 +439,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       expect(await b.console('database show DND')).not.toContain('/DND/101')
     })
 
-    test('--undo leaves the files as they were', async () => {
+    fullTest('--undo leaves the files as they were', async () => {
       await a.run('lampfield asterisk setup --undo --yes')
       expect(await fileChecksumsOf(a)).toBe(before)
     })

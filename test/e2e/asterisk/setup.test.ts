@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { statSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
+import { fullDescribe, fullTest } from '../../support/full-level.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -153,13 +154,6 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones },
     ],
     [
-      'a database, and a password',
-      {
-        ...realtimeFiles(),
-        '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
-      },
-    ],
-    [
       'TCP only, and modules that are switched off',
       {
         'pjsip.conf': transport('tcp', '0.0.0.0', 'tcp') + phones,
@@ -171,6 +165,13 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
       },
     ],
     ...atFullLevel<[string, Files]>(
+      [
+        'a database, and a password',
+        {
+          ...realtimeFiles(),
+          '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
+        },
+      ],
       [
         'a wildcard that includes its file',
         { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones },
@@ -195,8 +196,8 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await expectSetupWorks()
   })
 
-  test.for<[string, Files]>([
-    ...atFullLevel<[string, Files]>(['no pjsip.conf', { 'pjsip.conf': undefined }]),
+  fullTest.for<[string, Files]>([
+    ['no pjsip.conf', { 'pjsip.conf': undefined }],
     [
       'no module of pjsip',
       {
@@ -215,16 +216,17 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     })
   })
 
-  test('reports a transport that would take the port of chan_sip at the next start', async ({
-    skip,
-  }) => {
-    skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
-    await resetServer({ 'pjsip.conf': '' })
-    await writeFiles({ 'pjsip.conf': `; New\n${udp}` })
-    await expectSetupRefuses(
-      /\[udp\] at \/etc\/asterisk\/pjsip.conf:2 does not run, because port 5060 is taken/,
-    )
-  })
+  fullTest(
+    'reports a transport that would take the port of chan_sip at the next start',
+    async ({ skip }) => {
+      skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
+      await resetServer({ 'pjsip.conf': '' })
+      await writeFiles({ 'pjsip.conf': `; New\n${udp}` })
+      await expectSetupRefuses(
+        /\[udp\] at \/etc\/asterisk\/pjsip.conf:2 does not run, because port 5060 is taken/,
+      )
+    },
+  )
 
   test('changes nothing if pjsip.conf would not reproduce the running configuration', async () => {
     await resetServer({})
@@ -244,19 +246,22 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(await snapshotFiles()).toBe(files)
   })
 
-  test('finds an invalid option although the console truncates endpoint and log names', async () => {
-    const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
-    await resetServer({
-      'pjsip.conf': endpoint,
-      'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n',
-    })
-    await writeFiles({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
-    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
-      /gone after a restart[^]*direct_madia[^]*exit 1$/,
-    )
-  })
+  fullTest(
+    'finds an invalid option although the console truncates endpoint and log names',
+    async () => {
+      const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
+      await resetServer({
+        'pjsip.conf': endpoint,
+        'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n',
+      })
+      await writeFiles({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
+      expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(
+        /gone after a restart[^]*direct_madia[^]*exit 1$/,
+      )
+    },
+  )
 
-  test('prints working remedies for settings that need a restart of Asterisk', async () => {
+  fullTest('prints working remedies for settings that need a restart of Asterisk', async () => {
     const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
     const files = {
       ...realtimeFiles(),
@@ -313,7 +318,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
   })
 
-  test('works with a memory cache that hides endpoints from their list', async () => {
+  fullTest('works with a memory cache that hides endpoints from their list', async () => {
     const sources = [
       'endpoint=config,pjsip.conf,criteria=type=endpoint',
       // Without any option, `memory_cache` crashes Asterisk 22.
@@ -332,7 +337,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     await expectStatesReplicate()
   })
 
-  test('lists the hints whose spelling keeps them from showing remote states', async () => {
+  fullTest('lists the hints whose spelling keeps them from showing remote states', async () => {
     const hints = ['pjsip/T2_101', 'custom:door', 'PJSIP/T2_102', 'Custom:gate']
     const lines = hints.map((hint, index) => `exten => ${index},hint,${hint}\n`)
     await resetServer({ 'extensions.conf': `[keys]\n${lines.join('')}` })
@@ -355,7 +360,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(await Promise.all([0, 1].map(stateOf))).not.toContain('INUSE')
   })
 
-  test('reports a masquerading rule that rewrites loopback', async (t) => {
+  fullTest('reports a masquerading rule that rewrites loopback', async (t) => {
     const nft = (script: string): void =>
       void execFileSync('nsenter', ['--net', '--target', server.pid, 'nft', script])
     await resetServer({})
@@ -374,20 +379,23 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     expect(await runWithExitCode('lampfield asterisk status')).not.toContain('another address')
   })
 
-  test('notes that polled mailboxes flicker only from Asterisk 17 on, also in a dry run', async () => {
-    await resetServer({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
+  fullTest(
+    'notes that polled mailboxes flicker only from Asterisk 17 on, also in a dry run',
+    async () => {
+      await resetServer({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
 
-    const dryRun = await runWithExitCode('lampfield asterisk setup --dry-run')
-    const realRun = await runWithExitCode('lampfield asterisk setup --yes')
+      const dryRun = await runWithExitCode('lampfield asterisk setup --dry-run')
+      const realRun = await runWithExitCode('lampfield asterisk setup --yes')
 
-    const isBefore17 = /^Asterisk 1[3-6]\./.test(await server.run('asterisk -V'))
-    expect(realRun).toContain('note: Asterisk polls its mailboxes')
-    expect(/note: .*flickers.*set pollmailboxes to no/.test(realRun)).toBe(!isBefore17)
-    expect(dryRun.match(/^note: .*/gm)).toEqual(realRun.match(/^note: .*/gm))
-    expect(await server.run('lampfield asterisk setup --dry-run')).toBe('No file needs a change.')
-  })
+      const isBefore17 = /^Asterisk 1[3-6]\./.test(await server.run('asterisk -V'))
+      expect(realRun).toContain('note: Asterisk polls its mailboxes')
+      expect(/note: .*flickers.*set pollmailboxes to no/.test(realRun)).toBe(!isBefore17)
+      expect(dryRun.match(/^note: .*/gm)).toEqual(realRun.match(/^note: .*/gm))
+      expect(await server.run('lampfield asterisk setup --dry-run')).toBe('No file needs a change.')
+    },
+  )
 
-  test('repeats only a listing from which a busy Asterisk has dropped a line', async (t) => {
+  fullTest('repeats only a listing from which a busy Asterisk has dropped a line', async (t) => {
     await resetServer({ 'pjsip.conf': udp + phones + trunk })
     await server.run('lampfield asterisk setup --yes; mkdir /var/tmp/listings')
     const pjsipCommands = ['list endpoints', 'show transports', 'show identifies'].map(
@@ -415,7 +423,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     }
   })
 
-  test('is requested by asterisk status after an ACL was added', async () => {
+  fullTest('is requested by asterisk status after an ACL was added', async () => {
     await resetServer({})
     await server.run('lampfield asterisk setup --yes')
     await server.run(
@@ -427,7 +435,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     )
   })
 
-  describe('in daily operation', () => {
+  fullDescribe('in daily operation', () => {
     const fromCron = (command: string): Promise<string> =>
       runWithExitCode(`PATH=/usr/local/bin:/usr/bin:/bin lampfield ${command}`)
 
@@ -474,53 +482,61 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('
     })
   })
 
-  test('repairs an Asterisk that a duplicate include and a port conflict have broken', async () => {
-    await resetServer({})
-    await server.run('lampfield asterisk setup --yes')
-    await writeFiles({
-      'pjsip.conf': `${transport('udp', '0.0.0.0:5070')}${phones}#include pjsip_l*.conf\n#include pjsip_lampfield.conf\n`,
-    })
-    await restartAsterisk()
-    expect(await loadedObjects()).toEqual([])
-    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
-    expect((await loadedObjects()).join()).toMatch(/100.*101.*0\.0\.0\.0:5070/)
-    await expectStatesReplicate()
-  })
+  fullTest(
+    'repairs an Asterisk that a duplicate include and a port conflict have broken',
+    async () => {
+      await resetServer({})
+      await server.run('lampfield asterisk setup --yes')
+      await writeFiles({
+        'pjsip.conf': `${transport('udp', '0.0.0.0:5070')}${phones}#include pjsip_l*.conf\n#include pjsip_lampfield.conf\n`,
+      })
+      await restartAsterisk()
+      expect(await loadedObjects()).toEqual([])
+      expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+      expect((await loadedObjects()).join()).toMatch(/100.*101.*0\.0\.0\.0:5070/)
+      await expectStatesReplicate()
+    },
+  )
 
-  test('does not write to a root-owned file through a symlink or include that the asterisk user controls', async () => {
-    await resetServer({})
-    const asAsterisk = (command: string): Promise<string> =>
-      server.run(
-        `cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`,
+  fullTest(
+    'does not write to a root-owned file through a symlink or include that the asterisk user controls',
+    async () => {
+      await resetServer({})
+      const asAsterisk = (command: string): Promise<string> =>
+        server.run(
+          `cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`,
+        )
+      const target = (): Promise<string> =>
+        server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
+      await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
+      const before = await target()
+      await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
+      await expectSetupRefuses(
+        /pjsip_lampfield.conf cannot be changed: a symbolic link .* leads to \/opt\/acl.conf/,
       )
-    const target = (): Promise<string> =>
-      server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
-    await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
-    const before = await target()
-    await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
-    await expectSetupRefuses(
-      /pjsip_lampfield.conf cannot be changed: a symbolic link .* leads to \/opt\/acl.conf/,
-    )
-    await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
-    await expectSetupRefuses(
-      /\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/,
-    )
-    await asAsterisk(
-      'sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done',
-    )
-    expect(
-      await runWithExitCode('lampfield asterisk setup --yes && lampfield asterisk setup --undo'),
-    ).toMatch(/exit 0$/)
-    expect(await target()).toBe(before)
+      await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
+      await expectSetupRefuses(
+        /\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/,
+      )
+      await asAsterisk(
+        'sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done',
+      )
+      expect(
+        await runWithExitCode('lampfield asterisk setup --yes && lampfield asterisk setup --undo'),
+      ).toMatch(/exit 0$/)
+      expect(await target()).toBe(before)
 
-    await server.run('cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .')
-    expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
-    expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(
-      /^\/opt[^]*include pjsip_lampfield.conf$/,
-    )
-  })
+      await server.run(
+        'cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .',
+      )
+      expect(await runWithExitCode('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+      expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(
+        /^\/opt[^]*include pjsip_lampfield.conf$/,
+      )
+    },
+  )
 
-  test('works with a read-only pjsip.conf that already has the include', async (t) => {
+  fullTest('works with a read-only pjsip.conf that already has the include', async (t) => {
     await resetServer({
       '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
     })

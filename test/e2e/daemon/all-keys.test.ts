@@ -11,6 +11,7 @@ import { ApiClient } from '../../../src/api/client/client.ts'
 import { createNode } from '../../../src/index.ts'
 import { bundle } from '../../support/bundle.ts'
 import { cli, startNode } from '../../support/cli.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 
 const directory = makeTempDirectory()
@@ -88,7 +89,7 @@ describe('a node whose peer is frozen', () => {
     expect(await client.values()).toHaveLength(1)
   })
 
-  test('answers "db show" from its disk after a restart', async (t) => {
+  fullTest('answers "db show" from its disk after a restart', async (t) => {
     const peer = await start(t, mkdtempSync(join(directory, 'peer-')))
     await peer.client.putValue('desk/104', '5001')
     const data = mkdtempSync(join(directory, 'data-'))

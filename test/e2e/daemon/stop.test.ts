@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { describe, expect, test, vi, type TestContext } from 'vitest'
 import { createNode } from '../../../src/index.ts'
 import { cli, startNode } from '../../support/cli.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { sleep, until } from '../../support/wait.ts'
 
@@ -64,7 +65,7 @@ describe('a stop', () => {
     await expect.poll(first.log).toContain('Custom:door: it was killed because the node stopped')
   })
 
-  test('for a restart runs the aborted hook again afterwards', async (t) => {
+  fullTest('for a restart runs the aborted hook again afterwards', async (t) => {
     const server = createServer(t, 'mkdir first && sleep 9; touch finished-$4')
     const first = await server.start()
     await server.triggerHook()
@@ -74,7 +75,7 @@ describe('a stop', () => {
     await until(() => existsSync(join(server.data, 'finished-INUSE')))
   })
 
-  test('for a restart reports a state that reverted after its hook was aborted', async (t) => {
+  fullTest('for a restart reports a state that reverted after its hook was aborted', async (t) => {
     const server = createServer(t, 'touch from-$3-to-$4; mkdir first && sleep 9')
     const first = await server.start()
     await server.triggerHook()
@@ -142,7 +143,7 @@ describe('a stop', () => {
     expect(exitCode).toBe(0)
   })
 
-  test('logs an HTTP request that it aborts', async (t) => {
+  fullTest('logs an HTTP request that it aborts', async (t) => {
     const server = createServer(t)
     const daemon = await server.start()
     const upload = await server.beginUpload()

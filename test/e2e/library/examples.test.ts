@@ -8,6 +8,7 @@ import { basename, join } from 'node:path'
 import { chromium, type Page } from 'playwright-core'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
+import { fullDescribe } from '../../support/full-level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { createHosts, Lan } from '../../support/lan.ts'
 import { filesIn, readTable, root } from '../../support/manual-pages.ts'
@@ -236,7 +237,7 @@ async function expectOutput(copies: readonly ExampleProcess[], text: string): Pr
 
 const interruptTwice = (copy: ExampleProcess): Promise<void> => copy.expectCleanStop('SIGUSR2')
 
-describe('two copies on one host', () => {
+fullDescribe('two copies on one host', () => {
   test('of presence print the same users', async (context) => {
     const [a, b] = await startTwoCopies(context, 'presence')
     open(a, 'ann')

@@ -15,6 +15,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
+import { fullDescribe, fullTest } from '../../support/full-level.ts'
 import { createHosts, ip } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
@@ -103,7 +104,7 @@ describe('no error escapes into the application', () => {
     })
   })
 
-  test('when file descriptors run out while the node starts, or just after', async (t) => {
+  fullTest('when file descriptors run out while the node starts, or just after', async (t) => {
     if (!hasPrerequisites('prlimit')) t.skip()
     const [host] = createHosts(t, 1)
     const server = await NodeProcess.start(t, { host, mdns: true })
@@ -166,42 +167,47 @@ describe('no error escapes into the application', () => {
     ['fsync,fdatasync,rename', 'EIO'],
   ]
 
-  test('when each system call fails in turn, and the cluster converges afterwards', async (t) => {
-    if (!hasPrerequisites('strace')) t.skip()
-    const { pid, expectSurvives } = await startPair(t)
-    for (const [calls, error, files] of syscallFaults) {
-      // Skip descriptors 0 to 3, which are the standard streams and the IPC channel to this test.
-      const descriptors = readdirSync(`/proc/${pid}/fd`).filter((number) => Number(number) > 3)
-      const paths = descriptors
-        .map((number) => readLinkOrEmpty(`/proc/${pid}/fd/${number}`))
-        .filter((path) => files?.test(path))
-      await expectSurvives(`${calls}-${error}`, async (work) => {
-        // The `?` prefix makes strace ignore calls that do not exist on this CPU architecture.
-        const set = calls.replaceAll(/\w+/g, '?$&')
-        const filter = [
-          `--trace=${set}`,
-          `--inject=${set}:error=${error}`,
-          ...paths.map((path) => `--trace-path=${path}`),
-        ]
-        const strace = spawn('strace', ['--follow-forks', `--attach=${pid}`, ...filter], {
-          stdio: ['ignore', 'ignore', 'pipe'],
+  fullTest(
+    'when each system call fails in turn, and the cluster converges afterwards',
+    async (t) => {
+      if (!hasPrerequisites('strace')) t.skip()
+      const { pid, expectSurvives } = await startPair(t)
+      for (const [calls, error, files] of syscallFaults) {
+        // Skip descriptors 0 to 3, which are the standard streams and the IPC channel to this test.
+        const descriptors = readdirSync(`/proc/${pid}/fd`).filter((number) => Number(number) > 3)
+        const paths = descriptors
+          .map((number) => readLinkOrEmpty(`/proc/${pid}/fd/${number}`))
+          .filter((path) => files?.test(path))
+        await expectSurvives(`${calls}-${error}`, async (work) => {
+          // The `?` prefix makes strace ignore calls that do not exist on this CPU architecture.
+          const set = calls.replaceAll(/\w+/g, '?$&')
+          const filter = [
+            `--trace=${set}`,
+            `--inject=${set}:error=${error}`,
+            ...paths.map((path) => `--trace-path=${path}`),
+          ]
+          const strace = spawn('strace', ['--follow-forks', `--attach=${pid}`, ...filter], {
+            stdio: ['ignore', 'ignore', 'pipe'],
+          })
+          t.onTestFinished(() => void strace.kill('SIGKILL'))
+          const seen = new Set<string>()
+          strace.stderr.on('data', (data) =>
+            ['attached', 'INJECTED'].forEach(
+              (word) => String(data).includes(word) && seen.add(word),
+            ),
+          )
+          await until(() => seen.has('attached'))
+          await work()
+          await until(() => seen.has('INJECTED'))
+          // Keep the fault active for over a second, so that the node's periodic timers also run into
+          // it.
+          await sleep(1200)
+          strace.kill()
+          await once(strace, 'exit')
         })
-        t.onTestFinished(() => void strace.kill('SIGKILL'))
-        const seen = new Set<string>()
-        strace.stderr.on('data', (data) =>
-          ['attached', 'INJECTED'].forEach((word) => String(data).includes(word) && seen.add(word)),
-        )
-        await until(() => seen.has('attached'))
-        await work()
-        await until(() => seen.has('INJECTED'))
-        // Keep the fault active for over a second, so that the node's periodic timers also run into
-        // it.
-        await sleep(1200)
-        strace.kill()
-        await once(strace, 'exit')
-      })
-    }
-  })
+      }
+    },
+  )
 
   /** Returns the target of a /proc file descriptor link, or '' if the file has just been closed. */
   function readLinkOrEmpty(path: string): string {
@@ -410,7 +416,7 @@ describe('the lookup of peer names', () => {
   })
 })
 
-describe('a node whose cable is pulled', () => {
+fullDescribe('a node whose cable is pulled', () => {
   test('suggests checking the cable', async (t) => {
     const [host] = createHosts(t, 1)
     // Take the switch port down, which leaves the host's interface with an address but no carrier.

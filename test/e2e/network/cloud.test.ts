@@ -6,6 +6,7 @@ import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { cli, startNode } from '../../support/cli.ts'
+import { fullDescribe } from '../../support/full-level.ts'
 import { ip, Lan } from '../../support/lan.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
@@ -160,7 +161,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft')).concurrent('servers behind
   })
 })
 
-describe.runIf(hasPrerequisites('root', 'ip', 'nft'))('two branches behind NAT', () => {
+fullDescribe.runIf(hasPrerequisites('root', 'ip', 'nft'))('two branches behind NAT', () => {
   test('status and check name the server that holds them together, and succeed', async (t) => {
     const { hosts } = createCloud(t, 'forwards', 'refuses', 'refuses')
     const dataDirectory = join(directory, 'office')

@@ -6,6 +6,7 @@ import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { readOptions } from '../../../src/cluster/options.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { sleep, until } from '../../support/wait.ts'
 import { startCluster } from '../../support/servers.ts'
 
@@ -95,36 +96,39 @@ describe('the convergence of real nodes', () => {
     for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
   })
 
-  test('a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power', async (t) => {
-    const [leader, observer, third] = await startCluster(t, [
-      { name: 'leader' },
-      { name: 'observer' },
-      { name: 'third' },
-    ])
-    await leader.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
-    await observer.until(
-      ({ node }) =>
-        node.get('device_state', 'PJSIP/alice') === 'INUSE' &&
-        node.leader('device_state')?.name === 'leader',
-    )
-    await observer.run(
-      () =>
-        void setInterval(
-          () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800),
-          2000,
-        ),
-    )
-    await sleep(5000)
-    leader.signal('SIGSTOP')
-    await observer.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
-    for (const server of [observer, third]) {
-      await server.until(({ node }) => node.leader('device_state')?.name !== 'leader')
-      const dead = await server.run(({ events }) =>
-        events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])),
+  fullTest(
+    'a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power',
+    async (t) => {
+      const [leader, observer, third] = await startCluster(t, [
+        { name: 'leader' },
+        { name: 'observer' },
+        { name: 'third' },
+      ])
+      await leader.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
+      await observer.until(
+        ({ node }) =>
+          node.get('device_state', 'PJSIP/alice') === 'INUSE' &&
+          node.leader('device_state')?.name === 'leader',
       )
-      expect(dead).toEqual(['leader'])
-    }
-  })
+      await observer.run(
+        () =>
+          void setInterval(
+            () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800),
+            2000,
+          ),
+      )
+      await sleep(5000)
+      leader.signal('SIGSTOP')
+      await observer.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
+      for (const server of [observer, third]) {
+        await server.until(({ node }) => node.leader('device_state')?.name !== 'leader')
+        const dead = await server.run(({ events }) =>
+          events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])),
+        )
+        expect(dead).toEqual(['leader'])
+      }
+    },
+  )
 
   test('a branch joins while another branch behind NAT runs a standby pair', async (t) => {
     const cluster = new FirewalledCluster(t, (from, to) => to === 'office' || from[0] === to[0])

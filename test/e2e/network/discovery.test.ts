@@ -12,6 +12,7 @@ import type { Plugin } from 'esbuild'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { ApiClient } from '../../../src/api/client/client.ts'
 import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { ip, Lan, connectByRouter } from '../../support/lan.ts'
 import { releasesAtLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
@@ -141,39 +142,42 @@ describe('mDNS discovery', () => {
     expect(await names()).not.toContain('far')
   })
 
-  test(`${nodeCount} nodes send few packets at rest, and under a flood of queries`, async (t) => {
-    const [here, there] = createTwoHosts(t)
-    const nodesProcess = spawnOnHost(
-      t,
-      here,
-      await bundle('test/support/mdns-nodes.ts'),
-      String(nodeCount),
-    )
-    await once(nodesProcess.stdout!, 'data')
-    await sleep(3000)
+  fullTest(
+    `${nodeCount} nodes send few packets at rest, and under a flood of queries`,
+    async (t) => {
+      const [here, there] = createTwoHosts(t)
+      const nodesProcess = spawnOnHost(
+        t,
+        here,
+        await bundle('test/support/mdns-nodes.ts'),
+        String(nodeCount),
+      )
+      await once(nodesProcess.stdout!, 'data')
+      await sleep(3000)
 
-    const packetsPerSecond = async (phase: string, seconds: number): Promise<number> => {
-      const before = packetsSentBy(nodesProcess)
-      await sleep(1000 * seconds)
-      const rate = (packetsSentBy(nodesProcess) - before) / seconds
-      process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
-      return rate
-    }
-    // The expected traffic is one query per node per minute, plus about three answers and one
-    // announcement per second.
-    const maxRate = nodeCount / 60 + 10
-    expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(maxRate)
+      const packetsPerSecond = async (phase: string, seconds: number): Promise<number> => {
+        const before = packetsSentBy(nodesProcess)
+        await sleep(1000 * seconds)
+        const rate = (packetsSentBy(nodesProcess) - before) / seconds
+        process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
+        return rate
+      }
+      // The expected traffic is one query per node per minute, plus about three answers and one
+      // announcement per second.
+      const maxRate = nodeCount / 60 + 10
+      expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(maxRate)
 
-    const query = dns.encode({
-      type: 'query',
-      questions: [{ name: serviceTagOf('crowd'), type: 'PTR' }],
-    })
-    const floodScript = `const socket = dgram.createSocket('udp4')
+      const query = dns.encode({
+        type: 'query',
+        questions: [{ name: serviceTagOf('crowd'), type: 'PTR' }],
+      })
+      const floodScript = `const socket = dgram.createSocket('udp4')
     setInterval(() => socket.send(Buffer.from('${query.toString('hex')}', 'hex'), 5353, '224.0.0.251'), 10)
     console.log('flooding')`
-    await once(spawnOnHost(t, there, '-e', floodScript).stdout!, 'data')
-    const flooded = await packetsPerSecond('under 100 queries a second', nodeCount / 5)
-    expect(flooded).toBeLessThan(maxRate)
-    expect(flooded, 'the nodes still answer').toBeGreaterThan(1)
-  })
+      await once(spawnOnHost(t, there, '-e', floodScript).stdout!, 'data')
+      const flooded = await packetsPerSecond('under 100 queries a second', nodeCount / 5)
+      expect(flooded).toBeLessThan(maxRate)
+      expect(flooded, 'the nodes still answer').toBeGreaterThan(1)
+    },
+  )
 })

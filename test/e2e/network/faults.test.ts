@@ -1,5 +1,6 @@
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { Lan } from '../../support/lan.ts'
 import { expectWithin, hasJoined, startCluster, type NodeProcess } from '../../support/servers.ts'
@@ -84,7 +85,7 @@ describe('real nodes under faults', () => {
     expect(performance.now() - killedAt).toBeLessThan(heartbeatMs)
   })
 
-  test('suspect no healthy server after being suspended for 10 s', async (t) => {
+  fullTest('suspect no healthy server after being suspended for 10 s', async (t) => {
     const servers = await startCluster(t, [{}, {}, {}])
     await setLamps(servers, 'INUSE')
     await untilAllShow(servers, lampsOf(servers), 'INUSE')

@@ -6,18 +6,28 @@ import { text } from 'node:stream/consumers'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
+import { fullDescribe } from '../../support/full-level.ts'
+import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { addDockerBridge, ip, Lan } from '../../support/lan.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { sleep, until } from '../../support/wait.ts'
-import { hasJoined, NodeProcess, type NodeProcessOptions } from '../../support/servers.ts'
+import {
+  expectWithin,
+  hasJoined,
+  NodeProcess,
+  type NodeProcessOptions,
+} from '../../support/servers.ts'
 
 const directory = makeTempDirectory()
 
 const runCheck = async ({
   node,
 }: ProcessContext): Promise<{ agreed: boolean; alarms: readonly string[] }> => node.check()
+
+const isolationWarnings = ({ warnings }: ProcessContext): string[] =>
+  warnings.filter((text) => text.includes('isolated'))
 
 const addFirewallRule = (host: string, rule: string): void => {
   const text = `table inet filter { chain input { type filter hook input priority 0; iifname eth0 ${rule}; }; }`
@@ -115,39 +125,41 @@ async function startServers(
   return [await start(0), peer]
 }
 
-describe('an isolated server', () => {
-  test.for(Object.entries(networks))(
-    'logs the cause once within 10 s, %s',
-    async ([, network], t) => {
+describe.for(Object.entries(networks))('an isolated server %s', ([, network]) => {
+  const casesAtLevel = cases.filter(([name]) => isFullLevel || name === 'another key')
+
+  test.concurrent.for(casesAtLevel)(
+    'logs the cause once within 10 s: %s',
+    async ([name, options, reason, prepare], t) => {
       if (!hasPrerequisites('root', 'ip', 'nft')) t.skip()
-      const pendingResults = cases.map(async ([name, options, reason, prepare]) => {
-        const { hosts } = new Lan(t, 2)
-        for (const host of hosts) for (const step of [network, prepare]) step?.(host)
-        const servers = await startServers(t, hosts, options)
-        await sleep(9500)
-        const reports = await Promise.all(servers.map((each) => each.run(runCheck)))
-        await sleep(5000)
-        const logs = await Promise.all(
-          servers.map((each) =>
-            each.run(({ warnings }) => warnings.filter((text) => text.includes('isolated'))),
-          ),
-        )
-        return { name, options, reason, reports, logs }
-      })
-      for (const { name, options, reason, reports, logs } of await Promise.all(pendingResults)) {
-        const alarms = [expect.stringMatching(reason)]
-        for (const [index, report] of reports.entries()) {
-          // Only a configured peer of another cluster makes a server lack values. mDNS does not.
-          const lack = dialsSecondHost(options[index]!)
-            ? [expect.stringContaining('lacks the values')]
-            : []
-          expect(report, name).toMatchObject({ agreed: false, alarms: [...alarms, ...lack] })
-        }
-        for (const log of logs) expect(log, name).toEqual(alarms)
+      const { hosts } = new Lan(t, 2)
+      for (const host of hosts) for (const step of [network, prepare]) step?.(host)
+      const servers = await startServers(t, hosts, options)
+      // A second log line must not follow, which only waiting can show.
+      const quietPeriod = sleep(15_000)
+
+      const logsOfAll = () => Promise.all(servers.map((each) => each.run(isolationWarnings)))
+      const logged = until(async () => (await logsOfAll()).every((log) => log.length > 0))
+      await expectWithin(10_000, `the cause is logged with ${name}`, logged)
+
+      await quietPeriod
+      const alarms = [t.expect.stringMatching(reason)]
+      t.expect(await logsOfAll()).toEqual(servers.map(() => alarms))
+      for (const [index, server] of servers.entries()) {
+        // Only a configured peer of another cluster makes a server lack values. mDNS does not.
+        const lack = dialsSecondHost(options[index]!)
+          ? [t.expect.stringContaining('lacks the values')]
+          : []
+        t.expect(await server.run(runCheck)).toMatchObject({
+          agreed: false,
+          alarms: [...alarms, ...lack],
+        })
       }
     },
   )
+})
 
+fullDescribe('an isolated server', () => {
   test('reports that it has no address', async (t) => {
     const [host] = new Lan(t, 1).hosts
     ip(`-n ${host} address flush dev eth0 scope global`)
@@ -271,10 +283,7 @@ describe('an isolated server', () => {
       if (other !== undefined) await NodeProcess.start(t, { host: second, mdns: true, ...other })
       const data = ['--data-dir', join(directory, String(index))]
       spawnOnHost(host, [program, 'start', ...data, ...flags]).stdout!.resume()
-      await until(async () => {
-        await sleep(500)
-        return reason.test((await cli(['check', ...data])).out)
-      })
+      await until(async () => reason.test((await cli(['check', ...data])).out))
       const check = spawnOnHost(host, [program, 'check', ...data])
       const [out, [exit]] = await Promise.all([text(check.stdout!), once(check, 'exit')])
       expect(out).toMatch(reason)

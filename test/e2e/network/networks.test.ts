@@ -7,6 +7,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import * as dns from 'dns-packet'
 import { describe, expect, test } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import type { ProcessContext } from '../../support/server-process.ts'
 import { createContainer, createHosts, ip, Lan } from '../../support/lan.ts'
@@ -67,7 +68,7 @@ describe('servers on real networks', () => {
     },
   )
 
-  test('discover a peer that only answers queries, as libp2p specifies', async (t) => {
+  fullTest('discover a peer that only answers queries, as libp2p specifies', async (t) => {
     const [here, there] = createHosts(t, 2)
     for (const host of [here, there]) ip(`-n ${host} route add default dev eth0`)
     const other = await NodeProcess.start(t, { host: there, cluster: 'office' })
@@ -91,7 +92,7 @@ describe('servers on real networks', () => {
     await expect.poll(() => server.run(hasJoined, 2), { timeout: 20_000 }).toBe(true)
   })
 
-  test('stay connected over public addresses after their seed has died', async (t) => {
+  fullTest('stay connected over public addresses after their seed has died', async (t) => {
     const { hosts } = new Lan(t, 3, (number) => `198.18.5.${number}/24`)
     const [seed, ...servers] = await Promise.all(
       hosts.map((host) => NodeProcess.start(t, { host, peers: ['198.18.5.1:4001'] })),
@@ -112,7 +113,7 @@ describe('servers on real networks', () => {
     for (const server of servers) expect(await server.run(hasJoined, 2)).toBe(true)
   })
 
-  test('stay alive when a firewall rejects connections between two of three', async (t) => {
+  fullTest('stay alive when a firewall rejects connections between two of three', async (t) => {
     if (!hasPrerequisites('root', 'nft')) t.skip()
     const { hosts } = new Lan(t, 3)
     const servers = await Promise.all(
@@ -152,7 +153,7 @@ describe('servers on real networks', () => {
     }
   })
 
-  test('are discovered only on the interface that they listen on', async (t) => {
+  fullTest('are discovered only on the interface that they listen on', async (t) => {
     const [phones, office] = [new Lan(t, 2), new Lan(t, 2, (number) => `10.78.0.${number}/24`)]
     const [dualHomedHost, phone] = toTuple(2, phones.hosts)
     // Give the first host an interface on both networks.
@@ -183,7 +184,7 @@ describe('servers on real networks', () => {
     expect(await first.run(({ node }) => node.members().length)).toBe(2)
   })
 
-  test('use an interface that appears later', async (t) => {
+  fullTest('use an interface that appears later', async (t) => {
     const { hosts } = new Lan(t, 2)
     for (const host of hosts) ip(`-n ${host} address flush dev eth0`)
     const servers = await Promise.all(
@@ -219,7 +220,7 @@ describe('servers on real networks', () => {
     await other!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === 'INUSE')
   })
 
-  test('are distinct in containers with the same IP and MAC address', async (t) => {
+  fullTest('are distinct in containers with the same IP and MAC address', async (t) => {
     if (!hasPrerequisites('root', 'nft')) t.skip()
     const { hosts } = new Lan(t, 2)
     const containers = hosts.map((host) => createContainer(t, host))
@@ -251,31 +252,34 @@ describe('servers on real networks', () => {
     })
   })
 
-  test('let one node send the mDNS announcements, and a new server still finds them all', async (t) => {
-    const { hosts } = new Lan(t, 5)
-    for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
-    const servers = await Promise.all(
-      hosts.slice(0, 4).map((host) => NodeProcess.start(t, { host, mdns: true })),
-    )
-    await Promise.all(servers.map((server) => server.until(hasJoined, 4)))
-    await setTimeout(4000)
-    const printSendersScript = `dgram.createSocket('udp4', (_, { address }) => console.log(address)).bind(5353, function () { this.addMembership('224.0.0.251') })`
-    const listener = spawn('ip', [
-      'netns',
-      'exec',
-      hosts[4]!,
-      'timeout',
-      '22',
-      process.execPath,
-      '-e',
-      printSendersScript,
-    ])
-    const senders = (await text(listener.stdout)).trim().split('\n')
-    // Allow some extra packets, because the other nodes may announce once more before they hear the
-    // first node again.
-    expect(senders.length).toBeGreaterThanOrEqual(3)
-    expect(senders.length).toBeLessThan(12)
-    expect(new Set(senders.slice(-2)).size).toBe(1)
-    await (await NodeProcess.start(t, { host: hosts[4]!, mdns: true })).until(hasJoined, 5)
-  })
+  fullTest(
+    'let one node send the mDNS announcements, and a new server still finds them all',
+    async (t) => {
+      const { hosts } = new Lan(t, 5)
+      for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
+      const servers = await Promise.all(
+        hosts.slice(0, 4).map((host) => NodeProcess.start(t, { host, mdns: true })),
+      )
+      await Promise.all(servers.map((server) => server.until(hasJoined, 4)))
+      await setTimeout(4000)
+      const printSendersScript = `dgram.createSocket('udp4', (_, { address }) => console.log(address)).bind(5353, function () { this.addMembership('224.0.0.251') })`
+      const listener = spawn('ip', [
+        'netns',
+        'exec',
+        hosts[4]!,
+        'timeout',
+        '22',
+        process.execPath,
+        '-e',
+        printSendersScript,
+      ])
+      const senders = (await text(listener.stdout)).trim().split('\n')
+      // Allow some extra packets, because the other nodes may announce once more before they hear the
+      // first node again.
+      expect(senders.length).toBeGreaterThanOrEqual(3)
+      expect(senders.length).toBeLessThan(12)
+      expect(new Set(senders.slice(-2)).size).toBe(1)
+      await (await NodeProcess.start(t, { host: hosts[4]!, mdns: true })).until(hasJoined, 5)
+    },
+  )
 })

@@ -7,6 +7,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, test, type TestContext } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import { Lan } from '../../support/lan.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { addRouter, WanLink, type WanLinkOptions } from '../../support/wan-link.ts'
@@ -124,7 +125,7 @@ async function startListener(t: TestContext, host: string, code: string): Promis
 describe
   .runIf(hasPrerequisites('root', 'ip', 'nft', 'perl'))
   .concurrent('sites on WAN links', () => {
-    test('keep their states in outages of up to 10 s, but not in a long one', async (t) => {
+    fullTest('keep their states in outages of up to 10 s, but not in a long one', async (t) => {
       const { links, servers } = await startSites(t, { nat: true }, { nat: true })
       for (const ms of [4000, 10_000]) {
         links[0]!.isOut = true
@@ -143,7 +144,7 @@ describe
       }
     })
 
-    test('keep their states in an outage of 5 s followed by 2 s of delay', async (t) => {
+    fullTest('keep their states in an outage of 5 s followed by 2 s of delay', async (t) => {
       const { links, servers } = await startSites(t, { nat: true, roundTripMs: 100 })
       links[0]!.isOut = true
       await sleep(5000)
@@ -152,7 +153,7 @@ describe
       t.expect(await lostLamps(servers)).toEqual([])
     })
 
-    test('keep their states and reconnect while a backup saturates 1 Mbit/s', async (t) => {
+    fullTest('keep their states and reconnect while a backup saturates 1 Mbit/s', async (t) => {
       const { host, links, servers } = await startSites(t, {
         kbitPerSecond: 1000,
         bufferMs: 3000,
@@ -178,7 +179,7 @@ describe
       t.expect(await lostLamps(servers)).toEqual([])
     })
 
-    test('keep their states in a planned restart at a round trip of 600 ms', async (t) => {
+    fullTest('keep their states in a planned restart at a round trip of 600 ms', async (t) => {
       const { servers } = await startSites(t, { roundTripMs: 600, nat: true })
       for (const [index, name] of ['office', 'branch0'].entries()) {
         await servers[index]!.run(restart)
@@ -220,7 +221,7 @@ describe
       },
     )
 
-    test('resolve a peer although the first name server is down', async (t) => {
+    fullTest('resolve a peer although the first name server is down', async (t) => {
       const { host, links } = await createSites(t, { nat: true })
       // The name server at 10.77.0.1 answers every A query with its own address. The one on the
       // router, 10.77.0.2, never answers.
@@ -254,7 +255,7 @@ describe
       await branch.until(hasJoined, 2)
     })
 
-    test('raise the MTU alarm when a tunnel drops packets above 1,400 bytes', async (t) => {
+    fullTest('raise the MTU alarm when a tunnel drops packets above 1,400 bytes', async (t) => {
       const { host, links } = await createSites(t, { mtu: 1400 })
       const office = await startServer(t, host, 'office')
       await office.run(publishManyPackets)
@@ -275,7 +276,7 @@ describe
       t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
     })
 
-    test('raise the MTU alarm even if both servers dial at once', async (t) => {
+    fullTest('raise the MTU alarm even if both servers dial at once', async (t) => {
       // Use a round trip long enough for both dials to be in flight at the same time.
       const { host, links } = await createSites(t, { mtu: 1400, roundTripMs: 400 })
       const office = await startServer(t, host, 'office')
@@ -293,7 +294,7 @@ describe
 
     // The MTUs are chosen by message size: the handshake fits in 300 bytes, while the response of
     // libp2p's identify protocol needs more than 650.
-    test.for([
+    fullTest.for([
       ['identify', 576],
       ['the first sync', 700],
     ] as const)('join alone, with an alarm, when a tunnel drops %s', async ([, mtu], t) => {
@@ -308,7 +309,7 @@ describe
       await branch.until(hasAlarm, 'MTU')
     })
 
-    test.for([[[]], [clusterKey]])(
+    fullTest.for([[[]], [clusterKey]])(
       'report a port forward without a node, instead of a wrong key (%#)',
       async ([key], t) => {
         const { host, links } = await createSites(t, {})

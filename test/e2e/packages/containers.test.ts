@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { createContainer, Lan } from '../../support/lan.ts'
-import { atFullLevel } from '../../support/level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { toTuple } from '../../support/tuple.ts'
 import { until } from '../../support/wait.ts'
@@ -10,12 +9,10 @@ import { startPbxServers } from '../../support/pbx/server.ts'
 const dockerEntity = '02:42:ac:11:00:02'
 
 describe('two containers whose Asterisks have one entity ID', () => {
-  test
-    .runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft'))
-    .for([
-      ...atFullLevel(['both nodes are new', '']),
-      ['the first node has this ID too', `entity_id = ${dockerEntity}`],
-    ])('share their states: %s', { timeout: 1_200_000 }, async ([, setting], t) => {
+  test.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'nft')).for([
+    ['both nodes are new', ''],
+    ['the first node has this ID too', `entity_id = ${dockerEntity}`],
+  ])('share their states: %s', { timeout: 1_200_000 }, async ([, setting], t) => {
     const containers = new Lan(t, 2).hosts.map((host) => createContainer(t, host))
     const [a, b] = toTuple(2, await startPbxServers(t, [plainAsterisk, plainAsterisk], containers))
     const untilBothShow = (device: string, state: string): Promise<void> =>

@@ -5,8 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { describe, expect, test as anyTest } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { buildDebianPackage } from '../../support/bundle.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -14,7 +15,7 @@ import { until } from '../../support/wait.ts'
 import { Lan, connectByRouter } from '../../support/lan.ts'
 import { DebianSystem, debianWithAsterisk, debianRoot } from '../../support/pbx/debian.ts'
 
-const test = anyTest.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))
+const canRun = hasPrerequisites('root', 'ip', 'mmdebstrap')
 const execFileAsync = promisify(execFile)
 
 /**
@@ -53,7 +54,7 @@ async function step(name: string, run: () => Promise<void>): Promise<void> {
 }
 
 describe('the Debian package', () => {
-  test(
+  test.runIf(canRun)(
     'is installed, upgraded, removed and purged on a new system',
     { timeout: 900_000 },
     async (t) => {
@@ -231,7 +232,7 @@ describe('the Debian package', () => {
     },
   )
 
-  test(
+  fullTest.runIf(canRun)(
     'forms a private cluster of three servers on two networks in four commands',
     { timeout: 900_000 },
     async (t) => {

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
 import { bundle } from '../../support/bundle.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { codeBlocksOf, example, read } from '../../support/manual-pages.ts'
 import { until } from '../../support/wait.ts'
@@ -114,7 +115,7 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
     }
   })
 
-  test(
+  fullTest(
     'rolling updates of kubernetes.yaml lose no value and no server',
     { timeout: 300_000 + updateCount * 120_000 },
     async (t) => {
@@ -223,38 +224,44 @@ describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap'))('the container mani
     },
   )
 
-  test('a node on two networks finds its Asterisk by name, even after either is replaced', async (t) => {
-    const network = new ContainerNetwork(t, 2, 'Docker')
-    const conf = codeBlocksOf('src/manual/containers.md').find(({ text }) =>
-      text.includes('sip_listen'),
-    )!.text
-    const startNode = async () => {
-      const container = await network.create('lampfield', pbxTemplate(''), false)
-      await container.system.write('/etc/lampfield/lampfield.conf', conf)
-      // Imitate Docker, which resolves a container's own name to its address on the first network.
-      await container.system.run(
-        'ip address add 172.30.0.2/24 dev lo; echo 172.30.0.2 lampfield >>/etc/hosts',
-      )
-      await makeVolume(container)
-      return { ...container, ...startProcess(container, { args: ['start', '--no-mdns'], env: {} }) }
-    }
-    let node = await startNode()
-    const template = pbxTemplate(await node.exec('asterisk config'))
-    let asterisk = await network.create('asterisk', template, true)
-    const expectStatesReplicate = async (name: string): Promise<void> => {
-      await asterisk.system.console(`devstate change Custom:from-${name} INUSE`)
-      await expect.poll(() => node.exec(`get Custom:from-${name}`)).toBe('INUSE')
-      await node.exec(`set PJSIP/to-${name} RINGING`)
-      await expect.poll(() => asterisk.system.device(`PJSIP/to-${name}`)).toBe('RINGING')
-      await expect.poll(() => node.exec('asterisk status')).not.toMatch(/exit \d$/)
-    }
-    await expectStatesReplicate('first')
-    await asterisk.remove()
-    await expect.poll(() => node.exec('get Custom:from-first')).toBe('INVALID')
-    asterisk = await network.create('asterisk', template, true)
-    await expectStatesReplicate('second')
-    await node.remove()
-    node = await startNode()
-    await expectStatesReplicate('third')
-  })
+  fullTest(
+    'a node on two networks finds its Asterisk by name, even after either is replaced',
+    async (t) => {
+      const network = new ContainerNetwork(t, 2, 'Docker')
+      const conf = codeBlocksOf('src/manual/containers.md').find(({ text }) =>
+        text.includes('sip_listen'),
+      )!.text
+      const startNode = async () => {
+        const container = await network.create('lampfield', pbxTemplate(''), false)
+        await container.system.write('/etc/lampfield/lampfield.conf', conf)
+        // Imitate Docker, which resolves a container's own name to its address on the first network.
+        await container.system.run(
+          'ip address add 172.30.0.2/24 dev lo; echo 172.30.0.2 lampfield >>/etc/hosts',
+        )
+        await makeVolume(container)
+        return {
+          ...container,
+          ...startProcess(container, { args: ['start', '--no-mdns'], env: {} }),
+        }
+      }
+      let node = await startNode()
+      const template = pbxTemplate(await node.exec('asterisk config'))
+      let asterisk = await network.create('asterisk', template, true)
+      const expectStatesReplicate = async (name: string): Promise<void> => {
+        await asterisk.system.console(`devstate change Custom:from-${name} INUSE`)
+        await expect.poll(() => node.exec(`get Custom:from-${name}`)).toBe('INUSE')
+        await node.exec(`set PJSIP/to-${name} RINGING`)
+        await expect.poll(() => asterisk.system.device(`PJSIP/to-${name}`)).toBe('RINGING')
+        await expect.poll(() => node.exec('asterisk status')).not.toMatch(/exit \d$/)
+      }
+      await expectStatesReplicate('first')
+      await asterisk.remove()
+      await expect.poll(() => node.exec('get Custom:from-first')).toBe('INVALID')
+      asterisk = await network.create('asterisk', template, true)
+      await expectStatesReplicate('second')
+      await node.remove()
+      node = await startNode()
+      await expectStatesReplicate('third')
+    },
+  )
 })

@@ -188,9 +188,9 @@ function flipBitOf(value: string, store: string): void {
 }
 
 describe.runIf(hasPrerequisites('root', 'ip', 'mmdebstrap', 'tini', 'curl'))('invariant 18', () => {
-  // The image has the files of the Debian package, so the gate tests only the stricter of the two.
+  // The other forms install the Debian package, which the gate leaves to `debian.test.ts`.
   test.for(
-    Object.entries(installers).filter(([form]) => isFullLevel || form !== 'the Debian package'),
+    Object.entries(installers).filter(([form]) => isFullLevel || form === 'the npm tarball'),
   )(
     '%s: a node replicates after a crash and a flipped bit',
     { timeout: 900_000 },

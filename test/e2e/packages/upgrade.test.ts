@@ -9,20 +9,14 @@ import { describe, expect, test, type TestContext } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
 import { buildDebianPackage, buildDebianPackageOf } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
-import { isFullLevel } from '../../support/level.ts'
 import { hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../../support/pbx/debian.ts'
 import { releasesSince, revisions, type Release } from '../../support/releases.ts'
 import { sleep } from '../../support/wait.ts'
 
-const allReleases = releasesSince('0.6')
-const latestRelease = allReleases.at(-1)!
-/**
- * The release that each server starts with. Every release has to be built first, so only the full
- * level goes further back than the latest.
- */
-const releases: readonly Release[] = isFullLevel ? allReleases : [latestRelease, latestRelease]
+/** The release that each server starts with. */
+const releases = releasesSince('0.6')
 const lampCount = 100 * releases.length
 
 const directory = makeTempDirectory()
@@ -43,7 +37,7 @@ const asteriskFiles = {
 
 /** Builds the packages of the earlier releases and of the current source. */
 async function buildPackages(): Promise<void> {
-  for (const release of new Set(releases)) {
+  for (const release of releases) {
     await copyFile(
       await buildDebianPackageOf(revisions[release]),
       join(directory, `${release}.deb`),

@@ -15,7 +15,7 @@ import { entityIdOf, VirtualCluster } from '../../../src/testing.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
-import { atFullLevel, releasesAtLevel, roundsAtLevel } from '../../support/level.ts'
+import { atFullLevel, isFullLevel, releasesAtLevel, roundsAtLevel } from '../../support/level.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { libraryOf, releasesSince, revisions, type Release } from '../../support/releases.ts'
 import { toTuple } from '../../support/tuple.ts'
@@ -191,7 +191,7 @@ describe('a cluster of mixed releases', () => {
     },
   )
 
-  test.for(releasesAtLevel(releasesSince('0.2')))(
+  test.for(releasesSince('0.2').slice(isFullLevel ? 0 : -1))(
     'keeps its states while three servers of %s are upgraded in turn',
     async (release, t) => {
       const lan = new Lan(t, 3)

@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { chromium, type Browser, type Locator, type Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest, vi } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeProcess } from '../../support/servers.ts'
@@ -63,7 +64,7 @@ describe('the web UI of an office with 150 phones', () => {
     await expect.poll(() => visibleTexts(page, '.lamp b')).toEqual(numbers)
   })
 
-  test('keeps search, grouping, density and filter across a reload', async () => {
+  fullTest('keeps search, grouping, density and filter across a reload', async () => {
     const url = pbx1.url.replace('//', '//anyone:secret@')
     const page = await openPage('', desktop, url)
     await page.locator('#search').fill('PJSIP/10* pbx2')
@@ -79,7 +80,7 @@ describe('the web UI of an office with 150 phones', () => {
     expect(await page.locator('#field h3').first().innerText()).toBe('pbx2 1')
   })
 
-  test.for([desktop, phone])(
+  fullTest.for([desktop, phone])(
     'shows matching values and mailboxes without scrolling at $width pixels',
     async (viewport) => {
       const page = await openPage('', viewport)
@@ -112,7 +113,7 @@ describe('the web UI of an office with 150 phones', () => {
     await expect.poll(sharedValue).toBe(undefined)
   })
 
-  test('warns of a new value that is invalid or would replace another', async () => {
+  fullTest('warns of a new value that is invalid or would replace another', async () => {
     const page = await openPage()
     const dialog = page.getByRole('dialog')
     await button(page, 'Add a value').click()
@@ -125,7 +126,7 @@ describe('the web UI of an office with 150 phones', () => {
     await expect.poll(() => dialog.innerText()).toContain('replaces its current value: Customer 0')
   })
 
-  test('switches a Custom: lamp, with a note if another server overrules it', async () => {
+  fullTest('switches a Custom: lamp, with a note if another server overrules it', async () => {
     await pbx1.node.set('device_state', 'Custom:night', 'NOT_INUSE')
     const page = await openPage('?search=night')
     const dialog = page.getByRole('dialog')
@@ -143,7 +144,7 @@ describe('the web UI of an office with 150 phones', () => {
     await expect.poll(() => lamp(page, 'Custom:night').count()).toBe(0)
   })
 
-  test('offers no changes to the read-only token', async () => {
+  fullTest('offers no changes to the read-only token', async () => {
     await using wall = await NodeWithApi.start('wall')
     await wall.node.set('device_state', 'Custom:door', 'INUSE')
     await wall.node.set('shared_db', 'desk/100', '5001')
@@ -164,7 +165,7 @@ describe('the web UI of an office with 150 phones', () => {
     expect(await editButtons.allInnerTexts()).toEqual([])
   })
 
-  test('says that servers agree only if check does', async () => {
+  fullTest('says that servers agree only if check does', async () => {
     onTestFinished(() => void vi.restoreAllMocks())
     const page = await openPage()
     const agreement = (): Promise<string> => page.locator('#agreement').innerText()
@@ -177,7 +178,7 @@ describe('the web UI of an office with 150 phones', () => {
     await expect.poll(agreement).toBe('Servers differ')
   })
 
-  test('does not say that servers agree while their reducers differ', async (t) => {
+  fullTest('does not say that servers agree while their reducers differ', async (t) => {
     await using here = await NodeWithApi.start('here')
     await here.node.set('device_state', 'Custom:night', 'INUSE')
     const page = await openPage('', desktop, here.url)
@@ -191,7 +192,7 @@ describe('the web UI of an office with 150 phones', () => {
       .toMatch(/^(1 alarm|Servers differ)$/)
   })
 
-  test('says why a server is dead', async (t) => {
+  fullTest('says why a server is dead', async (t) => {
     await using here = await NodeWithApi.start('here')
     await here.node.set('device_state', 'Custom:night', 'INUSE')
     const peers = here.node.addresses()
@@ -206,7 +207,7 @@ describe('the web UI of an office with 150 phones', () => {
     await expect.poll(() => page.locator('#feed').innerText()).toContain(`there is ${verdict}`)
   })
 
-  test('greys out the lamps of a dead server in place, with one event', async (t) => {
+  fullTest('greys out the lamps of a dead server in place, with one event', async (t) => {
     const peers = pbx1.node.addresses()
     const pbx3 = await NodeProcess.start(t, { name: 'pbx3', cluster: 'control-test', peers })
     await pbx3.run(async ({ node }) => {

@@ -4,6 +4,7 @@ import { chromium, type Browser, type BrowserContextOptions, type Page } from 'p
 import { afterAll, beforeAll, describe, expect, test as anyTest } from 'vitest'
 import type { DeviceState } from '../../../src/index.ts'
 import { parseHint } from '../../../src/model/hint.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { example, read } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
@@ -97,27 +98,30 @@ describe('the view by person', () => {
     await expect.poll(() => textsOf(page, '.lamp .name')).toEqual([names[101]])
   })
 
-  test('leads by keyboard to the devices of a person, to an explanation, and back', async () => {
-    await using page = await openPage()
-    await page.getByRole('listbox').focus()
-    for (const key of ['Home', 'ArrowRight', 'Enter']) await page.keyboard.press(key)
-    await page.getByRole('dialog', { name: 'Émile' }).waitFor()
-    expect(await textsOf(page, '#person li')).toEqual([
-      'PJSIP/102 Not in use',
-      'PJSIP/99102 In use',
-      'Custom:DND102 Unavailable',
-      'Custom:CF102 Not in use',
-    ])
+  fullTest(
+    'leads by keyboard to the devices of a person, to an explanation, and back',
+    async () => {
+      await using page = await openPage()
+      await page.getByRole('listbox').focus()
+      for (const key of ['Home', 'ArrowRight', 'Enter']) await page.keyboard.press(key)
+      await page.getByRole('dialog', { name: 'Émile' }).waitFor()
+      expect(await textsOf(page, '#person li')).toEqual([
+        'PJSIP/102 Not in use',
+        'PJSIP/99102 In use',
+        'Custom:DND102 Unavailable',
+        'Custom:CF102 Not in use',
+      ])
 
-    for (const key of ['Tab', 'Tab', 'Enter']) await page.keyboard.press(key)
-    await page.getByRole('dialog', { name: 'PJSIP/99102' }).getByText('Only one server').waitFor()
-    await page.keyboard.press('Escape')
-    await expect.poll(() => textsOf(page, ':focus')).toEqual(['PJSIP/99102'])
-    await page.keyboard.press('Escape')
-    await page.locator('#field:focus').waitFor()
-  })
+      for (const key of ['Tab', 'Tab', 'Enter']) await page.keyboard.press(key)
+      await page.getByRole('dialog', { name: 'PJSIP/99102' }).getByText('Only one server').waitFor()
+      await page.keyboard.press('Escape')
+      await expect.poll(() => textsOf(page, ':focus')).toEqual(['PJSIP/99102'])
+      await page.keyboard.press('Escape')
+      await page.locator('#field:focus').waitFor()
+    },
+  )
 
-  test.for([
+  fullTest.for([
     { density: 'normal', colorScheme: 'light', width: 320 },
     { density: 'dense', colorScheme: 'dark', width: 1920 },
   ] as const)(
@@ -142,7 +146,7 @@ describe('the view by person', () => {
     },
   )
 
-  test('says how to import names until there is one', async () => {
+  fullTest('says how to import names until there is one', async () => {
     await using fresh = await NodeWithApi.start('fresh')
     await fresh.node.set('device_state', 'PJSIP/101', 'INUSE')
     await using page = await browser.newPage()
@@ -155,7 +159,7 @@ describe('the view by person', () => {
     expect(await command.count()).toBe(0)
   })
 
-  test('does not advise an import when all phones are gone', async () => {
+  fullTest('does not advise an import when all phones are gone', async () => {
     await using fresh = await NodeWithApi.start('fresh')
     await fresh.node.set('shared_db', 'cidname/101', 'Ann')
     await fresh.node.set('device_state', 'Custom:night', 'INUSE')
@@ -169,7 +173,7 @@ describe('the view by person', () => {
     expect(await page.locator('#import-help').count()).toBe(0)
   })
 
-  test('shares its names with the other views and the feed', async () => {
+  fullTest('shares its names with the other views and the feed', async () => {
     await using page = await openPage()
     await page.getByLabel('Group by').selectOption('Kind')
     await page.locator('#search').fill('emile')
@@ -184,7 +188,7 @@ describe('the view by person', () => {
     expect(await textsOf(page, '#feed li > span')).toContain('Émile PJSIP/99102 In use pbx1')
   })
 
-  test('shows the last known state of a person on a dead server', async (t) => {
+  fullTest('shows the last known state of a person on a dead server', async (t) => {
     const peers = pbx1.node.addresses()
     const pbx2 = await NodeProcess.start(t, { name: 'pbx2', cluster: 'control-test', peers })
     await pbx2.run(({ node }) => node.set('device_state', 'PJSIP/105', 'INUSE'))

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { chromium, type Browser } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest, vi } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { freePort, hasPrerequisites, makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
@@ -194,25 +195,31 @@ describe('a reverse proxy', () => {
     },
   )
 
-  test.for(documentedProxies)('a command says that %s cannot reach its node', async ([, start]) => {
-    const url = await start()
-    await pbx.server.configureHttp(undefined)
-    onTestFinished(serveHttp)
+  fullTest.for(documentedProxies)(
+    'a command says that %s cannot reach its node',
+    async ([, start]) => {
+      const url = await start()
+      await pbx.server.configureHttp(undefined)
+      onTestFinished(serveHttp)
 
-    expect(await lampfield(url, 'members')).toMatch(
-      /proxy .* gets no answer from its node \(HTTP 50/,
-    )
-  })
+      expect(await lampfield(url, 'members')).toMatch(
+        /proxy .* gets no answer from its node \(HTTP 50/,
+      )
+    },
+  )
 
-  test('an import that is too large for nginx is refused with the setting to raise', async () => {
-    const url = await startNginx(nginxExample.replace(/client_max_body_size.*/, ''))
+  fullTest(
+    'an import that is too large for nginx is refused with the setting to raise',
+    async () => {
+      const url = await startNginx(nginxExample.replace(/client_max_body_size.*/, ''))
 
-    expect(await lampfield(url, 'db', 'import', pathInDirectory('book.csv'))).toContain(
-      'client_max_body_size',
-    )
-  })
+      expect(await lampfield(url, 'db', 'import', pathInDirectory('book.csv'))).toContain(
+        'client_max_body_size',
+      )
+    },
+  )
 
-  test('Apache redirects to the web UI if the trailing slash is missing', async () => {
+  fullTest('Apache redirects to the web UI if the trailing slash is missing', async () => {
     const url = await startApache(apacheExample)
     const page = await browser.newPage({ ignoreHTTPSErrors: true })
     onTestFinished(() => page.close())

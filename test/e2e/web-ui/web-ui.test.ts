@@ -8,6 +8,7 @@ import { promisify } from 'node:util'
 import axe from 'axe-core'
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test as anyTest, vi } from 'vitest'
+import { fullTest } from '../../support/full-level.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 import { hasPrerequisites } from '../../support/machine.ts'
 import { NodeProcess } from '../../support/servers.ts'
@@ -63,7 +64,7 @@ async function visit(page: Page, url: string): Promise<Page> {
 const lampSelector = (device: string): string => `.lamp[data-device="${device}"]`
 
 describe('the web UI', () => {
-  test('works in a browser that blocks local storage', async () => {
+  fullTest('works in a browser that blocks local storage', async () => {
     await using page = await browser.newPage()
     await page.addInitScript(
       "Object.defineProperty(window, 'localStorage', { get() { throw new Error('denied') } })",
@@ -108,7 +109,7 @@ describe('the web UI', () => {
     await page.close()
   })
 
-  test('updates the expiry time of an unchanged value', async (t) => {
+  fullTest('updates the expiry time of an unchanged value', async (t) => {
     let expiresAt = Date.UTC(2031, 11, 24, 18)
     await beta.node.set('shared_db', 'visitor/1', 'lobby')
     const explanation = beta.node.explain('device_state', 'Custom:door')
@@ -132,7 +133,7 @@ describe('the web UI', () => {
     await page.close()
   })
 
-  test('is accessible on a phone, with a screen reader and in dark mode', async () => {
+  fullTest('is accessible on a phone, with a screen reader and in dark mode', async () => {
     for (const options of [
       {},
       { colorScheme: 'dark', viewport: { width: 390, height: 844 } },
@@ -149,7 +150,7 @@ describe('the web UI', () => {
     }
   })
 
-  test('stays live in ten tabs of one browser', async () => {
+  fullTest('stays live in ten tabs of one browser', async () => {
     const context = await browser.newContext()
     const tabs: Page[] = []
     for (let number = 0; number < 10; number += 1) {
@@ -167,7 +168,7 @@ describe('the web UI', () => {
     await context.close()
   })
 
-  test('finds one of 20,000 devices by search, by state and by keyboard', async () => {
+  fullTest('finds one of 20,000 devices by search, by state and by keyboard', async () => {
     await alpha.node.set('device_state', 'Custom:door', 'INUSE')
     for (let number = 0; number < deviceCount; number += 1) {
       void beta.node.set(
@@ -201,7 +202,7 @@ describe('the web UI', () => {
     await page.close()
   })
 
-  test('announces a silent Asterisk, a dead server and a lost connection', async (t) => {
+  fullTest('announces a silent Asterisk, a dead server and a lost connection', async (t) => {
     const gamma = await NodeProcess.start(t, {
       name: 'gamma',
       cluster: 'control-test',
@@ -254,38 +255,41 @@ describe('the web UI', () => {
     await page.close()
   })
 
-  test('forgets a server although the node delays the request until it has joined', async (t) => {
-    await using delta = await NodeWithApi.start('delta')
-    const retired = await NodeProcess.start(t, {
-      name: 'retired',
-      cluster: 'control-test',
-      entityId: '02:00:00:00:00:09',
-      peers: delta.node.addresses(),
-    })
-    await using page = await openPage(delta.url)
-    await page.locator('#servers [data-status=alive]', { hasText: 'retired' }).first().waitFor()
-    retired.signal('SIGKILL')
-    await page.locator('#servers').getByRole('button', { name: 'retired', exact: true }).click()
-    await page.getByRole('button', { name: 'Forget retired' }).click()
+  fullTest(
+    'forgets a server although the node delays the request until it has joined',
+    async (t) => {
+      await using delta = await NodeWithApi.start('delta')
+      const retired = await NodeProcess.start(t, {
+        name: 'retired',
+        cluster: 'control-test',
+        entityId: '02:00:00:00:00:09',
+        peers: delta.node.addresses(),
+      })
+      await using page = await openPage(delta.url)
+      await page.locator('#servers [data-status=alive]', { hasText: 'retired' }).first().waitFor()
+      retired.signal('SIGKILL')
+      await page.locator('#servers').getByRole('button', { name: 'retired', exact: true }).click()
+      await page.getByRole('button', { name: 'Forget retired' }).click()
 
-    const hasJoined = vi.spyOn(delta.node, 'hasJoined').mockReturnValue(false)
-    await page.getByRole('dialog').getByRole('button', { name: 'Forget retired' }).click()
-    // Outlast the web UI's timeout for ordinary requests.
-    await page.waitForTimeout(5000)
-    expect(await page.getByRole('dialog').getByRole('alert').allInnerTexts()).toEqual([])
-    hasJoined.mockRestore()
+      const hasJoined = vi.spyOn(delta.node, 'hasJoined').mockReturnValue(false)
+      await page.getByRole('dialog').getByRole('button', { name: 'Forget retired' }).click()
+      // Outlast the web UI's timeout for ordinary requests.
+      await page.waitForTimeout(5000)
+      expect(await page.getByRole('dialog').getByRole('alert').allInnerTexts()).toEqual([])
+      hasJoined.mockRestore()
 
-    await page.getByText('retired is forgotten').waitFor()
-  })
+      await page.getByText('retired is forgotten').waitFor()
+    },
+  )
 
-  test('shows three connected daemons in the screenshot', async () => {
+  fullTest('shows three connected daemons in the screenshot', async () => {
     const path = join(alpha.directory, 'screenshot.png')
     const { stdout } = await promisify(execFile)('npm', ['run', 'screenshot', path], { cwd: root })
     expect(stdout).toContain('3 servers alive, 0 dead, 3 connections')
     expect(readFileSync(path).subarray(1, 4).toString()).toBe('PNG')
   })
 
-  test('works under a path behind a proxy', async () => {
+  fullTest('works under a path behind a proxy', async () => {
     const proxy = createServer((incoming, proxyResponse) => {
       const { method, headers, url = '' } = incoming
       // Rewrite the headers as Apache's reverse proxy does by default.
@@ -316,7 +320,7 @@ describe('the web UI', () => {
     proxy.closeAllConnections()
   })
 
-  test('asks for the token once, and again after it has changed', async (t) => {
+  fullTest('asks for the token once, and again after it has changed', async (t) => {
     if (!hasPrerequisites('Xvfb', 'xdotool')) return t.skip()
     const screen = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], {
       stdio: ['ignore', 'pipe', 'ignore'],

@@ -3,7 +3,9 @@
  * exactly as meant or refused.
  */
 import { afterAll, beforeEach, describe, expect, test } from 'vitest'
-import { NodeWithApi } from '../../support/served-node.ts'
+import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
+
+skipSearchForServers()
 
 const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())

@@ -5,6 +5,7 @@ import { pipeline } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { cli } from '../../support/cli.ts'
+import { fullTest } from '../../support/full-level.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
 const connectTo = ({ url }: NodeWithApi): Socket => connect(Number(new URL(url).port), '127.0.0.1')
@@ -24,7 +25,7 @@ async function* throttleToOneMegabit(parts: AsyncIterable<Buffer>): AsyncGenerat
 }
 
 describe('HTTP', () => {
-  test('imports and exports 40,000 values at 1 Mbit/s', async (t) => {
+  fullTest('imports and exports 40,000 values at 1 Mbit/s', async (t) => {
     await using served = await NodeWithApi.start('pbx1')
     const proxyAddress = await listen(t, (client) => {
       const node = connectTo(served)

@@ -7,13 +7,15 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { LampfieldError } from '../../../src/index.ts'
 import { sizeAtLevel } from '../../support/level.ts'
-import { NodeWithApi } from '../../support/served-node.ts'
+import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { fc } from '../../support/properties.ts'
 import { sharedKey, sharedValue } from '../../support/shared-values.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
 import { toTuple } from '../../support/tuple.ts'
+
+skipSearchForServers()
 
 const file = join(makeTempDirectory(), 'values')
 let served: NodeWithApi

@@ -18,8 +18,10 @@ import type { Symptom } from '../../../src/model/condition.ts'
 import { VirtualCluster } from '../../../src/testing.ts'
 import { cli, startNode, type CliResult } from '../../support/cli.ts'
 import { freePort, makeTempDirectory } from '../../support/machine.ts'
-import { NodeWithApi } from '../../support/served-node.ts'
+import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { until } from '../../support/wait.ts'
+
+skipSearchForServers()
 
 const directory = makeTempDirectory()
 

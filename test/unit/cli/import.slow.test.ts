@@ -5,10 +5,14 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { NodeWithApi } from '../../support/served-node.ts'
+import { fullTest } from '../../support/full-level.ts'
+import { sizeAtLevel } from '../../support/level.ts'
+import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
+
+skipSearchForServers()
 
 const file = join(makeTempDirectory(), 'values')
 let served: NodeWithApi
@@ -101,15 +105,17 @@ describe('db import --encoding', () => {
 })
 
 describe('db import of an oversized file', () => {
+  const megabytes = sizeAtLevel({ gate: 3, full: 45 })
+
   test.for([
     ['one line', 'x'],
     ['many lines', `${'x'.repeat(99)}\n`],
-  ] as const)('refuses a cell of 45 MB on %s', async ([, filler]) => {
-    const { err } = await runImport(`key,value\na/1,"${''.padEnd(45e6, filler)}"\n`)
+  ] as const)(`refuses a cell of ${megabytes} MB on %s`, async ([, filler]) => {
+    const { err } = await runImport(`key,value\na/1,"${''.padEnd(megabytes * 1e6, filler)}"\n`)
     expect(err).toContain(':2: this row has more than 1 MB')
   })
 
-  test('stops reading at the first value over the limit', async () => {
+  fullTest('stops reading at the first value over the limit', async () => {
     const rows = Array.from({ length: 250_005 }, (_, index) => `a/${index},x\n`)
     const { err } = await runImport(`key,value\n${rows.join('')}"broken`)
     expect(err).toContain(':250002: there are more than 250,000 values')

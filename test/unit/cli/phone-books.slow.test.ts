@@ -6,7 +6,9 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { cli, type CliResult } from '../../support/cli.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
-import { NodeWithApi } from '../../support/served-node.ts'
+import { NodeWithApi, skipSearchForServers } from '../../support/served-node.ts'
+
+skipSearchForServers()
 
 const file = join(makeTempDirectory(), "Jo's $book.csv")
 let served: NodeWithApi

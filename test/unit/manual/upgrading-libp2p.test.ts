@@ -23,7 +23,8 @@ function testExists(cell: string): boolean {
   if (path === undefined) return false
 
   // The title of a parameterised test follows its table of cases, or is a key in that table.
-  const titles = read(join(folder, path)).match(/(?<=^ *(?:test\(|it\(|\]\)\()?')[^']+/gm) ?? []
+  const titles =
+    read(join(folder, path)).match(/(?<=^ *(?:test\(|fullTest\(|it\(|\]\)\()?')[^']+/gm) ?? []
   return titles.some((candidate) => candidate.includes(title))
 }
 

@@ -2,7 +2,7 @@
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { roundsAtLevel } from '../../../support/level.ts'
+import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { keepOnlyHeaders } from '../../../support/sync-faults.ts'
 import { toTuple } from '../../../support/tuple.ts'
 
@@ -51,11 +51,7 @@ async function runChecks({ cluster, node }: VirtualServer, count: number): Promi
 describe('invariant 20: a healthy cluster', () => {
   const checkCount = roundsAtLevel(100)
 
-  test.for([
-    [5, 10_000],
-    [30, 200],
-    [30, 2],
-  ] as const)(
+  test.for([[5, 10_000], ...atFullLevel([30, 200]), [30, 2]] as const)(
     `passes ${checkCount} checks with %i writes a second to %i keys on each server`,
     async (load) => {
       const [, branch] = await startSites(load[0], load[1])

@@ -5,6 +5,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
+import { fullTest } from '../../../support/full-level.ts'
 import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { type Tuple } from '../../../support/tuple.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
@@ -409,31 +410,34 @@ describe('a WAN link', () => {
     },
   )
 
-  test('heals after more than a day, although only one side can dial and its seed is gone', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const options = { heartbeatMs: 60_000, mdns: false }
-    const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true })
-    cluster.hub.line(['server2'])
-    const [seedServer] = await addServers(cluster, 1, options)
-    const [office] = await addServers(cluster, 1, { ...options, peers: ['server1'] })
-    const branches = await addServers(cluster, 2, { ...options, peers: ['server1'] })
-    await cluster.pass(300_000)
-    await seedServer.stop()
-    wanLink.isOut = true
-    await cluster.pass(sizeAtLevel({ gate: 25, full: 48 }) * 3_600_000)
-    // `check` must fail on both sides, because each still remembers the servers that it cannot
-    // reach.
-    for (const { node } of [office, branches[0]]) {
-      expect((await cluster.letRun(node.check())).agreed).toBe(false)
-    }
-    for (const server of [office, ...branches]) {
-      server.kill()
-      await startAndPublish(server)
-    }
-    await cluster.pass(60_000)
-    wanLink.isOut = false
-    await waitUntil(cluster, () => allSeeEachOther([office, ...branches]), 60_000, 100)
-  })
+  fullTest(
+    'heals after more than a day, although only one side can dial and its seed is gone',
+    async () => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const options = { heartbeatMs: 60_000, mdns: false }
+      const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true })
+      cluster.hub.line(['server2'])
+      const [seedServer] = await addServers(cluster, 1, options)
+      const [office] = await addServers(cluster, 1, { ...options, peers: ['server1'] })
+      const branches = await addServers(cluster, 2, { ...options, peers: ['server1'] })
+      await cluster.pass(300_000)
+      await seedServer.stop()
+      wanLink.isOut = true
+      await cluster.pass(48 * 3_600_000)
+      // `check` must fail on both sides, because each still remembers the servers that it cannot
+      // reach.
+      for (const { node } of [office, branches[0]]) {
+        expect((await cluster.letRun(node.check())).agreed).toBe(false)
+      }
+      for (const server of [office, ...branches]) {
+        server.kill()
+        await startAndPublish(server)
+      }
+      await cluster.pass(60_000)
+      wanLink.isOut = false
+      await waitUntil(cluster, () => allSeeEachOther([office, ...branches]), 60_000, 100)
+    },
+  )
 })
 
 describe('a branch that fails while its far relay restarts', () => {

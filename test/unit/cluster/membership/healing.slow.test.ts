@@ -2,6 +2,7 @@
 import type { Log } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { fullTest } from '../../../support/full-level.ts'
 import { atFullLevel, sizeAtLevel } from '../../../support/level.ts'
 import { networks, TwoSides, type NetworkName } from '../../../support/outages.ts'
 import { firstSeed } from '../../../support/seed.ts'
@@ -81,7 +82,7 @@ describe('a long partition', () => {
     expect(timeMs).toBeLessThan(network.includes('WAN') ? 4000 : 2000)
   })
 
-  test('is retried slowly after a day, and still heals', async () => {
+  fullTest('is retried slowly after a day, and still heals', async () => {
     const sides = await TwoSides.start('a WAN link with NAT', { options: { heartbeatMs: 60_000 } })
     sides.partition()
     await sides.cluster.pass(dayMs + 10 * minuteMs)
@@ -131,19 +132,21 @@ describe('a long partition', () => {
 })
 
 describe('the cost of missing servers', () => {
-  test('is the same for fifty as for two, and does not delay healing', async () => {
+  const manyCount = sizeAtLevel({ gate: 8, full: 50 })
+
+  test(`is the same for ${manyCount} as for 2, and does not delay healing`, async () => {
     const rates: number[] = []
-    for (const count of [1, 2, 50]) {
+    for (const count of [1, 2, manyCount]) {
       const sides = await TwoSides.start('a LAN without multicast')
       await sides.addDeadServers(count)
       rates.push(await failureRateOf(sides.left[0]!))
       expectTargetsMet('a LAN without multicast', await sides.measure([5000, 20_000, minuteMs]))
     }
 
-    const [one, two, fifty] = toTuple(3, rates)
+    const [one, two, many] = toTuple(3, rates)
     expect(one).toBeGreaterThan(1)
     expect(Math.max(one, two)).toBeLessThan(3.05)
-    expect(fifty).toBeLessThan(two + 0.05)
+    expect(many).toBeLessThan(two + 0.05)
   })
 
   test('does not delay a server that starts a few seconds later, among twenty', async () => {

@@ -4,7 +4,8 @@ import { entityIdOf, VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import type { DeviceState } from '../../../../src/model/device-state.ts'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
-import { roundsAtLevel } from '../../../support/level.ts'
+import { fullTest } from '../../../support/full-level.ts'
+import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { libraryOf } from '../../../support/releases.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -198,23 +199,23 @@ describe.for(['two clones', 'a pair without a standby'])('%s', (kind) => {
     expect(new Set(cluster.servers.map(lampOn))).toEqual(new Set(['INUSE']))
   }
 
-  test.for([
-    ['forward gossip', true],
-    ['only sync', false],
-  ] as const)('has one winner through five relays that %s', async ([, isForwarding]) => {
-    const cluster = createCluster(1)
-    cluster.hub.isForwarding = isForwarding
-    const chain = ['older', 'relay1', 'relay2', 'relay3', 'relay4', 'relay5', 'newer']
-    for (const [index, name] of chain.entries()) {
-      for (const distant of chain.slice(index + 2)) cluster.hub.cut(name, distant)
-    }
-    const older = await startServer(cluster, 'older', { entityId })
-    for (const name of chain.slice(1, -1)) await startServer(cluster, name)
+  test.for([['forward gossip', true], ...atFullLevel(['only sync', false])] as const)(
+    'has one winner through five relays that %s',
+    async ([, isForwarding]) => {
+      const cluster = createCluster(1)
+      cluster.hub.isForwarding = isForwarding
+      const chain = ['older', 'relay1', 'relay2', 'relay3', 'relay4', 'relay5', 'newer']
+      for (const [index, name] of chain.entries()) {
+        for (const distant of chain.slice(index + 2)) cluster.hub.cut(name, distant)
+      }
+      const older = await startServer(cluster, 'older', { entityId })
+      for (const name of chain.slice(1, -1)) await startServer(cluster, name)
 
-    await expectSteadyWinner(older, await startServer(cluster, 'newer', { entityId }))
-  })
+      await expectSteadyWinner(older, await startServer(cluster, 'newer', { entityId }))
+    },
+  )
 
-  test('has one winner among 20 nodes', async () => {
+  fullTest('has one winner among 20 nodes', async () => {
     const cluster = createCluster(1)
     await addServers(cluster, 18)
     const older = await startServer(cluster, 'older', { entityId })

@@ -5,7 +5,8 @@
 import type { Node } from 'lampfield'
 import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { atFullLevel } from '../../../support/level.ts'
+import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { libraryOf } from '../../../support/releases.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
@@ -132,19 +133,21 @@ describe('a value that was replaced', () => {
 })
 
 describe('a cluster with release 0.4', () => {
-  test('comes to rest after one of 12,000 deleted keys is set again', async () => {
-    const [cluster, ...servers] = await startVirtualCluster(2, nodeOptions)
+  test('comes to rest after one of more deleted keys than are kept is set again', async () => {
+    const deletionsMax = sizeAtLevel({ gate: 1000, full: defaultMaxTombstones })
+    const key = `call/${deletionsMax + deletionsMax / 10}`
+    const [cluster, ...servers] = await startVirtualCluster(2, { ...nodeOptions, deletionsMax })
     const [today, earlier] = servers
     await restartAs(earlier, await libraryOf('0.4'))
-    await setAndDelete(cluster, today, 12_000)
-    await today.node.set(db, 'call/11000', 'again')
+    await setAndDelete(cluster, today, 1.2 * deletionsMax)
+    await today.node.set(db, key, 'again')
     await cluster.pass(2 * minuteMs)
 
     const bytesIn = (): number =>
       servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
     const before = bytesIn()
     await cluster.pass(minuteMs)
-    expect(valuesOn(servers, 'call/11000')).toEqual(['again', 'again'])
+    expect(valuesOn(servers, key)).toEqual(['again', 'again'])
     expect(bytesIn() - before).toBeLessThan(50_000)
   })
 })
@@ -181,7 +184,7 @@ describe('check', () => {
     }
     change()
 
-    for (let round = 0; round < 30; round += 1) {
+    for (let round = 0; round < roundsAtLevel(30); round += 1) {
       await cluster.pass(500)
       const { members } = await cluster.letRun(servers[round % 3]!.node.check())
       expect(members.flatMap(({ findings }) => findings)).toEqual([])

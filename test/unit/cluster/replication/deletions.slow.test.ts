@@ -5,8 +5,9 @@
 import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { sizeAtLevel } from '../../../support/level.ts'
-import { libraryOf } from '../../../support/releases.ts'
+import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { releasesAtLevel, sizeAtLevel } from '../../../support/level.ts'
+import { libraryOf, releasesSince } from '../../../support/releases.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
@@ -31,7 +32,10 @@ describe('a deleted key stays deleted (invariant 12)', () => {
     await cluster.pass(1000)
     await c.stop()
     await a.node.unset(db, 'CF/104')
-    await cluster.pass(sizeAtLevel({ gate: 1.1, full: 3 }) * dayMs)
+    // The gate simulates an hour of the absence, and moves the wall clocks forward by the rest.
+    const simulatedMs = sizeAtLevel({ gate: dayMs / 24, full: 3 * dayMs })
+    for (const server of [a, b, c]) server.clockOffsetMs = 3 * dayMs - simulatedMs
+    await cluster.pass(simulatedMs)
     await c.start()
     await cluster.pass(10_000)
     expect(valuesOn([a, b, c])).toEqual(allUndefined)
@@ -51,9 +55,10 @@ describe('a deleted key stays deleted (invariant 12)', () => {
     expect(valuesOn([a, b, c])).toEqual(allUndefined)
   })
 
-  test('when a server missed 15,000 deletions, or starts from an old backup', async () => {
-    const [cluster, a, b, c] = await startVirtualCluster(3, nodeOptions)
-    const keys = Array.from({ length: 15_000 }, (_, number) => `CF/${number}`)
+  test('when a server missed more deletions than are kept, or starts from an old backup', async () => {
+    const deletionsMax = sizeAtLevel({ gate: 200, full: defaultMaxTombstones })
+    const [cluster, a, b, c] = await startVirtualCluster(3, { ...nodeOptions, deletionsMax })
+    const keys = Array.from({ length: 1.5 * deletionsMax }, (_, number) => `CF/${number}`)
     for (const key of keys) void c.node.set(db, key, '0170')
     await waitUntil(cluster, () => a.node.snapshot(db).size === keys.length, 10_000, 100)
     await c.stop()
@@ -231,48 +236,39 @@ describe('the values of a departed server', () => {
 })
 
 describe('a cluster with an earlier release', () => {
-  test.for([
-    '0.3',
-    '0.4',
-    '0.5',
-    '0.6',
-    '0.7',
-    '0.8',
-    '0.9',
-    '1.0',
-    '1.1',
-    '1.2',
-    '1.3',
-    '1.4',
-  ] as const)('converges on values, deletions and expiries with %s', async (release) => {
-    const [cluster, a, b, old] = await startVirtualCluster(3, {
-      ...nodeOptions,
-      channels: ['mwi'],
-    })
-    await old.stop()
-    old.release = await libraryOf(release)
-    await old.start()
-    const counts = { newMessages: 1, oldMessages: 0 }
-    for (let number = 0; number < 900; number += 1) {
-      void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
-    }
-    // Create a three-way tie: every server writes this mailbox with time 0, which marks a first
-    // report from Asterisk.
-    for (const [newMessages, { node }] of [old, b, a].entries()) {
-      void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
-    }
-    await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
-    await cluster.pass(2000)
-    await b.stop()
-    await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
-    await cluster.pass(20_000)
-    expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
-    expect(a.node.list('mwi')).toHaveLength(899)
-    const bytesReceived = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
-    const before = bytesReceived()
-    await cluster.pass(60_000)
-    // The departed server's values alone take 30 kB, so this limit shows that they are not being
-    // sent again.
-    expect(bytesReceived() - before).toBeLessThan(20_000)
-  })
+  test.for(releasesAtLevel(releasesSince('0.3')))(
+    'converges on values, deletions and expiries with %s',
+    async (release) => {
+      const [cluster, a, b, old] = await startVirtualCluster(3, {
+        ...nodeOptions,
+        channels: ['mwi'],
+      })
+      await old.stop()
+      old.release = await libraryOf(release)
+      await old.start()
+      const counts = { newMessages: 1, oldMessages: 0 }
+      for (let number = 0; number < 900; number += 1) {
+        void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
+      }
+      // Create a three-way tie: every server writes this mailbox with time 0, which marks a first
+      // report from Asterisk.
+      for (const [newMessages, { node }] of [old, b, a].entries()) {
+        void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
+      }
+      await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
+      await cluster.pass(2000)
+      await b.stop()
+      await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
+      await cluster.pass(20_000)
+      expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
+      expect(a.node.list('mwi')).toHaveLength(899)
+      const bytesReceived = (): number =>
+        a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
+      const before = bytesReceived()
+      await cluster.pass(60_000)
+      // The departed server's values alone take 30 kB, so this limit shows that they are not being
+      // sent again.
+      expect(bytesReceived() - before).toBeLessThan(20_000)
+    },
+  )
 })

@@ -90,7 +90,10 @@ function heapBytes(): number {
  * Number of keys to create and delete. `NAMES=1000000` runs a larger test, which takes a few
  * minutes.
  */
-const keyCount = Number(process.env['NAMES'] ?? sizeAtLevel({ gate: 80_000, full: 150_000 }))
+const keyCount = Number(process.env['NAMES'] ?? sizeAtLevel({ gate: 35_000, full: 150_000 }))
+const deletionsMax = sizeAtLevel({ gate: 1000, full: defaultMaxTombstones })
+/** After this many keys, the node holds as many tombstones as it ever will. */
+const warmUpCount = 5 * deletionsMax
 const incarnationCount = roundsAtLevel(10_000)
 
 describe('memory and disk (invariant 7)', () => {
@@ -117,18 +120,18 @@ describe('memory and disk (invariant 7)', () => {
 
   test(`stay flat while ${keyCount} keys come and go`, { timeout: 30 * keyCount }, async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [server] = await addServers(cluster, 1, { channels: [db] })
+    const [server] = await addServers(cluster, 1, { channels: [db], deletionsMax })
     const sizes: (readonly [heap: number, disk: number])[] = []
     for (let number = 1; number <= keyCount; number += 1) {
       void server.node.set(db, `call/${number}`, 'x')
       if (number > 100) void server.node.unset(db, `call/${number - 100}`)
       if (number % 500 === 0) await cluster.pass(100)
-      if (number !== 50_000 && number !== keyCount) continue
+      if (number !== warmUpCount && number !== keyCount) continue
       await cluster.pass(65_000)
       sizes.push([heapBytes(), diskBytesOf(server)])
     }
-    expect(server.disk.size).toBeLessThan(defaultMaxTombstones + 200)
-    expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(50 * (keyCount - 50_000))
+    expect(server.disk.size).toBeLessThan(deletionsMax + 200)
+    expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(50 * (keyCount - warmUpCount))
     expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
   })
 

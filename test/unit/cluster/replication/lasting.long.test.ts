@@ -1,5 +1,7 @@
 import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
+import { sizeAtLevel } from '../../../support/level.ts'
 import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
@@ -155,9 +157,10 @@ describe('a lasting value', () => {
   })
 
   test('causes no more traffic after many keys were deleted across a partition (invariant 7)', async () => {
-    const [cluster, ...servers] = await startVirtualCluster(3, nodeOptions)
+    const deletionsMax = sizeAtLevel({ gate: 1000, full: defaultMaxTombstones })
+    const [cluster, ...servers] = await startVirtualCluster(3, { ...nodeOptions, deletionsMax })
     cluster.hub.partition(['server1'])
-    for (let number = 0; number < 8000; number += 1) {
+    for (let number = 0; number < 0.8 * deletionsMax; number += 1) {
       for (const { name, node } of servers) {
         void node.set('mwi', `${number}@${name}`, mailboxCounts(1))
         void node.unset('mwi', `${number}@${name}`)
@@ -172,7 +175,7 @@ describe('a lasting value', () => {
     expect(bytesReceived() - before).toBeLessThan(20_000)
     for (const { node, disk } of servers) {
       expect(node.list('mwi')).toEqual([])
-      expect(disk.size).toBeLessThan(10_100)
+      expect(disk.size).toBeLessThan(deletionsMax + 100)
     }
   })
 

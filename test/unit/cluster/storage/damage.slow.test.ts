@@ -18,9 +18,9 @@ import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
 import { seededRandom } from '../../../../src/testing/virtual-clock.ts'
 import { describe, expect, test } from 'vitest'
-import { sizeAtLevel } from '../../../support/level.ts'
+import { releasesAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { makeTempDirectory } from '../../../support/machine.ts'
-import { libraryOf } from '../../../support/releases.ts'
+import { libraryOf, releasesSince } from '../../../support/releases.ts'
 
 const directory = makeTempDirectory()
 
@@ -201,7 +201,7 @@ describe('a damaged store', () => {
 })
 
 describe('a store with checksums', () => {
-  test.for(['0.5', '0.6', '0.7', '0.8', '0.9', '1.0', '1.1', '1.2', '1.3', '1.4'] as const)(
+  test.for(releasesAtLevel(releasesSince('0.5')))(
     'survives a downgrade to %s and back',
     async (release) => {
       const dataDirectory = await createDataDirectoryWith(phoneNumbers)
