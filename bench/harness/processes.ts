@@ -8,6 +8,9 @@ import { basename } from 'node:path'
 import { range, sum } from './numbers.ts'
 import { isWindows } from '../../src/user-io/platform.ts'
 
+/** The unit of the times in `/proc/PID/stat`. */
+const tickMs = 10
+
 export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
   return codes.includes((error as NodeJS.ErrnoException).code ?? '')
 }
@@ -30,15 +33,25 @@ export function cpuMsOf(pid: number): number {
   return sum(timesNs) / 1e6
 }
 
+/** Returns the total CPU time of all processes except this one. */
+export function cpuMs(): number {
+  return sum(otherProcesses().flatMap(({ pid }) => unlessExited(() => cpuMsOf(pid))))
+}
+
 /**
- * Returns the total CPU time of all processes except this one, or only of those that run the named
- * executable.
+ * Returns the total CPU time of the other processes that run the named executable. It is coarser
+ * than `cpuMsOf`, but includes threads that have exited, as those of Asterisk's pools do when idle.
  */
-export function cpuMs(executable?: string): number {
-  const selected = otherProcesses().filter(
-    ({ name }) => executable === undefined || name === executable,
-  )
-  return sum(selected.flatMap(({ pid }) => unlessExited(() => cpuMsOf(pid))))
+export function cpuMsOfExecutable(executable: string): number {
+  const selected = otherProcesses().filter(({ name }) => name === executable)
+  return tickMs * sum(selected.flatMap(({ pid }) => unlessExited(() => ticksOf(pid))))
+}
+
+function ticksOf(pid: number): number {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
+  const fieldsAfterName = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+  const [userTicks, systemTicks] = fieldsAfterName.slice(11)
+  return Number(userTicks) + Number(systemTicks)
 }
 
 /** Returns the numbers of the cores on which this process may run. */
