@@ -10,6 +10,7 @@ import type { EntryView } from '../../cluster/views.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { userFeatures } from '../../model/user-features.ts'
+import { pauseIfMany } from '../turns.ts'
 import { isReachablePhone } from './duplicate-phones.ts'
 import { isSubscribed, readEntries } from './read-entries.ts'
 
@@ -41,6 +42,8 @@ export async function findLeftoverStateWarnings(node: Node, onlyKey?: string): P
   const mailboxes = await readEntries(node, 'mwi')
   const phones = new PhoneIndex(node, devices)
   const reportingServers = findReportingServers(node, devices)
+  await pauseIfMany(devices.length + mailboxes.length)
+
   const isSelected = ({ key, counted, entity }: EntryView): boolean =>
     counted && (onlyKey ?? key) === key && reportingServers.has(entity)
 

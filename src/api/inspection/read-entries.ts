@@ -1,10 +1,7 @@
 /** Reads the entries of a channel without blocking the node, however many there are. */
-import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
-
-/** Reading this many entries takes a few tens of milliseconds. */
-const entriesPerTurn = 5000
+import { itemsPerTurn, pauseIfMany } from '../turns.ts'
 
 /** Collects the result of `Node.entries`, and lets other work run between batches. */
 export async function collectEntries(entries: Iterable<EntryView>): Promise<EntryView[]> {
@@ -14,7 +11,7 @@ export async function collectEntries(entries: Iterable<EntryView>): Promise<Entr
   for (const entry of entries) {
     entriesById.set(`${entry.entity} ${entry.name} ${entry.key}`, entry)
     count += 1
-    if (count % entriesPerTurn === 0) await setImmediate()
+    if (count % itemsPerTurn === 0) await pauseIfMany(count)
   }
   return [...entriesById.values()]
 }

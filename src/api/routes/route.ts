@@ -27,6 +27,7 @@ import {
   type RouteWith,
 } from '../route-table.ts'
 import * as schemas from '../schemas.ts'
+import { itemsPerTurn, stringifyInTurns } from '../turns.ts'
 
 /** Information that the routes need from the daemon, because the node does not have it. */
 export interface DaemonContext {
@@ -110,7 +111,8 @@ export function addRoutes(app: FastifyInstance, handlers: Handlers): void {
         const result = await handler(request as never, reply)
         if (route.response === undefined) return reply.code(204).send(null)
         if (contentType !== undefined) reply.type(contentType)
-        return result
+        if (!Array.isArray(result) || result.length < itemsPerTurn) return result
+        return reply.type('application/json; charset=utf-8').send(await stringifyInTurns(result))
       },
     })
   }

@@ -82,6 +82,8 @@ export function explain(node: InspectedNode, state: ClusterState, key: string): 
 export function expiryOf(node: InspectedNode, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
   if (isLasting(state.channel, key)) {
+    if (!node.lasting.hasExpiringValues) return {}
+
     // To find out whether the value has expired, look at the cluster state rather than the clock. A
     // value stays visible until its timer fires, which can be slightly after its expiry time.
     const winner = node.lasting.winnerOf(channel, key)

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { collectEntries } from '../../../src/api/inspection/read-entries.ts'
+import { stringifyInTurns } from '../../../src/api/turns.ts'
 import type { EntryView } from '../../../src/cluster/views.ts'
 
 const entryOf = (key: string, name: string): EntryView => ({
@@ -23,3 +24,11 @@ test('a long listing lets other work run, and lists an entry that moves meanwhil
   expect(listing).toHaveLength(6001)
   expect(listing.at(-1)).toBe(ofOtherServer)
 })
+
+test.for([0, 1, 5000, 10_001])(
+  'a listing of %d items is the same JSON in turns',
+  async (length) => {
+    const items = Array.from({ length }, (_, index) => ({ key: `"${index}"` }))
+    expect(await stringifyInTurns(items)).toBe(JSON.stringify(items))
+  },
+)
