@@ -11,20 +11,32 @@ import { promisify } from 'node:util'
 import { daemonEnvironmentOf, executableOf } from './build.ts'
 import type { NamespaceHost } from './namespace-host.ts'
 import { cpuMsOf, killGroup, memoryOf, type Memory } from './processes.ts'
+import { stallProbeSource, type ThreadCost } from './stall-probe.ts'
 import { MeasurementError, type Bench } from './suite.ts'
 import { poll } from './time.ts'
 
 const timeoutMs = 120_000
+export const daemonClusterKey: string = '01'.repeat(32)
 
 /**
- * A script that Node.js preloads into the daemon. On each IPC message it forces a garbage
+ * A script that Node.js preloads into the daemon. On the IPC message `heap` it forces a garbage
  * collection and replies with the heap size. It sets the flag only then, because a flag on the
  * command line would change how Node.js starts.
  */
-const heapProbe = `process.on('message', () => {
+const heapProbe = `process.on('message', (message) => {
+  if (message !== 'heap') return
   process.getBuiltinModule('node:v8').setFlagsFromString('--expose-gc')
   process.getBuiltinModule('node:vm').runInNewContext('gc()')
   process.send(process.memoryUsage().heapUsed)
+})`
+
+/** A second script, for which the IPC message `stall` starts the stall probe or stops it. */
+const stallProbe = `let stop
+process.on('message', (message) => {
+  if (message !== 'stall') return
+  const cost = stop?.()
+  stop = cost === undefined ? (() => {${stallProbeSource}})() : undefined
+  process.send(cost ?? 'started')
 })`
 
 export class Daemon implements AsyncDisposable {
@@ -39,8 +51,7 @@ export class Daemon implements AsyncDisposable {
 
     await daemon.#until('the start of a daemon', async () => {
       if (!existsSync(daemon.#socketPath)) return false
-      const stats = await daemon.#get<{ members_alive: number }>('stats')
-      return stats.members_alive === peers.length + 1
+      return (await daemon.countAlive()) === peers.length + 1
     })
     return daemon
   }
@@ -59,9 +70,9 @@ export class Daemon implements AsyncDisposable {
     const settings = ['[general]', `name = ${address}`, 'key_file = key', 'log_level = error']
     for (const peer of peers) settings.push(`peer = ${peer.host.address}`)
     writeFileSync(configuration, `${settings.join('\n')}\n`)
-    writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
+    writeFileSync(`${directory}/key`, daemonClusterKey, { mode: 0o600 })
 
-    const probe = `--import=data:text/javascript,${encodeURIComponent(heapProbe)}`
+    const probe = `--import=data:text/javascript,${encodeURIComponent(`${heapProbe}\n${stallProbe}`)}`
     const command = [this.#executable, 'start', '--config', configuration]
     this.#process = host.spawnNode([probe, ...command], {
       ...this.#env,
@@ -76,11 +87,12 @@ export class Daemon implements AsyncDisposable {
   }
 
   /**
-   * Sends a request to the daemon's control socket. `path` is relative to `/api/v1/`. Rejects
+   * Sends a request to the daemon's control socket. A relative `path` is below `/api/v1/`. Rejects
    * unless the response status indicates success.
    */
   async request(method: 'GET' | 'PUT', path: string): Promise<IncomingMessage> {
-    const options = { socketPath: this.#socketPath, method, path: `/api/v1/${path}`, agent: false }
+    const fullPath = path.startsWith('/') ? path : `/api/v1/${path}`
+    const options = { socketPath: this.#socketPath, method, path: fullPath, agent: false }
     const [response] = (await once(request(options).end(), 'response')) as [IncomingMessage]
     if (response.statusCode! < 300) return response
 
@@ -90,11 +102,35 @@ export class Daemon implements AsyncDisposable {
 
   /** Waits until the daemon has exactly this many shared values. */
   untilValues(count: number): Promise<void> {
-    return this.#until(`the wait for ${count} shared values`, async () => {
-      const channels = await this.#get<{ channel: string; keys: number }[]>('channels')
-      const database = channels.find(({ channel }) => channel === 'shared_db')
-      return (database?.keys ?? 0) === count
+    return this.untilKeys('shared_db', count)
+  }
+
+  untilKeys(channel: string, count: number): Promise<void> {
+    return this.#until(`the wait for ${count} keys of ${channel}`, async () => {
+      const views = await this.#get<{ channel: string; keys: number }[]>('channels')
+      return (views.find((view) => view.channel === channel)?.keys ?? 0) === count
     })
+  }
+
+  /** Returns the number of live servers, including the daemon itself. */
+  async countAlive(): Promise<number> {
+    return (await this.#get<{ members_alive: number }>('stats')).members_alive
+  }
+
+  /** Makes the daemon read its configuration file again. */
+  reload(): void {
+    this.#process.kill('SIGHUP')
+  }
+
+  /** Starts the stall probe in the daemon, and returns the function that stops it. */
+  async startStallProbe(): Promise<() => Promise<ThreadCost>> {
+    const toggle = async (): Promise<ThreadCost> => {
+      this.#process.send('stall')
+      const [cost] = (await once(this.#process, 'message')) as [ThreadCost]
+      return cost
+    }
+    await toggle()
+    return toggle
   }
 
   cpuMs(): number {
