@@ -4,7 +4,7 @@
  * no queue of its own. The history also lets an administrator find out why a lamp showed a certain
  * state earlier.
  */
-import type { Clock } from '../../cluster/environment.ts'
+import { onAbort, type Clock } from '../../cluster/environment.ts'
 import type { NodeEvent } from '../../cluster/event-target.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { MemberStatus, NodeEvents } from '../../cluster/views.ts'
@@ -51,7 +51,7 @@ export class EventHistory {
     ): void => {
       const listener = ({ detail }: NodeEvent<NodeEvents[Type]>): void => {
         addToRing(detail, clock.wallMs())
-        if (this.#waiters.size > 0) this.wakeWaiters()
+        if (this.#waiters.size > 0) this.#wakeWaiters()
       }
       node.addEventListener(type, listener, { signal })
     }
@@ -85,7 +85,7 @@ export class EventHistory {
 
   close(): void {
     this.#abortController.abort()
-    this.wakeWaiters()
+    this.#wakeWaiters()
   }
 
   /**
@@ -114,24 +114,20 @@ export class EventHistory {
     return matchingEvents.reverse()
   }
 
-  /**
-   * Resolves when the next event is recorded, when `wakeWaiters` is called, or after `timeoutMs`.
-   */
-  waitForNextEvent(timeoutMs: number): Promise<void> {
+  /** Resolves when the next event is recorded, when `signal` is aborted, or after `timeoutMs`. */
+  waitForNextEvent(timeoutMs: number, signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
+      if (signal.aborted) return resolve()
       const resume = (): void => {
         cancelTimeout()
+        stopListening()
         this.#waiters.delete(resume)
         resolve()
       }
       const cancelTimeout = this.clock.after(timeoutMs, resume)
+      const stopListening = onAbort(signal, resume)
       this.#waiters.add(resume)
     })
-  }
-
-  /** Resolves all pending `waitForNextEvent` calls. */
-  wakeWaiters(): void {
-    for (const resume of this.#waiters) resume()
   }
 
   /**
@@ -184,6 +180,10 @@ export class EventHistory {
       case 'alarm':
         return { type, timestamp, ...detail }
     }
+  }
+
+  #wakeWaiters(): void {
+    for (const resume of this.#waiters) resume()
   }
 
   #recordName(entity: string, name: string, status: MemberStatus): void {

@@ -62,8 +62,8 @@ export interface StreamRequest {
 interface OpenStream extends StreamRequest {
   readonly isOverTcp: boolean
   readonly matchesKey: (key: string) => boolean
-  /** Set when this stream must close to make room for a newer stream from the same browser. */
-  isReplaced: boolean
+  /** Aborted when the client has gone, or to make room for a newer stream of the same browser. */
+  readonly ending: AbortController
 }
 
 /**
@@ -118,20 +118,22 @@ export class EventStreams {
     if (request.channel !== undefined) this.node.get(request.channel, '')
 
     const matchesKey = createGlobMatcher(request.pattern)
-    const stream = { ...request, isOverTcp, matchesKey, isReplaced: false }
+    const stream = { ...request, isOverTcp, matchesKey, ending: new AbortController() }
     this.#streams.add(stream)
     if (request.reader !== undefined) this.#evictOldestStreamIfOverLimit(request.reader)
-    response.once('close', () => this.#streams.delete(stream))
+    response.once('close', () => {
+      this.#streams.delete(stream)
+      stream.ending.abort()
+    })
     return Readable.from(this.#generateEvents(stream), { objectMode: false })
   }
 
   #evictOldestStreamIfOverLimit(reader: string): void {
     const [oldest, ...newerStreams] = [...this.#streams].filter(
-      (stream) => stream.reader === reader && !stream.isReplaced,
+      (stream) => stream.reader === reader && !stream.ending.signal.aborted,
     )
     if (newerStreams.length < maxStreamsPerBrowser) return
-    oldest!.isReplaced = true
-    this.history.wakeWaiters()
+    oldest!.ending.abort()
   }
 
   async *#generateEvents(stream: OpenStream): AsyncGenerator<string> {
@@ -152,7 +154,7 @@ export class EventStreams {
     if (pastEvents.length > 0) {
       yield pastEvents.map((event) => formatEventBlock(history.toStreamedEvent(event))).join('')
     }
-    while (!stream.isReplaced) {
+    while (!stream.ending.signal.aborted) {
       const events =
         position === undefined ? undefined : history.eventsAfter(position, batchLimits.events)
       if (events === undefined || needsSnapshot) {
@@ -178,7 +180,7 @@ export class EventStreams {
         yield formatEventBlock({ type: 'end' })
         return
       } else {
-        await history.waitForNextEvent(keepAliveIntervalMs)
+        await history.waitForNextEvent(keepAliveIntervalMs, stream.ending.signal)
         if (history.lastSequence === position) yield `${this.#formatIdLine(position)}\n`
       }
     }

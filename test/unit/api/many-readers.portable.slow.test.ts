@@ -4,6 +4,7 @@ import { Agent, get, type IncomingMessage, type RequestOptions } from 'node:http
 import { text } from 'node:stream/consumers'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { controlSocketPath } from '../../../src/api/client/control-socket.ts'
+import { systemClock, type Clock } from '../../../src/cluster/environment.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
 
 async function open(url: string, options: RequestOptions = {}): Promise<IncomingMessage> {
@@ -46,4 +47,22 @@ describe('beside many open web UIs', () => {
     expect(await text(await open(url))).toContain('64 event streams are open')
     expect(await statusesOf({ socketPath: controlSocketPath(served.directory) })).toEqual(expected)
   })
+})
+
+test('a reader that has gone leaves no timer behind', async () => {
+  const timers = new Set<() => void>()
+  const clock: Clock = {
+    ...systemClock,
+    after(_delayMs, task) {
+      timers.add(task)
+      return () => timers.delete(task)
+    },
+  }
+  await using served = await NodeWithApi.start('alpha', [], { clock })
+  const stream = await open(`${served.url}/api/v1/events?types=change`)
+  await expect.poll(() => timers.size).toBe(1)
+
+  stream.destroy()
+
+  await expect.poll(() => timers.size).toBe(0)
 })
