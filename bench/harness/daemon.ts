@@ -4,11 +4,12 @@
  */
 import { execFile, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { request, type IncomingMessage } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { daemonEnvironmentOf, executableOf } from './build.ts'
+import { acceptsConnections } from './control-socket.ts'
 import type { NamespaceHost } from './namespace-host.ts'
 import { cpuMsOf, killGroup, memoryOf, type Memory } from './processes.ts'
 import { stallProbeSource, type ThreadCost } from './stall-probe.ts'
@@ -50,7 +51,7 @@ export class Daemon implements AsyncDisposable {
     const daemon = new Daemon(bench, host, peers)
 
     await daemon.#until('the start of a daemon', async () => {
-      if (!existsSync(daemon.#socketPath)) return false
+      if (!(await acceptsConnections(daemon.#socketPath))) return false
       return (await daemon.countAlive()) === peers.length + 1
     })
     return daemon

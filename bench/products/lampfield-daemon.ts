@@ -1,10 +1,11 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, rmSync, writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { acceptsConnections } from '../harness/control-socket.ts'
 import type { ValueListener, ParticipantOptions, Product, Publish } from './product.ts'
 
 type StreamEvent =
@@ -50,8 +51,7 @@ async function startDaemon({
   writeFileSync(configuration, `${settings.join('\n')}\n`)
   writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 
-  // Remove any stale socket left by a killed daemon, because we wait for the socket to appear to
-  // know that the new daemon is ready.
+  // Remove the socket of a killed daemon, so that only the new daemon can accept a connection.
   const socketPath = `${directory}/control.sock`
   rmSync(socketPath, { force: true })
 
@@ -59,7 +59,7 @@ async function startDaemon({
     env: { ...daemonEnvironment, PATH: process.env['PATH'], LAMPFIELD_DATA_DIR: directory },
     stdio: ['ignore', 'ignore', 'inherit'],
   })
-  while (!existsSync(socketPath)) {
+  while (!(await acceptsConnections(socketPath))) {
     const status = daemon.exitCode ?? daemon.signalCode
     if (status !== null) throw new Error(`the daemon exited with ${status}`)
     await sleep(50)
