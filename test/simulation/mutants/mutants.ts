@@ -66,6 +66,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       replace: 'Infinity',
     },
     {
+      name: 'a silent member is dropped 15 seconds late',
+      invariant: 5,
+      find: 'Math.max(suspectAt + timeouts.refuteTimeoutMs, earliestDeadAt)',
+      replace: '15_000 + Math.max(suspectAt + timeouts.refuteTimeoutMs, earliestDeadAt)',
+      servers: 3,
+    },
+    {
       name: 'the states of a server are dropped during its planned restart',
       invariant: 10,
       find: 'if (isRestart) health.restartDeadline',

@@ -22,6 +22,13 @@ export const shortBoundsMs = {
 const overlapBoundMs = 10_000
 
 /**
+ * A node takes its first neighbours for far until they have acknowledged a ping. An overloaded node
+ * can need `forMs` from its start for that, and a server that fails meanwhile gets `boundMs`.
+ * The node's stalls during that first second do not count.
+ */
+const looksFar = { forMs: 1000, boundMs: 15_000 }
+
+/**
  * The time after the last fault in which all failed servers are dropped, even after packet loss.
  * The README of `src/cluster/membership/liveness` derives it.
  */
@@ -59,6 +66,7 @@ interface Viewpoint {
   readonly runningSince?: number
   /** When the last node lost contact with the server. That node can pass its evidence on. */
   readonly lastContactAt?: number
+  readonly isOverloaded?: boolean
 }
 
 interface Period {
@@ -139,16 +147,27 @@ export class DropDeadlines {
     return now < endsAt && this.#recentLoss(delivery) > maxToleratedLoss
   }
 
-  #choose(failedAt: number, { runningSince = 0, lastContactAt = 0 }: Viewpoint): Deadline {
+  #choose(
+    failedAt: number,
+    { runningSince = 0, lastContactAt = 0, isOverloaded = false }: Viewpoint,
+  ): Deadline {
     // For a node that starts or resumes after the failure, two faults overlap.
     const noticeableAt = Math.max(failedAt, runningSince)
     const singleFault = this.#singleFaults.find(({ from }) => from === noticeableAt)
-    if (singleFault !== undefined) return { kind: 'single', at: singleFault.to }
+    // If the server fails again on the other side of a partition, the healing brings newer evidence.
+    if (singleFault !== undefined && lastContactAt <= singleFault.to) {
+      return { kind: 'single', at: singleFault.to }
+    }
 
     // The restart may be that of the server itself, or of its relay.
     const wait = { from: failedAt, to: Math.max(noticeableAt, lastContactAt) + overlapBoundMs }
     const restarts = this.#announcedRestarts.filter((restart) => overlaps(restart, wait))
     wait.to += Math.max(0, ...restarts.map(({ from, to }) => to - from))
+
+    const isNew = runningSince <= failedAt && failedAt < runningSince + looksFar.forMs
+    if (isOverloaded && isNew) {
+      wait.to = Math.max(wait.to, failedAt + looksFar.forMs + looksFar.boundMs)
+    }
 
     const loss = this.#recentLoss(wait)
     if (loss === 0) return { kind: 'overlapping', at: wait.to }

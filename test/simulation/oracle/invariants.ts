@@ -268,16 +268,19 @@ const describePublication = ({
 
 /** Returns whether the viewer has already shown a later value from the same server. */
 function isOutOfOrder(
-  { continuedAt }: World,
+  world: World,
   { viewer, publication, last, at }: ShownObservation & Pick<Observation, 'viewer'>,
 ): boolean {
   const { server } = publication
-  // A standby yields to its predecessor. A node that has started since can meet the standby first.
-  const mayYield = server.standsByUntil > at - maxStaleMs && viewer.startedAt >= server.endedAt
+  // A standby yields to its predecessor. A node that missed the restart can meet the standby first.
+  const hasMissedRestart =
+    viewer.startedAt >= server.endedAt ||
+    world.reachability(viewer, server).since > server.startedAt
+  const mayYield = hasMissedRestart && server.standsByUntil > at - maxStaleMs
   return (
     server === last?.server &&
     publication.number < last.number &&
-    continuedAt < at - maxStaleMs &&
+    world.continuedAt < at - maxStaleMs &&
     !mayYield
   )
 }

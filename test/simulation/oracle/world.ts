@@ -170,6 +170,7 @@ export class World {
     const paths = this.servers.map((other) => this.reachability(other, server))
     return this.deadlines.deadlineOf(this.reachability(viewer, server).since, {
       runningSince: viewer.runningSince,
+      isOverloaded: viewer.virtual.workMs >= 1,
       lastContactAt: Math.max(...paths.map(({ isReachable, since }) => (isReachable ? 0 : since))),
     })
   }
