@@ -107,6 +107,11 @@ export class Link {
   #hasLostReports = false
   /** The number of repairs since the link was last in step. */
   #repairCount = 0
+  /**
+   * Whether the link was in step with this same Asterisk process before the current repairs. A device
+   * that is missing from the backlog has then lost its report, and was not deleted.
+   */
+  #wasInStep = false
   #nextRepairAt = Number.NEGATIVE_INFINITY
 
   /**
@@ -169,6 +174,7 @@ export class Link {
       this.#mustRequestAllStates = this.#state === 'catching up' || this.#state === 'refused'
     }
     this.#repairCount = 0
+    this.#wasInStep = false
     this.#resetToState('starting')
     this.#backlog.clear()
 
@@ -188,6 +194,11 @@ export class Link {
    * for the loss at the end of its catch-up.
    */
   onLostReports(): void {
+    // The marker may be among the lost reports. A busy Asterisk would never let it time out.
+    if (!this.isInStep && this.#pendingMarker !== undefined) {
+      this.#markerId = newMarkerId()
+      this.#sendMarker(this.#pendingMarker.callbacks)
+    }
     if (this.#hasLostReports) return
     this.#hasLostReports = true
     this.#mustRequestAllStates = true
@@ -203,6 +214,7 @@ export class Link {
     const { event, log } = this.options
     log.info(`asterisk: reports for ${event} were lost, so the node requests all states again`)
     this.#repairCount += 1
+    this.#wasInStep ||= this.isInStep
     this.catchUp()
   }
 
@@ -230,6 +242,7 @@ export class Link {
   }
 
   #enterDownState(state: 'absent' | 'refused'): void {
+    this.#wasInStep = false
     this.#resetToState(state)
     for (const reconciler of this.#reconcilers) reconciler.onAsteriskLost?.()
   }
@@ -237,7 +250,6 @@ export class Link {
   #finishCatchUp(): void {
     const { event, clock, log } = this.options
     if (this.#hasLostReports) {
-      // The backlog may lack a device, which the reconcilers would take for a deleted one.
       if (this.#repairCount < repairLimits.maxInARow) return this.#repair()
       log.warn(
         `asterisk: reports for ${event} keep getting lost, so lamps may be wrong: ` +
@@ -249,7 +261,8 @@ export class Link {
     this.#hasLostReports = false
 
     for (const [key, report] of this.#backlog) this.#dispatchReport(key, report)
-    const keys = new Set(this.#backlog.keys())
+    const keys = this.#wasInStep ? undefined : new Set(this.#backlog.keys())
+    this.#wasInStep = false
     this.#backlog.clear()
 
     this.#setState('in step')

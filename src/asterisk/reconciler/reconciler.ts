@@ -22,10 +22,11 @@ export interface Reconciler {
   onReport(key: string, report: Report): void
   /**
    * Called after connecting, once Asterisk has sent all of its queued reports and current values.
-   * `keys` lists the devices or mailboxes that Asterisk reported. From now on, Asterisk can no
-   * longer echo a value that the node sent before this connection.
+   * `keys` lists the devices or mailboxes that Asterisk reported, and is undefined if that list may
+   * be incomplete. From now on, Asterisk can no longer echo a value that the node sent before this
+   * connection.
    */
-  onCaughtUp(keys: ReadonlySet<string>): void
+  onCaughtUp(keys: ReadonlySet<string> | undefined): void
   /** Called when Asterisk stops responding, or starts refusing this node's requests. */
   onAsteriskLost?(): void
 }

@@ -127,10 +127,10 @@ export class DeviceReconciler implements Reconciler {
     this.#localDevices.onReport(device, report)
   }
 
-  onCaughtUp(reportedDevices: ReadonlySet<string>): void {
+  onCaughtUp(reportedDevices: ReadonlySet<string> | undefined): void {
     // In Docker, the node holds back the states of other servers until a report reveals Asterisk's
     // entity ID. If Asterisk had no device to report, stop waiting and send those states now.
-    if (reportedDevices.size === 0) this.#remoteDevices.resync()
+    if (reportedDevices?.size === 0) this.#remoteDevices.resync()
     this.#localDevices.onCaughtUp(reportedDevices)
   }
 

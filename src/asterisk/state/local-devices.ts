@@ -125,14 +125,15 @@ export class LocalDevices {
    * the devices that Asterisk did not report, because they no longer exist. Then sends Asterisk any
    * states that it lacks.
    */
-  onCaughtUp(reportedDevices: ReadonlySet<string>): void {
+  onCaughtUp(reportedDevices: ReadonlySet<string> | undefined): void {
+    const isGone = (device: string): boolean => reportedDevices?.has(device) === false
     this.#reportedSinceSent.clear()
     for (const device of this.#ledger.keys()) {
-      const observed = reportedDevices.has(device) ? this.#ledger.get(device).observed : undefined
+      const observed = isGone(device) ? undefined : this.#ledger.get(device).observed
       this.#ledger.update(device, { observed, unacknowledged: [] })
     }
     for (const device of this.#ownership.copiedStates.keys()) {
-      if (!reportedDevices.has(device)) this.#ownership.copyToCluster(device, noState)
+      if (isGone(device)) this.#ownership.copyToCluster(device, noState)
     }
 
     this.#reconcileAll()

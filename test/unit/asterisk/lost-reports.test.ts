@@ -57,6 +57,38 @@ describe('a report that Asterisk cannot send', () => {
     expect(b.asterisk.receivedStates).toEqual(['PJSIP/102 RINGING', 'PJSIP/100 NOT_INUSE'])
   })
 
+  test('delays no later change if the repair loses its marker while Asterisk stays busy', async () => {
+    const [cluster, a, b] = await startSitePair()
+
+    loseReportOf(a, () => a.asterisk.set('PJSIP/100', 'INUSE'))
+    a.asterisk.failsToSend = ({ device }) => device !== 'PJSIP/101'
+    a.asterisk.set('PJSIP/101', 'INUSE')
+    await cluster.pass(1000)
+    a.asterisk.failsToSend = () => false
+
+    for (const phone of ['PJSIP/102', 'PJSIP/103']) {
+      a.asterisk.set(phone, 'RINGING')
+      await cluster.pass(500)
+      expect(b.asterisk.device(phone)).toBe('RINGING')
+    }
+    expect(b.asterisk.device('PJSIP/100')).toBe('INUSE')
+  })
+
+  test('turns no lamp off if the repair loses its last reports', async () => {
+    const [cluster, a, b] = await startSitePair()
+    a.asterisk.set('PJSIP/100', 'INUSE')
+    await cluster.pass(1000)
+    b.asterisk.receivedStates.length = 0
+
+    loseReportOf(a, () => a.asterisk.set('PJSIP/101', 'INUSE'))
+    a.asterisk.failsToSend = ({ device }) => device !== 'PJSIP/102'
+    a.asterisk.set('PJSIP/102', 'RINGING')
+    await cluster.pass(30_000)
+
+    expect(a.bridge!.status().link).toBe('in step')
+    expect(b.asterisk.receivedStates).toEqual(['PJSIP/102 RINGING'])
+  })
+
   test('causes no endless repairs if every repair loses it again', async () => {
     const [cluster, a, b] = await startSitePair()
 
