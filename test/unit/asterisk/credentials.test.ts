@@ -62,6 +62,15 @@ describe('the generated configuration', () => {
     },
   )
 
+  test.for(['lamp/1', 'lamp(1)', 'a&b'])('accepts the name %s, as Asterisk does', async (name) => {
+    const config = join(directory, 'lampfield.conf')
+    writeFileSync(config, `[asterisk]\nname = ${name}\n`, { mode: 0o600 })
+
+    const { out } = await cli(['asterisk', 'config', '--config', config])
+
+    expect(out).toContain(`[${name}]`)
+  })
+
   test.for([
     ['name = my node', 'the name "my node"'],
     ['name = a]b', 'the name "a]b"'],
