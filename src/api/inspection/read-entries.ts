@@ -5,11 +5,12 @@ import { itemsPerTurn, pauseIfMany } from '../turns.ts'
 
 /** Collects the result of `Node.entries`, and lets other work run between batches. */
 export async function collectEntries(entries: Iterable<EntryView>): Promise<EntryView[]> {
-  // A feed that is compacted during a pause can yield a key twice.
+  // A feed that is compacted during a pause can yield a key twice. Clones share an entity ID and a
+  // name, but only the entries of one are counted.
   const entriesById = new Map<string, EntryView>()
   let count = 0
   for (const entry of entries) {
-    entriesById.set(`${entry.entity} ${entry.name} ${entry.key}`, entry)
+    entriesById.set(`${entry.entity} ${entry.name} ${entry.counted} ${entry.key}`, entry)
     count += 1
     if (count % itemsPerTurn === 0) await pauseIfMany(count)
   }

@@ -25,6 +25,13 @@ test('a long listing lets other work run, and lists an entry that moves meanwhil
   expect(listing.at(-1)).toBe(ofOtherServer)
 })
 
+test('a listing has the entries of both a server and its clone', async () => {
+  const active = entryOf('PJSIP/0', 'pbx1')
+  const clone = { ...active, value: 'RINGING', counted: false }
+
+  expect(await collectEntries([active, clone])).toEqual([active, clone])
+})
+
 test.for([0, 1, 5000, 10_001])(
   'a listing of %d items is the same JSON in turns',
   async (length) => {
