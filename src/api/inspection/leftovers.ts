@@ -10,7 +10,7 @@ import type { EntryView } from '../../cluster/views.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { userFeatures } from '../../model/user-features.ts'
-import { pauseIfMany } from '../turns.ts'
+import { pauseIfMany } from './turns.ts'
 import { isReachablePhone } from './duplicate-phones.ts'
 import { isSubscribed, readEntries } from './read-entries.ts'
 

@@ -1,7 +1,7 @@
 /** Reads the entries of a channel without blocking the node, however many there are. */
 import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
-import { itemsPerTurn, pauseIfMany } from '../turns.ts'
+import { itemsPerTurn, pauseIfMany } from './turns.ts'
 
 /** Collects the result of `Node.entries`, and lets other work run between batches. */
 export async function collectEntries(entries: Iterable<EntryView>): Promise<EntryView[]> {

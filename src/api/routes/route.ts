@@ -27,7 +27,7 @@ import {
   type RouteWith,
 } from '../route-table.ts'
 import * as schemas from '../schemas.ts'
-import { itemsPerTurn, stringifyInTurns } from '../turns.ts'
+import { itemsPerTurn, stringifyInTurns } from '../inspection/turns.ts'
 
 /** Information that the routes need from the daemon, because the node does not have it. */
 export interface DaemonContext {

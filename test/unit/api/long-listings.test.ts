@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { collectEntries } from '../../../src/api/inspection/read-entries.ts'
-import { stringifyInTurns } from '../../../src/api/turns.ts'
+import { stringifyInTurns } from '../../../src/api/inspection/turns.ts'
 import type { EntryView } from '../../../src/cluster/views.ts'
 
 const entryOf = (key: string, name: string): EntryView => ({
