@@ -5,21 +5,28 @@
 import type { Cancel, Clock } from '../environment.ts'
 import type { EventSink, Work } from '../event-queue.ts'
 
+/** This many tasks of a burst run in their timers, so that a later timer never reads their values. */
+const maxImmediateTasks = 100
+
 export class ExpiryTimers {
   /** The tasks whose time has come, oldest first. */
   readonly #dueTasks = new Set<() => void>()
   #hasJob = false
+  /** How many timers have fired since the last job ended. */
+  #firedCount = 0
 
   constructor(
     private readonly clock: Clock,
     private readonly jobs: Pick<EventSink<never>, 'run'>,
   ) {}
 
-  /** Calls `task` soon after `delayMs`. Each timer needs a function of its own as its task. */
+  /** Calls `task` after `delayMs`, or later in a burst. Each timer needs a function of its own as its task. */
   after(delayMs: number, task: () => void): Cancel {
     const cancelTimer = this.clock.after(delayMs, () => {
-      this.#dueTasks.add(task)
       if (!this.#hasJob) this.#startJob()
+      this.#firedCount += 1
+      if (this.#firedCount <= maxImmediateTasks) task()
+      else this.#dueTasks.add(task)
     })
     return () => {
       cancelTimer()
@@ -48,5 +55,6 @@ export class ExpiryTimers {
       yield
     }
     this.#hasJob = false
+    this.#firedCount = 0
   }
 }

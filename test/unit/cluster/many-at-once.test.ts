@@ -71,6 +71,19 @@ test('a watch reports its backlog in order, whatever changes between two reads',
   expect(await readKey()).toBe('Custom:d')
 })
 
+describe('a single value with a time to live', () => {
+  test('is gone for a later timer, even if a stall makes both timers due together', async () => {
+    const [cluster, server] = await startVirtualCluster(1)
+    await server.node.set('device_state', 'PJSIP/alice', 'INUSE', { ttlMs: 20 })
+    cluster.hub.pause(server.name)
+    await cluster.pass(100)
+
+    cluster.hub.resume(server.name)
+
+    expect(server.node.get('device_state', 'PJSIP/alice')).toBeUndefined()
+  })
+})
+
 describe('values that expire at the same moment', () => {
   test.for([
     ['device_state', 'INUSE'],
@@ -98,7 +111,9 @@ describe('values that expire at the same moment', () => {
     })
     await node.start()
     onTestFinished(() => node.stop({ handOverMs: 0 }))
-    for (const key of keys) await node.set(channel, key, value, { ttlMs: 3_600_000 })
+    for (const key of [...keys, ...keys.map((each) => `${each}-2`)]) {
+      await node.set(channel, key, value, { ttlMs: 3_600_000 })
+    }
     node.addEventListener('change', () => (elapsedMs += 1))
 
     elapsedMs = 3_600_000
@@ -118,6 +133,8 @@ describe('values that expire at the same moment', () => {
     const onError = vi.fn()
     const timers = new ExpiryTimers(clock, new EventQueue(clock, { onEvent() {}, onError }))
     const [cancelled, last] = [vi.fn(), vi.fn()]
+    // The first tasks of a burst run in their own timers.
+    for (let count = 0; count < 100; count += 1) timers.after(10, () => {})
     timers.after(10, () => {
       cancel()
       throw new Error('the first task failed')
