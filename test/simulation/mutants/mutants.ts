@@ -740,8 +740,8 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'neighbours answer the pings of each other forever',
       invariant: 7,
-      find: 'this.isNear && isRegular',
-      replace: 'this.isNear',
+      find: '(isRegular || !this.#isMeasured(now))',
+      replace: 'true',
       test: { file: 'membership/pings', title: 'among 16 nodes' },
     },
   ],

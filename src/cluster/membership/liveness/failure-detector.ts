@@ -269,7 +269,9 @@ export class FailureDetector implements VerdictContext {
     const { timing } = health.path
 
     const now = this.#detectorClock.advance()
+    const wasNear = timing.isNear
     timing.onAck(roundTripMs, now)
+    if (wasNear && !timing.isNear) this.#measureNearLinks(now)
     this.#recordTraffic(member, now)
     this.#detectorClock.wakeBy(timing.pingDueAt)
 
@@ -386,6 +388,15 @@ export class FailureDetector implements VerdictContext {
     const { deadAfterMs } = this.timeoutsOf(health)
     health.restartDeadline = Math.min(health.restartDeadline, now + deadAfterMs)
     health.restartGraceEndsBy = now + Math.max(deadAfterMs, wanTimeoutRangeMs.max)
+  }
+
+  /**
+   * Called when a near link has become slow, as in a failover to a backup line. Other links may take
+   * the same path, and only those on the ring are measured regularly.
+   */
+  #measureNearLinks(now: number): void {
+    for (const { timing } of this.others()) timing?.measureAgain(now)
+    this.#detectorClock.wakeBy(now)
   }
 
   #evidencePathVia(neighbour: string, health: Health, now: number): EvidencePath {

@@ -24,6 +24,30 @@ describe('an idle node', () => {
   })
 })
 
+describe('a fast link between two sites that becomes slow', () => {
+  test.for([1, 2, 3])('is far for every pair of servers, with seed %i', async (seed) => {
+    const cluster = new VirtualCluster({ seed })
+    const wanLink = cluster.hub.line(['server5', 'server6', 'server7', 'server8'], {
+      roundTripMs: 2,
+    })
+    await cluster.add(4)
+    await cluster.add(4, { peers: ['server1'] })
+    const nearCounts = (): number[] =>
+      cluster.servers.map(
+        ({ node }) =>
+          node.members().filter(({ status, distance }) => status === 'alive' && distance === 'near')
+            .length,
+      )
+    await cluster.pass(5000)
+    expect(new Set(nearCounts())).toEqual(new Set([7]))
+
+    wanLink.delayMs = 600
+    await cluster.pass(20_000)
+
+    expect(new Set(nearCounts())).toEqual(new Set([3]))
+  })
+})
+
 describe('a node that gains many far neighbours at once', () => {
   test('sends one extra heartbeat for all of them', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
