@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
 import { commonFlags } from '../../../src/cli/command.ts'
@@ -19,6 +19,7 @@ import {
   read,
   root,
 } from '../../support/manual-pages.ts'
+import { documents, linksOf, proseOf } from './documents.ts'
 
 const directory = makeTempDirectory()
 const manualPages = filesIn('src/manual', '.md')
@@ -26,25 +27,8 @@ const handwrittenPages = [
   'README.md',
   ...manualPages.filter((path) => !path.includes('/reference/')),
 ]
-const documents = [
-  'README.md',
-  ...['src', 'test', 'bench', '.github'].flatMap((folder) => filesIn(folder, '.md')),
-]
-const proseOf = (path: string): string => read(path).replaceAll(/```[^]*?```/g, '')
-
 const anchorsOf = (path: string): string[] =>
   [...proseOf(path).matchAll(/^#+ (.+)/gm)].map(([, title]) => anchorOf(title!))
-
-const linksOf = (path: string): { link: string; target: string; anchor: string | undefined }[] =>
-  [
-    ...proseOf(path)
-      .replaceAll(/`[^`]*`/g, '')
-      .matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]+))?\)/g),
-  ].map(([link, file, anchor]) => ({
-    link: `${path}: ${link}`,
-    target: file === '' ? path : join(dirname(path), file!),
-    anchor,
-  }))
 
 describe('the documentation', () => {
   test('every link leads to a file and a heading', () => {
@@ -56,20 +40,6 @@ describe('the documentation', () => {
           (anchor !== undefined && !anchorsOf(target).includes(anchor)),
       )
     expect(broken.map(({ link }) => link)).toEqual([])
-  })
-
-  test('the npm package has every file that its pages link to', () => {
-    const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
-      cwd: root,
-      encoding: 'utf8',
-    })
-    const [{ files }] = Object.values(JSON.parse(listing)) as [{ files: { path: string }[] }]
-    const packed = files.map(({ path }) => path)
-    const links = documents.filter((path) => packed.includes(path)).flatMap(linksOf)
-    expect(packed).toContain('README.md')
-    expect(links.filter(({ target }) => !packed.includes(target)).map(({ link }) => link)).toEqual(
-      [],
-    )
   })
 
   test('the index links to every page', () => {
