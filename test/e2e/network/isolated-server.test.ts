@@ -125,7 +125,7 @@ async function startServers(
   return [await start(0), peer]
 }
 
-describe.concurrent.for(Object.entries(networks))('an isolated server %s', ([, network]) => {
+describe.concurrent.each(Object.entries(networks))('an isolated server %s', (_, network) => {
   const casesAtLevel = cases.filter(([name]) => isFullLevel || name === 'another key')
 
   test.concurrent.for(casesAtLevel)(
