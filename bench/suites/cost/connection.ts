@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Node } from 'lampfield'
-import type { BuiltLibrary } from '../../harness/build.ts'
-import { importLibrary } from '../../harness/library.ts'
+import { importLibrary, type BuiltLibrary } from '../../harness/library.ts'
 import { findFreePort } from '../../harness/loopback-host.ts'
 import { collectSamples } from '../../harness/measures.ts'
 import type { Suite } from '../../harness/suite.ts'

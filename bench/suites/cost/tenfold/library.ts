@@ -1,6 +1,6 @@
 /** The rows for the methods of `Node`. Each lasts until the other node has seen its effect. */
 import type { Node } from 'lampfield'
-import type { BuiltLibrary } from '../../../harness/build.ts'
+import type { BuiltLibrary } from '../../../harness/library.ts'
 import { range } from '../../../harness/numbers.ts'
 import { MeasurementError } from '../../../harness/suite.ts'
 import { inBatches, type Meter } from './meter.ts'
