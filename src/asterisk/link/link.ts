@@ -123,8 +123,8 @@ export class Link {
   #lastPublishProbeAt = Number.NEGATIVE_INFINITY
 
   /**
-   * The ID that the node currently puts in its markers. The ID changes when the node reconnects or
-   * gives up waiting for a marker, so that an old marker that comes back late is ignored.
+   * The ID that the node currently puts in its markers. The ID changes at both ends of a catch-up,
+   * and when the node gives up waiting for a marker, so that an old marker that comes back late is ignored.
    */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
@@ -194,9 +194,9 @@ export class Link {
    * for the loss at the end of its catch-up.
    */
   onLostReports(): void {
-    // The marker may be among the lost reports. A busy Asterisk would never let it time out.
+    // The marker may be among the lost reports. A busy Asterisk would never let it time out. Keep
+    // its ID, because it may just as well be waiting in Asterisk's queue.
     if (!this.isInStep && this.#pendingMarker !== undefined) {
-      this.#markerId = newMarkerId()
       this.#sendMarker(this.#pendingMarker.callbacks)
     }
     if (this.#hasLostReports) return
@@ -249,6 +249,7 @@ export class Link {
 
   #finishCatchUp(): void {
     const { event, clock, log } = this.options
+    this.#markerId = newMarkerId()
     if (this.#hasLostReports) {
       if (this.#repairCount < repairLimits.maxInARow) return this.#repair()
       log.warn(

@@ -74,6 +74,27 @@ describe('a report that Asterisk cannot send', () => {
     expect(b.asterisk.device('PJSIP/100')).toBe('INUSE')
   })
 
+  test('ends the repairs although Asterisk always has a backlog, and loses every 20th report', async () => {
+    const [cluster, a] = await startSitePair()
+    let changeCount = 0
+    const change = (): void => {
+      changeCount += 1
+      const state = Math.floor(changeCount / 60) % 2 === 0 ? 'INUSE' : 'BUSY'
+      a.asterisk.set(`PJSIP/${changeCount % 60}`, state)
+    }
+    let sentCount = 0
+    a.asterisk.failsToSend = () => {
+      cluster.clock.after(0, change)
+      sentCount += 1
+      return sentCount % 20 === 0
+    }
+
+    for (let phone = 0; phone < 60; phone += 1) change()
+
+    await cluster.waitFor(() => a.warnings.some((text) => text.includes('keep getting lost')), 8000)
+    expect(a.bridge!.status().link).toBe('in step')
+  })
+
   test('turns no lamp off if the repair loses its last reports', async () => {
     const [cluster, a, b] = await startSitePair()
     a.asterisk.set('PJSIP/100', 'INUSE')
