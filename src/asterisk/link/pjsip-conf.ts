@@ -28,7 +28,7 @@ export interface PjsipOptions {
 export function findUnwritableSettings({ name, credentials }: AsteriskSettings): string[] {
   const messages: string[] = []
   // The name is used in section headers, in SIP URIs and in the dialplan.
-  if (/[^!-~]|[;@\]]/.test(name)) {
+  if (/[^!-~]|[;@\]:<>"]/.test(name)) {
     messages.push(
       `Asterisk cannot use the name ${JSON.stringify(name)} in [asterisk] of lampfield.conf: ` +
         'use only ASCII letters, digits, "-", "_" and ".".',
