@@ -740,7 +740,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'neighbours answer the pings of each other forever',
       invariant: 7,
-      find: '(isRegular || !this.#isMeasured(now))',
+      find: '(isRegular || !mayBeAnswer)',
       replace: 'true',
       test: { file: 'membership/pings', title: 'among 16 nodes' },
     },
