@@ -23,8 +23,10 @@ const directory = makeTempDirectory()
 const fixes: Record<string, string> = {}
 
 /** Replaces the phrases that were reworded, so that the rest of an answer is compared exactly. */
-function reword(answer: string): string {
-  return rewordings.reduce((result, [before, today]) => result.replaceAll(before, today), answer)
+function reword(question: string, answer: string): string {
+  return rewordings
+    .filter(([, , questions]) => questions?.test(question) ?? true)
+    .reduce((result, [before, today]) => result.replaceAll(before, today), answer)
 }
 
 /**
@@ -218,8 +220,9 @@ describe('the daemon and its commands', () => {
     const today = await record(t, await bundle('src/cli/main.ts'), run)
 
     for (const [question, answer] of before) {
-      if (question in fixes) expect.soft(today.get(question), question).not.toBe(reword(answer))
-      else expect.soft(today.get(question), question).toBe(reword(answer))
+      const expected = reword(question, answer)
+      if (question in fixes) expect.soft(today.get(question), question).not.toBe(expected)
+      else expect.soft(today.get(question), question).toBe(expected)
     }
   })
 })
