@@ -22,11 +22,10 @@ export const shortBoundsMs = {
 const overlapBoundMs = 10_000
 
 /**
- * A node takes its first neighbours for far until they have acknowledged a ping. An overloaded node
- * can need `forMs` from its start for that, and a server that fails meanwhile gets `boundMs`.
- * The node's stalls during that first second do not count.
+ * The time for a server that still looks far, because a fault came between a slow first handshake and
+ * the first ping. It includes a second for the stalls of a node that has just started.
  */
-const looksFar = { forMs: 1000, boundMs: 15_000 }
+const farBoundMs = 16_000
 
 /**
  * The time after the last fault in which all failed servers are dropped, even after packet loss.
@@ -66,7 +65,8 @@ interface Viewpoint {
   readonly runningSince?: number
   /** When the last node lost contact with the server. That node can pass its evidence on. */
   readonly lastContactAt?: number
-  readonly isOverloaded?: boolean
+  /** When a fault last hit a connection to the server before the node could measure it. */
+  readonly interruptedAt?: number
 }
 
 interface Period {
@@ -149,7 +149,7 @@ export class DropDeadlines {
 
   #choose(
     failedAt: number,
-    { runningSince = 0, lastContactAt = 0, isOverloaded = false }: Viewpoint,
+    { runningSince = 0, lastContactAt = 0, interruptedAt = -Infinity }: Viewpoint,
   ): Deadline {
     // For a node that starts or resumes after the failure, two faults overlap.
     const noticeableAt = Math.max(failedAt, runningSince)
@@ -164,10 +164,7 @@ export class DropDeadlines {
     const restarts = this.#announcedRestarts.filter((restart) => overlaps(restart, wait))
     wait.to += Math.max(0, ...restarts.map(({ from, to }) => to - from))
 
-    const isNew = runningSince <= failedAt && failedAt < runningSince + looksFar.forMs
-    if (isOverloaded && isNew) {
-      wait.to = Math.max(wait.to, failedAt + looksFar.forMs + looksFar.boundMs)
-    }
+    if (failedAt < interruptedAt + farBoundMs) wait.to = Math.max(wait.to, failedAt + farBoundMs)
 
     const loss = this.#recentLoss(wait)
     if (loss === 0) return { kind: 'overlapping', at: wait.to }

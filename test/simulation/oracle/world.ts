@@ -20,6 +20,9 @@ export const maxStaleMs = 5000
  */
 export const lastingSettleMs = 12_000
 
+/** How long a node can need to measure a new connection with a ping. */
+const firstPingMs = { idle: 50, overloaded: 500 }
+
 /** The state of the network path between two servers. */
 interface Reachability {
   /**
@@ -30,6 +33,8 @@ interface Reachability {
   since: number
   /** The last time at which the direct path between the two servers was blocked. */
   partitionedAt: number
+  /** The last time at which a fault came before the first ping on a new connection. */
+  interruptedAt: number
 }
 
 export class World {
@@ -80,6 +85,7 @@ export class World {
     const { deadlines, servers, now } = this
     const { hub } = this.cluster
     this.recordNetworkChange()
+    this.#recordInterruptedConnections()
 
     const isCut = servers.some((a) => servers.some((b) => hub.isCut(a.name, b.name)))
     deadlines.recordNetwork(now, { isCut, loss: hub.loss })
@@ -170,7 +176,7 @@ export class World {
     const paths = this.servers.map((other) => this.reachability(other, server))
     return this.deadlines.deadlineOf(this.reachability(viewer, server).since, {
       runningSince: viewer.runningSince,
-      isOverloaded: viewer.virtual.workMs >= 1,
+      interruptedAt: this.reachability(viewer, server).interruptedAt,
       lastContactAt: Math.max(...paths.map(({ isReachable, since }) => (isReachable ? 0 : since))),
     })
   }
@@ -188,11 +194,23 @@ export class World {
           isReachable: false,
           since: 0,
           partitionedAt: -Infinity,
+          interruptedAt: -Infinity,
         }),
       )
     }
     if (this.cluster.hub.isCut(a.name, b.name)) reachability.partitionedAt = this.now
     return reachability
+  }
+
+  #recordInterruptedConnections(): void {
+    for (const viewer of this.running) {
+      const { network, workMs } = viewer.virtual
+      const unmeasuredSince = this.now - (workMs < 1 ? firstPingMs.idle : firstPingMs.overloaded)
+      for (const server of this.servers) {
+        const openedAt = network.neighbours.get(server.virtual.network.peer)?.openedAt ?? -Infinity
+        if (openedAt > unmeasuredSince) this.reachability(viewer, server).interruptedAt = this.now
+      }
+    }
   }
 
   /**
