@@ -174,10 +174,17 @@ export class World {
   /** Returns by when a viewer must have dropped a server that it cannot reach. */
   dropDeadline(viewer: TrackedServer, server: TrackedServer): Deadline {
     const paths = this.servers.map((other) => this.reachability(other, server))
-    return this.deadlines.deadlineOf(this.reachability(viewer, server).since, {
+    const lossTimes = paths.map(({ isReachable, since }) => (isReachable ? 0 : since))
+
+    // A node that resumes passes on its old evidence, which only a restarted viewer takes for new.
+    const failedAt = this.reachability(viewer, server).since
+    const resumeTimes = this.servers
+      .filter(({ suspendedAt }) => suspendedAt < Math.min(failedAt, viewer.startedAt))
+      .map(({ resumedAt }) => resumedAt)
+    return this.deadlines.deadlineOf(failedAt, {
       runningSince: viewer.runningSince,
       interruptedAt: this.reachability(viewer, server).interruptedAt,
-      lastContactAt: Math.max(...paths.map(({ isReachable, since }) => (isReachable ? 0 : since))),
+      lastContactAt: Math.max(...lossTimes, ...resumeTimes),
     })
   }
 
