@@ -102,7 +102,8 @@ export class Oracle {
 
     this.#closePublication(server.published.get(id)?.at(-1))
     const { entries } = server.node.explain(...splitKeyId(id))
-    const { value, time = 0 } = entries.find(({ name }) => name === server.name) ?? {}
+    // A standby also lists its predecessor, under the same name.
+    const { value, time = 0 } = entries.find(({ status }) => status === 'self') ?? {}
     this.#addPublication(server, id, [value, time])
   }
 

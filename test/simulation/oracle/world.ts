@@ -166,7 +166,8 @@ export class World {
         status === 'down' ? this.deadlines.deadlineOf(endedAt).at : Infinity,
       )
     if (server.isOutranked || server.hasStartedAsStandby) {
-      deadlines.push(this.deadlines.deadlineOf(server.startedAt).at)
+      const { runningSince } = server
+      deadlines.push(this.deadlines.deadlineOf(server.startedAt, { runningSince }).at)
     }
     return Math.max(...deadlines)
   }
