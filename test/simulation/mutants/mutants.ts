@@ -138,13 +138,6 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
         "this.#persistedKeysOf(channel.name).entry.size % 4 !== 3 && this.#persistRecord('entry',",
     },
     {
-      name: 'withdrawn keys still count as live entries',
-      invariant: 7,
-      find: 'if (wasLive && !isLive) this.#liveCount -= 1',
-      replace: '',
-      servers: 3,
-    },
-    {
       name: 'the newest lasting value of another server is not persisted',
       invariant: 2,
       find: 'isOnlyOwn ? [] :',
@@ -743,6 +736,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: '(isRegular || !mayBeAnswer)',
       replace: 'true',
       test: { file: 'membership/pings', title: 'among 16 nodes' },
+    },
+    {
+      name: 'withdrawn keys still count as live entries',
+      invariant: 7,
+      find: 'if (wasLive && !isLive) this.#liveCount -= 1',
+      replace: '',
+      test: { file: 'cluster/invariants', title: 'removed keys are not sent' },
     },
   ],
 }
