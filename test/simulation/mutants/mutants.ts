@@ -742,7 +742,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       invariant: 7,
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
-      test: { file: 'cluster/invariants', title: 'removed keys are not sent' },
+      test: { file: 'cluster/invariants', title: 'published and then removed' },
     },
   ],
 }
