@@ -16,6 +16,8 @@ export class Contact {
   lastFoundAt = 0
   /** Until when the member counts as announced by mDNS. Its next status change ends that early. */
   announcedUntil = Number.NEGATIVE_INFINITY
+  /** Whether mDNS has ever found the member, which is then on this node's network. */
+  wasDiscovered = false
   /** When this node first completed a handshake with the member. */
   firstHandshakeAt: number | undefined
   /**

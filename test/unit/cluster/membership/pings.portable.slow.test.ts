@@ -48,22 +48,34 @@ describe('a fast link between two sites that becomes slow', () => {
   })
 })
 
-describe('a node that gains many far neighbours at once', () => {
-  test('sends one extra heartbeat for all of them', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+describe('a node that gains many neighbours at once', () => {
+  /** Returns how many messages a running node publishes while `count` new nodes connect to it. */
+  async function countMessages(cluster: VirtualCluster, count: number): Promise<number> {
+    cluster.hub.isFaithful = true
     const [hub] = await cluster.add(1)
-    const branches = Array.from({ length: 8 }, (_, index) => `server${index + 2}`)
-    for (const [index, name] of branches.entries()) {
-      cluster.hub.line([name], { roundTripMs: 20 + 5 * index })
-    }
     await cluster.pass(5000)
 
     const published = vi.spyOn(hub!.network, 'publish')
-    await cluster.add(branches.length, { peers: [hub!.name] })
-    await cluster.waitFor(() => hub!.network.neighbours.size === branches.length, 1000)
+    await cluster.add(count, { peers: [hub!.name] })
+    await cluster.waitFor(() => hub!.network.neighbours.size === count, 2000)
     await cluster.pass(100)
+    return published.mock.calls.length
+  }
 
-    // The other message is a regular heartbeat.
-    expect(published.mock.calls.length).toBeLessThanOrEqual(2)
+  // Each limit allows for one regular heartbeat.
+  test('sends one extra heartbeat for all that are on its LAN', async () => {
+    expect(await countMessages(new VirtualCluster({ seed: 1 }), 8)).toBeLessThanOrEqual(2)
+  })
+
+  test('sends an extra heartbeat for each of the first ten sites only', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    for (let index = 0; index < 20; index += 1) {
+      cluster.hub.line([`server${index + 2}`], { roundTripMs: 20 + 4 * index })
+    }
+
+    const count = await countMessages(cluster, 20)
+
+    expect(count).toBeGreaterThanOrEqual(10)
+    expect(count).toBeLessThanOrEqual(12)
   })
 })
