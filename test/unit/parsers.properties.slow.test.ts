@@ -58,6 +58,8 @@ interface Parser {
 const directory = makeTempDirectory()
 const served = await NodeWithApi.start('alpha')
 afterAll(() => served[Symbol.asyncDispose]())
+// Until then, a command prints a notice to standard error.
+await served.node.until(() => served.node.hasJoined())
 
 function writeInputFile(input: Buffer | string, name = 'input'): string {
   const file = join(directory, name)
