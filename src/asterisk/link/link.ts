@@ -195,9 +195,14 @@ export class Link {
    */
   onLostReports(): void {
     // The marker may be among the lost reports. A busy Asterisk would never let it time out. Keep
-    // its ID, because it may just as well be waiting in Asterisk's queue.
+    // its ID and its timeout, because it may also be waiting in Asterisk's queue, or be filtered.
     if (!this.isInStep && this.#pendingMarker !== undefined) {
-      this.#sendMarker(this.#pendingMarker.callbacks)
+      const message = createMarkerMessage(
+        this.options.event,
+        this.#markerId,
+        this.#pendingMarker.entity,
+      )
+      this.#sendControlMessage(message, () => this.#sendNextMarkerIfNeeded())
     }
     if (this.#hasLostReports) return
     this.#hasLostReports = true

@@ -95,6 +95,20 @@ describe('a report that Asterisk cannot send', () => {
     expect(a.bridge!.status().link).toBe('in step')
   })
 
+  test('ends the repairs although the marker never returns, and reports keep getting lost', async () => {
+    const [cluster, a, b] = await startSitePair()
+    a.asterisk.failsToSend = ({ device }) => device !== 'PJSIP/101'
+
+    for (let second = 0; second < 40; second += 1) {
+      const state = second % 2 === 0 ? 'RINGING' : 'INUSE'
+      for (const phone of ['PJSIP/100', 'PJSIP/101']) a.asterisk.set(phone, state)
+      await cluster.pass(1000)
+    }
+
+    expect(a.warnings).toContainEqual(expect.stringContaining('keep getting lost'))
+    expect(b.asterisk.receivedStates).toContain('PJSIP/101 INUSE')
+  })
+
   test('turns no lamp off if the repair loses its last reports', async () => {
     const [cluster, a, b] = await startSitePair()
     a.asterisk.set('PJSIP/100', 'INUSE')
