@@ -40,7 +40,13 @@ function formatConvergence(tables: string): string {
     rows.map((row) => [row, ...cellsOf(row)]),
   )
   const cores = readSection(tables, 'real')?.match(/(\d+)\scores,/)?.[1]
-  return `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:\n\n${table}`
+  const start = readFigure(
+    tables,
+    'startup',
+    'the package, as installed',
+    'the node has started (ms)',
+  )
+  return `Its first table is the time until all nodes agree. These are the medians for ${releaseOf(tables, 'real')}, with one process per node on a machine with ${cores} cores:\n\n${table}\n\nThese nodes load a bundle. With the npm package, \`node app.js\` has started a node after ${describeTime(start)}.`
 }
 
 function formatRecovery(tables: string): string {
@@ -65,7 +71,19 @@ function formatRecovery(tables: string): string {
     [...rows, corosyncRow],
   )
   const version = versionOf(tables, 'recovery', 'Asterisk')
-  return `The median time for which a remote lamp stays wrong, on two real servers with Asterisk ${version} and ${releaseOf(tables, 'recovery')}:\n\n${table}`
+  return `The median time for which a remote lamp stays wrong, on two real servers with Asterisk ${version} and ${releaseOf(tables, 'recovery')}:\n\n${table}\n\n${formatStorms(tables)}`
+}
+
+/** Quotes the ranges, because the median of so noisy a figure would suggest too much precision. */
+function formatStorms(tables: string): string {
+  const rangeOf = (row: string): string => {
+    const cell = readFigure(tables, 'storms', row, 'behind after 10 s of 1,000 changes/s (ms)')
+    const later = readFigure(tables, 'storms', row, 'behind after a further 10 s (ms)')
+    const ends = [Math.min(cell.low, later.low), Math.max(cell.high, later.high)]
+    return withSampleNote(`${ends.map(formatFigure).join(' to ')} ms`, cell)
+  }
+
+  return `At [1,000 changes a second](bench/measurements.md#storms), with a core for each server, lamps are ${rangeOf('through Lampfield')} behind, against ${rangeOf('Asterisk directly')} with SIP publication.`
 }
 
 /** Reads the version of a product from the text below a suite's table. */
