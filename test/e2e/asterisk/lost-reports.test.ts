@@ -34,8 +34,9 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
 
   /** Returns a function that counts the lines with `text` that the node has logged since now. */
   async function watchLog(text: string): Promise<() => Promise<number>> {
+    // Count on the server, because the debug log of a busy hour has megabytes.
     const count = async (): Promise<number> =>
-      (await server.run('cat /var/log/lampfield')).split(text).length
+      Number(await server.run(`awk '/${text}/ { n++ } END { print n + 0 }' /var/log/lampfield`))
     const before = await count()
     return async () => (await count()) - before
   }
