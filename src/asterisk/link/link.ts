@@ -124,7 +124,8 @@ export class Link {
 
   /**
    * The ID that the node currently puts in its markers. The ID changes at both ends of a catch-up,
-   * and when the node gives up waiting for a marker, so that an old marker that comes back late is ignored.
+   * and when the node gives up waiting for a marker, so that an old marker that comes back late is
+   * ignored.
    */
   #markerId = 0
   #pendingMarker: PendingMarker | undefined
