@@ -21,11 +21,12 @@ const coalesceThreshold = 500
 const concurrentPublications = 4
 
 /**
- * The token bucket of a paced publisher: 100 states at once, and then 200 a second. Asterisk accepts
- * mailbox counts faster than it can notify the phones, and ignores all new SIP requests while 500
- * notifications wait.
+ * The token bucket of a paced publisher: 100 states at once, and then about 140 a second. Asterisk
+ * accepts mailbox counts faster than it can notify the phones, and ignores all new SIP requests while
+ * 500 notifications wait. With 5,000 phones, a count can cost it over 4 ms of CPU time, so this rate
+ * leaves it part of a core for other requests.
  */
-const pacing = { burst: 100, intervalMs: 5 }
+const pacing = { burst: 100, intervalMs: 7 }
 
 export interface StatePublisherOptions extends PublicationOptions {
   readonly clock: Clock

@@ -13,17 +13,17 @@ const litMailboxesOf = ({ asterisk }: VirtualSite): string[] =>
   mailboxes.filter((mailbox) => asterisk.hasMessageWaiting(mailbox))
 
 describe('a backlog of mailboxes', () => {
-  test('reaches Asterisk at 200 a second after the first 100, and is no fault', async () => {
+  test('reaches Asterisk at about 140 a second after the first 100, and is no fault', async () => {
     const [cluster, a, b] = await startSitePair()
 
     leaveMessages(a)
     await cluster.waitFor(() => litMailboxesOf(b).length > 0)
     await cluster.pass(1000)
-    expect(litMailboxesOf(b).length).toBeGreaterThan(290)
-    expect(litMailboxesOf(b).length).toBeLessThanOrEqual(301)
+    expect(litMailboxesOf(b).length).toBeGreaterThan(235)
+    expect(litMailboxesOf(b).length).toBeLessThanOrEqual(244)
     expect(b.bridge!.status()).toMatchObject({ link: 'in step', problems: [] })
 
-    await cluster.pass(600)
+    await cluster.pass(1200)
     expect(litMailboxesOf(b)).toEqual(mailboxes)
     expect(b.asterisk.receivedStates).toHaveLength(mailboxes.length)
   })
