@@ -717,6 +717,13 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       test: { file: 'restarts.slow', title: 'missed its goodbye' },
     },
     {
+      name: 'a dead incarnation is removed for a replay of its predecessor',
+      invariant: 4,
+      find: ' || this.#mayBeReplay(successor)',
+      replace: '',
+      test: { file: 'replaced-members', title: 'may be a replay' },
+    },
+    {
       name: 'an accusation that the rate limiter delays past the verdict is never sent',
       invariant: 5,
       find: 'this.#crashedMembers.add(member)',
