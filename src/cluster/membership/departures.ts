@@ -79,7 +79,10 @@ export class Departures {
   }
 
   removeReplacedBy(winners: readonly Member[]): void {
-    for (const member of this.memberlist.findReplacedBy(winners)) this.#remove(member)
+    for (const member of this.memberlist.findReplacedBy(winners)) {
+      this.memberlist.recordReplaced(member, winners)
+      this.#remove(member)
+    }
   }
 
   /**

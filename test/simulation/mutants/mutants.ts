@@ -719,7 +719,7 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
     {
       name: 'a dead incarnation is removed for a replay of its predecessor',
       invariant: 4,
-      find: ' || this.#mayBeReplay(successor)',
+      find: ' || mayBeReplay(successor, member)',
       replace: '',
       test: { file: 'replaced-members', title: 'may be a replay' },
     },

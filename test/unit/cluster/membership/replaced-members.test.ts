@@ -2,34 +2,38 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../../src/cluster/environment.ts'
 import type { OwnFeed } from '../../../../src/cluster/feed/own-feed.ts'
-import type { Description } from '../../../../src/cluster/membership/description.ts'
+import { Departures } from '../../../../src/cluster/membership/departures.ts'
+import type { FailureDetector } from '../../../../src/cluster/membership/liveness/failure-detector.ts'
 import { Memberlist } from '../../../../src/cluster/membership/memberlist.ts'
 
-// The dead incarnation started at 2. `heardMs` is the time from the winner's first to its last sign of life.
+// `heardMs` is the time from the winner's first sign of life to its last.
 // prettier-ignore
 const cases = [
-  { winner: 'started later', started: 3, path: 'relayed', heardMs: 0, isRemoved: true },
-  { winner: 'started earlier, and may be a replay', started: 1, path: 'relayed', heardMs: 500, isRemoved: false },
-  { winner: 'started earlier, and keeps running', started: 1, path: 'relayed', heardMs: 5000, isRemoved: true },
-  { winner: 'started earlier, and is a neighbour', started: 1, path: 'connected', heardMs: 0, isRemoved: true },
-  { winner: 'started earlier, and is this node', started: 1, path: 'self', heardMs: 0, isRemoved: true },
+  { title: 'is new', peer: 'fourth', path: 'relayed', heardMs: 0, isRemoved: true },
+  { title: 'may be a replay', peer: 'second', path: 'relayed', heardMs: 500, isRemoved: false },
+  { title: 'may be a replay from two restarts ago', peer: 'first', path: 'relayed', heardMs: 500, isRemoved: false },
+  { title: 'is a predecessor that keeps running', peer: 'second', path: 'relayed', heardMs: 5000, isRemoved: true },
+  { title: 'is a predecessor that has connected', peer: 'second', path: 'connected', heardMs: 0, isRemoved: true },
 ]
 
-test.for(cases)('the winner $winner', ({ started, path, heardMs, isRemoved }) => {
+test.for(cases)('the winner $title', ({ peer, path, heardMs, isRemoved }) => {
   const memberlist = new Memberlist({ peer: 'self' } as OwnFeed, systemClock, 1000)
-  const dead = memberlist.getOrAdd('dead')
-  const winner = path === 'self' ? memberlist.self : memberlist.getOrAdd('winner')
-  dead.feed.entity = winner.feed.entity = '02:00:00:00:00:01'
+  const detector = { onRemoved() {} } as unknown as FailureDetector
+  const departures = new Departures(memberlist, detector, systemClock)
 
-  memberlist.setDescription(dead, { incarnation: 2 } as Description)
-  dead.health.verdict = { status: 'dead', reason: 'silent' }
-  memberlist.setDescription(winner, { incarnation: started } as Description)
-  Object.assign(winner.health, {
-    verdict: { status: 'alive' },
-    path: { kind: path },
-    firstSeenAt: 60_000,
-    lastSeenAt: 60_000 + heardMs,
-  })
+  /** Lets an incarnation win, and then die. */
+  function run(incarnation: string, health = {}): void {
+    const winner = memberlist.getOrAdd(incarnation)
+    winner.feed.entity = '02:00:00:00:00:01'
+    Object.assign(winner.health, { verdict: { status: 'alive' }, ...health })
+    departures.removeReplacedBy([winner])
+    winner.health.verdict = { status: 'dead', reason: 'silent' }
+  }
+  const listedPeers = (): string[] => memberlist.others().map((member) => member.peer)
 
-  expect(memberlist.findReplacedBy([winner])).toEqual(isRemoved ? [dead] : [])
+  for (const incarnation of ['first', 'second', 'third']) run(incarnation)
+  expect(listedPeers()).toEqual(['third'])
+
+  run(peer, { path: { kind: path }, firstSeenAt: 60_000, lastSeenAt: 60_000 + heardMs })
+  expect(listedPeers()).toEqual(isRemoved ? [peer] : ['third', peer])
 })
