@@ -19,6 +19,24 @@ const areAllConnected = (servers: readonly VirtualServer[]): boolean =>
     ),
   )
 
+/** Returns a set that collects the peer IDs of the neighbours that a server loses before its goodbye. */
+function collectLostNeighbours(leaving: VirtualServer, others: readonly VirtualServer[]) {
+  const lost = new Set<string>()
+  const { name, network } = leaving
+  const hasSaidGoodbye = (): boolean =>
+    others.some(({ node }) => node.members().some((m) => m.name === name && m.status === 'left'))
+
+  const handlers = network.handlers!
+  network.handlers = {
+    ...handlers,
+    onDisconnect(peer, host) {
+      if (!hasSaidGoodbye()) lost.add(peer)
+      handlers.onDisconnect(peer, host)
+    },
+  }
+  return lost
+}
+
 const seedCount = isFullLevel ? 50 : 1
 const cases = [
   { count: 1, seed: 1 },
@@ -41,12 +59,16 @@ describe('a rolling update without persistent disks', () => {
         servers.push(replacement!)
         await waitUntil(cluster, () => replacement!.node.hasJoined(), 30_000, 5)
         expect(replacement!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
+        const lost = collectLostNeighbours(old, servers)
         cluster.hub.loss = 0.3
         await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
         await old.stop({ handOverMs: 5000 })
         cluster.hub.loss = 0
         for (const { node } of servers) {
-          expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
+          const count = () => node.get('mwi', '100@default')?.newMessages
+          // The loss closes a connection in about one stop in 400. The others then pass the value on.
+          if (lost.has(node.peer)) await waitUntil(cluster, () => count() === step, 2000, 5)
+          expect(count(), `step ${step}`).toBe(step)
         }
       }
       await cluster.pass(10_000)
