@@ -9,6 +9,12 @@ import { toTuple, type Tuple } from './tuple.ts'
 
 const program = await bundle('test/support/server-process.ts')
 
+/**
+ * Each test file has its own cluster name on loopback. Nodes keep dialling a killed peer, and would
+ * otherwise join the cluster of any test whose node is given the same port.
+ */
+const loopbackOptions = { listen: ['127.0.0.1:0'], cluster: `test-${process.pid}` }
+
 interface PendingCall {
   resolve(result: any): void
   reject(reason: Error): void
@@ -45,7 +51,7 @@ export class NodeProcess {
     )
     this.#process.send({
       mdns: false,
-      ...(host === undefined && { listen: ['127.0.0.1:0'] }),
+      ...(host === undefined && loopbackOptions),
       ...options,
     })
     test.onTestFinished(() => this.signal('SIGKILL'))

@@ -26,7 +26,7 @@ describe('a node under Bun', () => {
       ],
       { stdio: 'pipe' },
     )
-    const server = await NodeProcess.start(t, { clusterKey: new Uint8Array(32) })
+    const server = await NodeProcess.start(t, { cluster: 'bun', clusterKey: new Uint8Array(32) })
     // Publish enough states for a long message, since only those use the cipher that Bun may lack.
     const peers = await server.run(async ({ node }) => {
       for (let number = 0; number < 500; number += 1) {
@@ -35,7 +35,7 @@ describe('a node under Bun', () => {
       return node.addresses()
     })
     const program = `import { createNode } from '${root}/src/index.ts'
-    const node = createNode({ mdns: false, listen: ['127.0.0.1:0'], peers: ${JSON.stringify(peers)}, clusterKey: new Uint8Array(32) })
+    const node = createNode({ cluster: 'bun', mdns: false, listen: ['127.0.0.1:0'], peers: ${JSON.stringify(peers)}, clusterKey: new Uint8Array(32) })
     await node.start()
     await node.until(() => node.list('device_state').length === 500)
     for (let number = 0; number < 500; number += 1) await node.set('mwi', number + '@default', { newMessages: 1, oldMessages: 0 })
