@@ -315,24 +315,11 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
         "const any = context.others().find((each) => isLive(each) && each.restartDeadline !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, context).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
     },
     {
-      name: 'a change that needs no forwarding is not signed, so it cannot be relayed later',
-      invariant: 14,
-      find: 'view: memberlist.viewDigest, ...message',
-      replace:
-        'view: memberlist.viewDigest, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
-    },
-    {
       name: 'old addresses get as many probes as the server that was just lost',
       invariant: 23,
       find: '[...groups.map((select) => select(inOutage)), slow]',
       replace:
         '[[...inOutage, ...slow.map((seed) => Object.assign(seed, { isTemporary: false }))]]',
-    },
-    {
-      name: 'a server that replaces a silent connection is taken to have crashed',
-      invariant: 10,
-      find: 'const wasWorking = detector.isConnectionWorking(member)',
-      replace: 'const wasWorking = true',
     },
   ],
   lasting: [
@@ -750,6 +737,21 @@ export const mutantsByKind: Record<SimulationKind, readonly Mutant[]> = {
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
       test: { file: 'cluster/invariants', title: 'published and then removed' },
+    },
+    {
+      name: 'a change that needs no forwarding is not signed, so it cannot be relayed later',
+      invariant: 14,
+      find: 'view: memberlist.viewDigest, ...message',
+      replace:
+        'view: memberlist.viewDigest, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
+      test: { file: 'membership/convergence', title: 'a relayed server that makes' },
+    },
+    {
+      name: 'a server that replaces a silent connection is taken to have crashed',
+      invariant: 10,
+      find: 'const wasWorking = detector.isConnectionWorking(member)',
+      replace: 'const wasWorking = true',
+      test: { file: 'membership/used-clusters', title: 'one that was suspended' },
     },
   ],
 }
