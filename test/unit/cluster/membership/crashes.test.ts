@@ -1,6 +1,6 @@
-/** Checks that two servers confirm the crash of a third to each other, without a timeout. */
+/** Checks that servers confirm the crash of another to each other, without a timeout. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { roundsAtLevel } from '../../../support/level.ts'
 import { addServers } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
@@ -66,6 +66,46 @@ describe('the states of a crashed server are dropped at once', () => {
     crashing.kill()
 
     await waitUntil(cluster, () => !showsCall(viewer) && !showsCall(witness), atOnceMs)
+  })
+})
+
+describe('a crash among twelve servers', () => {
+  async function startTwelveServers() {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.isFaithful = true
+    const [crashing, ...others] = await addServers(cluster, 12)
+    await crashing.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(5000)
+    expect(others.every(showsCall)).toBe(true)
+    return { cluster, crashing, others }
+  }
+
+  test('costs each of the others one message', async () => {
+    const { cluster, crashing, others } = await startTwelveServers()
+    const published = others.map(({ network }) => vi.spyOn(network, 'publish'))
+
+    crashing.kill()
+    await cluster.pass(atOnceMs)
+
+    expect(others.some(showsCall)).toBe(false)
+    expect(published.map(({ mock }) => mock.calls.length)).toEqual(others.map(() => 1))
+  })
+
+  test('is confirmed at once to the only server that is not busy', async () => {
+    const { cluster, crashing, others } = await startTwelveServers()
+    // After two large messages, the rate limiter holds an accusation back until after the verdict.
+    for (const state of ['RINGING', 'INUSE'] as const) {
+      for (const { node } of others.slice(1)) {
+        for (let phone = 0; phone < 30; phone += 1) {
+          void node.set('device_state', `PJSIP/${phone}`, state)
+        }
+      }
+      await cluster.pass(1)
+    }
+
+    crashing.kill()
+
+    await waitUntil(cluster, () => !others.some(showsCall), atOnceMs)
   })
 })
 
