@@ -29,9 +29,9 @@ function collectLostNeighbours(leaving: VirtualServer, others: readonly VirtualS
   const handlers = network.handlers!
   network.handlers = {
     ...handlers,
-    onDisconnect(peer, host) {
+    onDisconnect(peer, host, cause) {
       if (!hasSaidGoodbye()) lost.add(peer)
-      handlers.onDisconnect(peer, host)
+      handlers.onDisconnect(peer, host, cause)
     },
   }
   return lost
@@ -64,12 +64,12 @@ describe('a rolling update without persistent disks', () => {
         await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
         await old.stop({ handOverMs: 5000 })
         cluster.hub.loss = 0
-        for (const { node } of servers) {
-          const count = () => node.get('mwi', '100@default')?.newMessages
-          // The loss closes a connection in about one stop in 400. The others then pass the value on.
-          if (lost.has(node.peer)) await waitUntil(cluster, () => count() === step, 2000, 5)
-          expect(count(), `step ${step}`).toBe(step)
+        const messagesOn = ({ node }: VirtualServer) => node.get('mwi', '100@default')?.newMessages
+        for (const server of servers.filter(({ node }) => !lost.has(node.peer))) {
+          expect(messagesOn(server), `step ${step}`).toBe(step)
         }
+        // The loss closes a connection in about one stop in 400. The others then pass the value on.
+        await waitUntil(cluster, () => servers.every((each) => messagesOn(each) === step), 2000, 5)
       }
       await cluster.pass(10_000)
       for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)
