@@ -8,6 +8,7 @@ import { ApiClient } from '../../src/api/client/client.ts'
 import { ApiServer, type ApiServerOptions } from '../../src/api/server.ts'
 import { createNode, type Node, type NodeOptions } from '../../src/index.ts'
 import { parseHint } from '../../src/model/hint.ts'
+import { ownClusterName } from './cluster-name.ts'
 import { isFullLevel } from './level.ts'
 
 /**
@@ -52,7 +53,7 @@ export class NodeWithApi implements AsyncDisposable {
     const peers = others.flatMap(({ node }) => node.addresses())
     const node = createNode({
       name,
-      cluster: 'control-test',
+      cluster: ownClusterName,
       mdns: false,
       listen: ['127.0.0.1:0'],
       peers,

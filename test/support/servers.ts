@@ -4,16 +4,13 @@ import { availableParallelism, loadavg } from 'node:os'
 import { expect, type TestContext } from 'vitest'
 import type { NodeOptions } from '../../src/index.ts'
 import { bundle } from './bundle.ts'
+import { ownClusterName } from './cluster-name.ts'
 import type { ProcessContext, Task } from './server-process.ts'
 import { toTuple, type Tuple } from './tuple.ts'
 
 const program = await bundle('test/support/server-process.ts')
 
-/**
- * Each test file has its own cluster name on loopback. Nodes keep dialling a killed peer, and would
- * otherwise join the cluster of any test whose node is given the same port.
- */
-const loopbackOptions = { listen: ['127.0.0.1:0'], cluster: `test-${process.pid}` }
+const loopbackOptions = { listen: ['127.0.0.1:0'], cluster: ownClusterName }
 
 interface PendingCall {
   resolve(result: any): void

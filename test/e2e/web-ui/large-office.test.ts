@@ -184,7 +184,7 @@ describe('the web UI of an office with 150 phones', () => {
     const page = await openPage('', desktop, here.url)
 
     const peers = here.node.addresses()
-    await NodeProcess.start(t, { cluster: 'control-test', peers, latestDevices: ['Custom:day'] })
+    await NodeProcess.start(t, { peers, latestDevices: ['Custom:day'] })
     await page.getByRole('alert').filter({ hasText: 'differently' }).waitFor()
 
     await expect
@@ -196,7 +196,7 @@ describe('the web UI of an office with 150 phones', () => {
     await using here = await NodeWithApi.start('here')
     await here.node.set('device_state', 'Custom:night', 'INUSE')
     const peers = here.node.addresses()
-    const there = await NodeProcess.start(t, { name: 'there', cluster: 'control-test', peers })
+    const there = await NodeProcess.start(t, { name: 'there', peers })
     const page = await openPage('', desktop, here.url)
     await expect.poll(() => page.locator('#agreement').innerText()).toBe('2 servers agree')
 
@@ -209,7 +209,7 @@ describe('the web UI of an office with 150 phones', () => {
 
   fullTest('greys out the lamps of a dead server in place, with one event', async (t) => {
     const peers = pbx1.node.addresses()
-    const pbx3 = await NodeProcess.start(t, { name: 'pbx3', cluster: 'control-test', peers })
+    const pbx3 = await NodeProcess.start(t, { name: 'pbx3', peers })
     await pbx3.run(async ({ node }) => {
       for (let number = 50; number < 100; number += 1) {
         await node.set('device_state', `PJSIP/${number}`, 'INUSE')

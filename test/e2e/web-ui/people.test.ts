@@ -190,7 +190,7 @@ describe('the view by person', () => {
 
   fullTest('shows the last known state of a person on a dead server', async (t) => {
     const peers = pbx1.node.addresses()
-    const pbx2 = await NodeProcess.start(t, { name: 'pbx2', cluster: 'control-test', peers })
+    const pbx2 = await NodeProcess.start(t, { name: 'pbx2', peers })
     await pbx2.run(({ node }) => node.set('device_state', 'PJSIP/105', 'INUSE'))
     await using page = await openPage()
     await page.locator('[data-person="105"][data-state=INUSE]').waitFor()

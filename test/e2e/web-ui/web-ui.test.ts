@@ -205,7 +205,6 @@ describe('the web UI', () => {
   fullTest('announces a silent Asterisk, a dead server and a lost connection', async (t) => {
     const gamma = await NodeProcess.start(t, {
       name: 'gamma',
-      cluster: 'control-test',
       peers: alpha.node.addresses(),
     })
     await gamma.run(async ({ node }) => {
@@ -261,7 +260,6 @@ describe('the web UI', () => {
       await using delta = await NodeWithApi.start('delta')
       const retired = await NodeProcess.start(t, {
         name: 'retired',
-        cluster: 'control-test',
         entityId: '02:00:00:00:00:09',
         peers: delta.node.addresses(),
       })

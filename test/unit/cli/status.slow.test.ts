@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { cli, startNode, type CliResult } from '../../support/cli.ts'
+import { ownClusterName } from '../../support/cluster-name.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { NodeWithApi } from '../../support/served-node.ts'
@@ -22,7 +23,7 @@ describe('status', () => {
       .poll(async () => (await status(pbx1.directory)).out.split('\n'))
       .toEqual([
         expect.stringMatching(/^Node: +pbx1, Lampfield 0\.0\.1, up for \d/),
-        'Cluster:     control-test, joined',
+        `Cluster:     ${ownClusterName}, joined`,
         'Cluster key: none ("lampfield invite" generates one)',
         'Servers:     2 alive',
         'Asterisk:    not set up ("lampfield asterisk setup" connects it)',
