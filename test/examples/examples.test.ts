@@ -7,12 +7,12 @@ import { assertReducerLaws } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { makeTempDirectory } from '../support/machine.ts'
 import { toTuple } from '../support/tuple.ts'
-import { startVirtualCluster } from '../support/virtual-cluster.ts'
+import { startClusterWithShortcuts } from '../support/virtual-cluster.ts'
 import { majority, services } from './fragments/own-reducer.ts'
 import { jobs, longestWait, report, summary } from './fragments/worker-load.ts'
 
 async function startCluster(...channels: AnyChannel[]) {
-  const [cluster, ...servers] = await startVirtualCluster(3, { channels })
+  const [cluster, ...servers] = await startClusterWithShortcuts(3, { channels })
   const nodes = toTuple(
     3,
     servers.map(({ node }) => node),

@@ -1,7 +1,8 @@
 /** Virtual clusters with two sides, between which the network fails and returns without notice. */
 import type { NodeOptions } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { firstSeed } from './seed.ts'
+import { FaithfulCluster } from './virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from './virtual-wait.ts'
 
 /** How the two sides are connected. Without multicast, each server names the first as its peer. */
@@ -14,14 +15,12 @@ export const networks = {
 export type NetworkName = keyof typeof networks
 
 export class TwoSides {
-  readonly cluster = new VirtualCluster({ seed: firstSeed })
+  readonly cluster = new FaithfulCluster({ seed: firstSeed })
   left: VirtualServer[] = []
   right: VirtualServer[] = []
   #round = 0
 
-  private constructor() {
-    this.cluster.hub.isFaithful = true
-  }
+  private constructor() {}
 
   static async start(
     network: NetworkName,

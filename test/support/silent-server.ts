@@ -1,5 +1,6 @@
-import { VirtualCluster } from 'lampfield/testing'
+import type { VirtualCluster } from 'lampfield/testing'
 import { expect } from 'vitest'
+import { FaithfulCluster } from './virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from './virtual-wait.ts'
 
 /**
@@ -15,7 +16,7 @@ const baselineBytesPerSecond = { 10: 716, 32: 720, 100: 820, 200: 820 }
 export async function expectDropWithLittleTraffic(
   count: keyof typeof baselineBytesPerSecond,
 ): Promise<VirtualCluster> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [first, ...others] = await cluster.add(count)
   await waitUntilAllAlive(cluster, 60_000)
   void first!.node.set('device_state', 'PJSIP/alice', 'INUSE')

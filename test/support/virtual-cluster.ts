@@ -4,6 +4,17 @@ import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { toTuple, type Tuple } from './tuple.ts'
 import { waitUntilAllAlive } from './virtual-wait.ts'
 
+/**
+ * The virtual cluster of our own tests. Its network behaves as libp2p does, without the shortcuts
+ * that `VirtualLan.isFaithful` lists.
+ */
+export class FaithfulCluster extends VirtualCluster {
+  constructor(options: { readonly seed: number }) {
+    super(options)
+    this.hub.isFaithful = true
+  }
+}
+
 /** Adds `count` servers to a cluster, without waiting for them to connect. */
 export async function addServers<Count extends number>(
   cluster: VirtualCluster,
@@ -17,9 +28,20 @@ export async function addServers<Count extends number>(
 export async function startVirtualCluster<Count extends number>(
   count: Count,
   options?: NodeOptions,
+  cluster: VirtualCluster = new FaithfulCluster({ seed: 1 }),
 ): Promise<[VirtualCluster, ...Tuple<VirtualServer, Count>]> {
-  const cluster = new VirtualCluster({ seed: 1 })
   const servers = await addServers(cluster, count, options)
   await waitUntilAllAlive(cluster)
   return [cluster, ...servers]
+}
+
+/**
+ * Like `startVirtualCluster`, but on the network with shortcuts, which users get from
+ * `lampfield/testing`. Only for tests of that package and of the examples.
+ */
+export function startClusterWithShortcuts<Count extends number>(
+  count: Count,
+  options?: NodeOptions,
+): Promise<[VirtualCluster, ...Tuple<VirtualServer, Count>]> {
+  return startVirtualCluster(count, options, new VirtualCluster({ seed: 1 }))
 }

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import type { Node } from 'lampfield'
-import type { VirtualCluster } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 
 /** The maximum number of differences listed in a failure message. */
 const maxDifferences = 12
@@ -22,6 +22,17 @@ export async function waitUntil(
 export async function waitUntilAllAlive(cluster: VirtualCluster, limitMs?: number): Promise<void> {
   const tookMs = await cluster.settle(limitMs)
   if (tookMs === undefined) fail(cluster, 'not all servers see each other alive')
+}
+
+/**
+ * Waits until the servers of a LAN have measured their connections. Until then, a server can look
+ * far, and gets the timeout of a WAN link.
+ */
+export async function waitUntilAllNear(cluster: VirtualCluster): Promise<void> {
+  await waitUntilAllAlive(cluster)
+  const seesAllNear = ({ node }: VirtualServer): boolean =>
+    node.members().every(({ distance }) => distance === 'near')
+  await waitUntil(cluster, () => cluster.servers.every(seesAllNear), 2000, 10)
 }
 
 function fail({ servers }: VirtualCluster, message: string): never {

@@ -4,7 +4,7 @@
  */
 import { AssertionError } from 'node:assert'
 import type { Log } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { checkInternalState } from '../oracle/internal-state.ts'
 import { settingsOf, type DrawSettings, type HistoryOptions } from './settings.ts'
 
@@ -14,7 +14,7 @@ import { settingsOf, type DrawSettings, type HistoryOptions } from './settings.t
  */
 const internalCheckIntervalMs = 5000
 
-export class RandomHistory extends VirtualCluster {
+export class RandomHistory extends FaithfulCluster {
   readonly drawSettings: DrawSettings
   #checkedAt = 0
 
@@ -23,7 +23,6 @@ export class RandomHistory extends VirtualCluster {
     readonly options: HistoryOptions = {},
   ) {
     super({ seed })
-    this.hub.isFaithful = true
     this.drawSettings = settingsOf(seed, options)
   }
 

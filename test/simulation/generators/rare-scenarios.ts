@@ -3,7 +3,8 @@
  * seeds. The seed varies the timing. `npm run simulate -- --scenes` runs all of them for each seed.
  */
 import assert from 'node:assert/strict'
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const scenarios = [
   copiedDisk,
@@ -18,8 +19,7 @@ const scenarios = [
 /** Runs all scenarios for a seed, and throws if one violates invariant 1, 5, 9 or 10. */
 export async function simulateRareScenarios(seed: number): Promise<void> {
   for (const scenario of scenarios) {
-    const cluster = new VirtualCluster({ seed })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed })
     await scenario(cluster)
   }
 }

@@ -1,13 +1,13 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import {
   createConnectionsMetadata,
   connectedPeersOf,
 } from '../../../src/api/inspection/connections.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 describe('the map of connections', () => {
   test('is complete on every server, even if one server does not publish its connections', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     for (const branch of ['server3', 'server4']) cluster.hub.line([branch], { nat: true })
     const servers = await cluster.add(4, { peers: ['server1'] })
     for (const { node } of servers.slice(0, 3)) {

@@ -7,9 +7,9 @@ import { once } from 'node:events'
 import { describe, expect, test } from 'vitest'
 import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
 import { formatSip } from '../../../src/asterisk/sip/message.ts'
-import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startServers } from '../../support/bridge/bridged-server.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const dayNightDevice = 'Custom:DAYNIGHT10'
 
@@ -17,7 +17,7 @@ const dayNightDevice = 'Custom:DAYNIGHT10'
  * Starts a server with an Asterisk whose phone 100 is in use, and a second node without Asterisk.
  */
 async function startSite(settings: Partial<AsteriskSettings> = {}) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [server, other] = await cluster.add(2, {
     channels: ['device_state', 'mwi', 'shared_db'],
     latestDevices: [dayNightDevice],

@@ -4,13 +4,14 @@
  * by polling. `*73` is the feature code that cancels forwarding.
  */
 import { describe, expect, test } from 'vitest'
-import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
 import { toTuple } from '../../support/tuple.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 /** Starts two servers, on both of which extension 104 forwards to 102. */
 async function startPair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const servers = await cluster.add(2, {
     channels: ['device_state', 'mwi', 'shared_db'],
     clusterKey: new Uint8Array(32),

@@ -5,8 +5,9 @@
 import { describe, expect, test } from 'vitest'
 import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
 import { formatSip } from '../../../src/asterisk/sip/message.ts'
-import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const dayNightDevice = 'Custom:DAYNIGHT0'
 
@@ -14,7 +15,7 @@ const dayNightDevice = 'Custom:DAYNIGHT0'
 async function createStoppedSites(
   settings: Partial<AsteriskSettings> = {},
 ): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const servers = await cluster.add(2, {
     latestDevices: ['Custom:DAYNIGHT*'],
     channels: ['device_state', 'mwi', 'shared_db'],

@@ -6,12 +6,11 @@ import { describe, expect, test } from 'vitest'
 import { publishUserDevices } from '../../../src/asterisk/state/user-devices.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
-import { VirtualCluster } from '../../../src/testing.ts'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 async function startTwoServers() {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [{ node: home }, { node: other }] = await addServers(cluster, 2)
   publishUserDevices(home, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
   publishUserDevices(other, new Map(), silentLog)

@@ -3,8 +3,8 @@
  * mutating the results it gets.
  */
 import { defineChannel, latestReducer } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil } from '../../support/virtual-wait.ts'
 
 const notes = {
@@ -28,7 +28,7 @@ describe('a channel callback that throws for a key written by another node', () 
   ] as const)(
     'affects only that key, with an alarm while it exists: %s',
     async ([, lasting, options]) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const [writer] = await cluster.add(1, { channels: [defineChannel({ ...notes, lasting })] })
       for (const key of ['bad', 'good']) await writer!.node.set('notes', key, 'x')
       const [reader] = await cluster.add(1, {
@@ -55,7 +55,7 @@ describe('a reducer whose explanation throws', () => {
       throw error
     }
     const channel = defineChannel({ ...notes, reducer: { ...latestReducer<string>(), explain } })
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1, { channels: [channel] })
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1, { channels: [channel] })
     await server!.node.set(channel, 'a', 'x')
     expect(server!.node.explain(channel, 'a').rule).toBe('The reducer throws "no words".')
   })
@@ -63,14 +63,14 @@ describe('a reducer whose explanation throws', () => {
 
 describe('until()', () => {
   test('rejects with the error of its condition', async () => {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
     await expect(server!.node.until(() => throwForBadKey(true)('bad'))).rejects.toThrow(
       'unexpected key',
     )
   })
 
   test('rejects when its signal is aborted during the wait', async () => {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
     const controller = new AbortController()
     const waiting = server!.node.until(() => false, { signal: controller.signal })
     controller.abort()
@@ -89,7 +89,7 @@ describe('a result of the library', () => {
   }
 
   test('can be mutated without affecting the node', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [{ node } = expect.unreachable()] = await cluster.add(2)
     node.introduce(() => ({ page: 'here' }))
     node.addEventListener('change', ({ detail }) => wipe([detail.before, detail.after]))
@@ -115,7 +115,7 @@ describe('a result of the library', () => {
   })
 
   test('refuses changes if it is the snapshot that all readers share', async () => {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
     const snapshot = server!.node.snapshot('device_state') as Map<string, string>
     expect(() => snapshot.set('PJSIP/100', 'INUSE')).toThrow('a snapshot cannot be changed')
     expect(Object.isFrozen(snapshot)).toBe(true)
@@ -124,7 +124,7 @@ describe('a result of the library', () => {
 
 describe('invariant 15: check', () => {
   test('finds reducers whose results differ only after 200 characters', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     for (const end of ['a', 'b']) {
       const reducer = { name: 'long', reduce: () => 'x'.repeat(300) + end }
       await cluster.add(1, { channels: [defineChannel({ ...notes, reducer })] })

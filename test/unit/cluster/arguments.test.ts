@@ -3,8 +3,8 @@
  * because no compiler stops them.
  */
 import * as lampfield from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 /** The library's exports without their types, as a plain JavaScript application sees them. */
 const { createNode, defineChannel, isFiniteNumber, LampfieldError, latestReducer, maxReducer } =
@@ -23,7 +23,7 @@ function collectWarnings(): string[] {
 }
 
 async function startNode(options: object = {}): Promise<any> {
-  const [server] = await new VirtualCluster({ seed: 1 }).add(1, options)
+  const [server] = await new FaithfulCluster({ seed: 1 }).add(1, options)
   return server!.node
 }
 
@@ -70,7 +70,7 @@ describe('the arguments of the library', () => {
       defineChannel({ name: `channel${index}`, value: isFiniteNumber }),
     )
     const warnings = collectWarnings()
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await cluster.add(2, { channels })
 
     expect(await cluster.letRun(server!.node.settled())).toMatchObject({ agreed: true })
@@ -346,7 +346,7 @@ describe('a channel', () => {
 
 describe('a virtual cluster', () => {
   test('refuses to partition servers that do not exist', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(2)
     expect(() => cluster.hub.partition(['server1'], ['b'])).toThrow(
       invalidArgumentError(/no server b: the servers are server1, server2/),

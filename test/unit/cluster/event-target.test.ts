@@ -1,10 +1,10 @@
 /** Checks that a node's event listeners behave like listeners on a standard `EventTarget`. */
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 describe('a listener', () => {
   test.for(['aborted', 'removed'])('is not called once an earlier one has %s it', async (how) => {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
     const { node } = server!
     const controller = new AbortController()
     const second = vi.fn()

@@ -1,11 +1,11 @@
 /** Tests a new node whose only peer completes a handshake, and then does not send its values. */
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { ApiServer } from '../../../src/api/server.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { cli } from '../../support/cli.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { waitUntil } from '../../support/virtual-wait.ts'
 
 const db = 'shared_db'
 
@@ -15,8 +15,7 @@ async function startAndStall(
   stalledHost: string,
   moment: 'onData' | 'onConnect',
 ) {
-  const cluster = new VirtualCluster({ seed: 1 })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.hasMulticast = foundBy === 'mDNS'
   const [old] = await addServers(cluster, 1, { channels: [db] })
   await old.node.set(db, 'site/mode', 'night')
@@ -73,8 +72,7 @@ describe('invariant 19: a new node', () => {
   )
 
   test('keeps waiting when its stalled first connection across a WAN link closes', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 100 })
     await addServers(cluster, 1)
     await cluster.pass(5000)
@@ -121,19 +119,20 @@ describe('invariant 19: a new node', () => {
 
   test('does not wait for servers whose states it has, if a partition follows at once', async () => {
     for (let seed = 1; seed <= 10; seed += 1) {
-      const cluster = new VirtualCluster({ seed })
+      const cluster = new FaithfulCluster({ seed })
       const servers = await cluster.add(5)
       await cluster.settle()
+      expect(servers.some(({ node }) => !node.hasJoined())).toBe(true)
 
       cluster.hub.partition(['server1', 'server2'])
-      await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 5000)
+      // A server that has only just connected can look far, and is dropped within 15 seconds.
+      await waitUntil(cluster, () => servers.every(({ node }) => node.hasJoined()), 15_000, 10)
     }
   })
 
   test('gives up on a configured peer that is frozen after two handshakes', async () => {
     for (let seed = 1; seed <= 5; seed += 1) {
-      const cluster = new VirtualCluster({ seed })
-      cluster.hub.isFaithful = true
+      const cluster = new FaithfulCluster({ seed })
       await cluster.add(1)
       cluster.hub.pause('server1')
       const [added] = await addServers(cluster, 1, { peers: ['server1'] })

@@ -1,12 +1,11 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const channels = ['shared_db'] as const
 
 describe('a new server in a branch', () => {
   test('waits for the values of the head office, although the server that fetches them ignores its feed', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [office] = await addServers(cluster, 1, { channels })
     for (let number = 0; number < 1000; number += 1) {
       await office.node.set('shared_db', `desk/${number}`, 'taken')

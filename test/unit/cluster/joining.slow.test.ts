@@ -2,10 +2,10 @@
  * Tests which values a node shows while it joins a cluster, and when it reports that it is ready.
  */
 import { createNode, defineChannel } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { cases, runCase } from '../../simulation/everyday/comparison.ts'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { atFullLevel } from '../../support/level.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
 
@@ -18,7 +18,7 @@ type TwoServers = [VirtualServer, VirtualServer]
  * replaced it with `day`, written `moreValues` other values, and left.
  */
 async function startOffice(moreValues = 0): Promise<VirtualCluster> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [a, b] = (await cluster.add(2, { channels })) as TwoServers
   await a.node.set(db, 'site/mode', 'night')
   await cluster.pass(2000)
@@ -55,7 +55,7 @@ describe('invariant 12: a replaced value is never shown', () => {
   })
 
   test('if it was deleted while its server restarts, and the tombstone is gone', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const options = { channels, deletionsMax: 0 }
     const [a, b] = (await cluster.add(2, options)) as TwoServers
     await b.node.set(db, 'site/mode', 'night')
@@ -206,7 +206,7 @@ describe('invariant 19: a server that restarts with its disk', () => {
 
 describe("a new branch that ignores the head office's feed because it is too large", () => {
   test('is ready only with the lasting values of the head office', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [office] = await cluster.add(1, { channels })
     for (let number = 0; number < 1000; number += 1) {
       await office!.node.set(db, `cidname/${number}`, `Customer ${number}`)
@@ -248,7 +248,7 @@ describe('a seed that never responds', () => {
     ['a running cluster', 1, 1000],
     ['another new server', 0, 2500],
   ] as const)('delays a node that meets %s only briefly', async ([, runningCount, limitMs]) => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['gone']).isOut = true
     await cluster.add(runningCount)
     await cluster.pass(5000)
@@ -260,14 +260,14 @@ describe('a seed that never responds', () => {
 
 describe('servers that start together', () => {
   test('are ready within a second', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const servers = await cluster.add(10)
 
     await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 1000)
   })
 
   test('wait only briefly for a name server that is silent', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const servers = await cluster.add(2, { peers: ['pbx.example.com'] })
     const silentDns = { lookUp: () => new Promise(() => {}) }
     for (const server of servers) await server.stop()
@@ -281,7 +281,7 @@ describe('servers that start together', () => {
 
 describe('a peer that is configured by name', () => {
   test('is dialled at its last address while the name server fails', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.hasMulticast = false
     const [office] = await addServers(cluster, 1)
     await office.stop()
@@ -306,7 +306,7 @@ describe('settled()', () => {
         name: 'colours',
         value: (value): value is string => colours.includes(value as string),
       })
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(1, { channels: [channelAccepting('red')] })
     const [upgraded] = await cluster.add(1, { channels: [channelAccepting('red', 'blue')] })
     await upgraded!.node.set('colours', 'door', 'blue')

@@ -10,8 +10,9 @@ import {
   type AlarmEvent,
   type NodeOptions,
 } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
 interface User {
@@ -32,7 +33,7 @@ const numbers = defineChannel({
 async function startFirstServer(
   options: NodeOptions = { channels: [users, numbers] },
 ): Promise<{ cluster: VirtualCluster; a: VirtualServer }> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [a] = await cluster.add(1, options)
   return { cluster, a: a! }
 }
@@ -187,7 +188,7 @@ describe('a node', () => {
   })
 
   test('names the oldest server as leader, as long as it sees a majority', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const leaders = (): string[] =>
       cluster.servers.flatMap(({ name, node }) =>
         name !== 'server1' &&
@@ -404,7 +405,7 @@ describe('a channel defined by the application', () => {
       },
     } as const
     const rooms = defineChannel({ name: 'rooms', value: schema, reducer: unionReducer })
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2, { channels: [rooms] })
     await a!.node.set(rooms, 'lobby', ['ann', 'bob'])
     await b!.node.set(rooms, 'lobby', ['bob', 'eve'])

@@ -1,7 +1,6 @@
 /** Tests API calls that are made while a node is starting or stopping. */
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 const neverResolve = (): Promise<void> => new Promise(() => {})
@@ -93,7 +92,7 @@ describe('a node that starts', () => {
     const throwDiskFull = (): never => {
       throw new Error('ENOSPC')
     }
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(2, {
       log: { error: throwDiskFull, warn: throwDiskFull, info: throwDiskFull, debug: throwDiskFull },
     })

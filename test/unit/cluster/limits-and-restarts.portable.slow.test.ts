@@ -1,13 +1,14 @@
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { sleep } from '../../../src/cluster/environment.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import type { Storage } from '../../../src/cluster/storage/storage.ts'
-import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
+import { waitUntilAllAlive, waitUntilAllNear, waitUntil } from '../../support/virtual-wait.ts'
 
 describe('a restart', () => {
   test('of the head office keeps the states that it relays between branches', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [office, ...sites] = await cluster.add(6)
     for (const { name } of sites) {
       for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
@@ -28,19 +29,30 @@ describe('a restart', () => {
   })
 
   test('does not bring old states back when the next incarnation stops after a lost message', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     await waitUntilAllAlive(cluster)
     const observedStates: unknown[] = []
     b!.node.addEventListener('change', ({ detail }) => observedStates.push(detail.after))
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
+    const oldPeer = a!.node.peer
     a!.kill({ power: true })
     await a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
     await waitUntil(cluster, () => observedStates.length === 2, 2000)
-    vi.spyOn(a!.network, 'publish').mockImplementationOnce(() => {})
+    // Let the first syncs end. Then lose the message, and delay the sync that would fetch it while
+    // the node says goodbye.
+    await cluster.pass(200)
+    const publish = vi.spyOn(a!.network, 'publish').mockImplementation(() => {})
+    const request = b!.network.request.bind(b!.network)
+    b!.network.request = async function* (peer, data) {
+      await sleep(cluster.clock, 1000)
+      yield* request(peer, data)
+    }
     void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(50)
+    publish.mockRestore()
+    expect(b!.node.idleComponents?.memberlist.find(oldPeer)?.status).toBe('suspect')
     await a!.stop()
     await cluster.pass(10_000)
     expect(observedStates).toEqual(['INUSE', 'NOT_INUSE', undefined])
@@ -49,7 +61,7 @@ describe('a restart', () => {
 
 describe('an entity ID', () => {
   test('that two servers use is reported everywhere within 5 s, without flicker', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, , c] = await cluster.add(3)
     await waitUntilAllAlive(cluster)
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
@@ -75,7 +87,7 @@ describe('an entity ID', () => {
   })
 
   test("that changes moves the server's entries to the new ID", async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     await waitUntilAllAlive(cluster)
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
@@ -91,7 +103,7 @@ describe('an entity ID', () => {
   })
 
   test('that changes on a full disk is persisted once there is space', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const disk = new Map<string, unknown>()
     let isFull = false
     const refused = new Map<string, unknown>()
@@ -121,7 +133,7 @@ describe('an entity ID', () => {
 
 describe('the entry limit', () => {
   test('refuses only new keys of the server with the most entries', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2, { entriesMax: 50 })
     await waitUntilAllAlive(cluster)
     let refused = 0
@@ -148,7 +160,7 @@ describe('the entry limit', () => {
   })
 
   test('ignores a server that exceeds it, with an alarm, until it has fewer entries', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a] = await cluster.add(1)
     const [b] = await cluster.add(1, { entriesMax: 50 })
     await waitUntilAllAlive(cluster)
@@ -171,7 +183,7 @@ describe('the entry limit', () => {
   })
 
   test('keeps the states of a server that fills its share or returns from a partition with more', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
     await waitUntilAllAlive(cluster)
     const fillEntryLimit = async ({ name, node }: VirtualServer): Promise<void> => {
@@ -201,7 +213,7 @@ describe('the entry limit', () => {
   })
 
   test('holds against several servers with a higher limit, and spares a small one', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [small, ...large] = await cluster.add(6)
     const [reader] = await cluster.add(1, { entriesMax: 50 })
     await waitUntilAllAlive(cluster)
@@ -220,7 +232,7 @@ describe('the entry limit', () => {
 
 describe('a wrong clock', () => {
   test('is reported by check', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     a!.clockOffsetMs = 600_000
     await waitUntilAllAlive(cluster)
@@ -234,7 +246,7 @@ describe('a wrong clock', () => {
   })
 
   test('raises its alarm while states change continuously', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     await waitUntilAllAlive(cluster)
     await cluster.pass(1000)
@@ -251,7 +263,7 @@ describe('a wrong clock', () => {
 
 describe('a machine restored from a memory snapshot', () => {
   test('replicates again at once', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
     await waitUntilAllAlive(cluster)
     for (let change = 0; change < 200; change += 1) {
@@ -284,7 +296,7 @@ describe('a machine restored from a memory snapshot', () => {
   test.each(['before', 'after'])(
     'shows no old value on a new server that gets a stale copy %s meeting it',
     async (when) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const [a, b] = await cluster.add(2)
       await waitUntilAllAlive(cluster)
       for (let change = 0; change < 200; change += 1) {
@@ -303,10 +315,15 @@ describe('a machine restored from a memory snapshot', () => {
       const shown: unknown[] = []
       c!.node.addEventListener('change', ({ detail }) => shown.push(detail.after))
       if (when === 'after') await restoreSnapshot()
-      await cluster.pass(3000)
+      // Outlast the timeout of a server that still looks far, within which the copy is not stale.
+      await cluster.pass(15_000)
       cluster.hub.resume(b!.name)
       await cluster.pass(10_000)
-      if (when === 'before') await restoreSnapshot()
+      if (when === 'before') {
+        const copy = c!.node.idleComponents?.memberlist.find(a!.node.peer)?.feed
+        expect(copy?.isComplete).toBe(true)
+        await restoreSnapshot()
+      }
       await cluster.pass(10_000)
       expect(shown).toEqual(['NOT_INUSE'])
       expect(b!.node.get('device_state', 'PJSIP/alice')).toBe('NOT_INUSE')
@@ -316,7 +333,7 @@ describe('a machine restored from a memory snapshot', () => {
   test.each([0, 1, 2, 3])(
     'leaves no state on a server that had %i more changes than the others',
     async (count) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const [a, , c] = await cluster.add(3)
       await waitUntilAllAlive(cluster)
       const change = async (from: number, to: number): Promise<void> => {
@@ -359,11 +376,11 @@ describe('a partition', () => {
     ) {
       return (await dial.apply(this, args)) ?? sleep(this.lan.clock, 3000).then(() => undefined)
     })
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const poweredOff = await cluster.add(2)
     await waitUntilAllAlive(cluster)
     const others = await cluster.add(2)
-    await waitUntilAllAlive(cluster)
+    await waitUntilAllNear(cluster)
     for (const server of poweredOff) server.kill({ power: true })
     const areConnected = (): boolean =>
       others.every(({ node }) => node.stats()['connections'] === 1)
@@ -377,7 +394,7 @@ describe('a partition', () => {
   })
 
   test('between two relayed branches passes check until one of them dies', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [, site, other] = await cluster.add(3)
     cluster.hub.cut('server2', 'server3')
     await cluster.pass(15_000)
@@ -398,7 +415,7 @@ describe('a partition', () => {
   test.for([600, 610, 620])(
     'of %i s heals as soon as the servers discover each other',
     async (seconds) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       await cluster.add(2)
       await waitUntilAllAlive(cluster)
       cluster.hub.partition(['server1'])

@@ -1,11 +1,10 @@
 /** Checks that many waits, listeners and expiries share their timers, and take turns. */
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { EventQueue } from '../../../src/cluster/event-queue.ts'
 import { ExpiryTimers } from '../../../src/cluster/replication/expiry-timers.ts'
 import { conditionPollIntervalMs } from '../../../src/cluster/waiting.ts'
 import { createNode } from '../../../src/index.ts'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 
 const keys = Array.from({ length: 100 }, (_, index) => `PJSIP/${index}`)
 
@@ -129,7 +128,7 @@ describe('values that expire at the same moment', () => {
   })
 
   test('all expire although one task throws, except those that are cancelled', async () => {
-    const { clock } = new VirtualCluster({ seed: 1 })
+    const { clock } = new FaithfulCluster({ seed: 1 })
     const onError = vi.fn()
     const timers = new ExpiryTimers(clock, new EventQueue(clock, { onEvent() {}, onError }))
     const [cancelled, last] = [vi.fn(), vi.fn()]

@@ -3,9 +3,9 @@
  * and change events.
  */
 import type { MemberView, Node, NodeEvents } from 'lampfield'
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers, startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 function recordEvents<TName extends keyof NodeEvents>({ node }: VirtualServer, name: TName) {
@@ -165,7 +165,7 @@ describe('a node', () => {
   })
 
   test('dials the peers that usePeers gave it before the start', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1 })
     const [office, branch] = await addServers(cluster, 2)
     await branch.stop()
@@ -183,7 +183,7 @@ describe('a node', () => {
   ] as const)('reports why a member is dead: %o', async ([killOptions, reason]) => {
     // Use a WAN link, because there the virtual network always reports a closed port. On a LAN it
     // does so only at random.
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1 })
     const servers = await addServers(cluster, 2, { peers: ['server1'] })
     await cluster.pass(5000)

@@ -1,7 +1,7 @@
 /** Tests when a new node reports that it lacks the values of its cluster, and what ends that. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const channels = [db]
@@ -12,8 +12,7 @@ const hasAlarm = ({ node }: VirtualServer): boolean =>
 
 describe('invariant 19: two new servers that lose their WAN link before the first sync', () => {
   async function startBranch() {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     const wanLink = cluster.hub.line(['server2', 'server3'], { roundTripMs: 100, nat: true })
     const [office] = await addServers(cluster, 1, { channels })
     await office.node.set(db, 'site/mode', 'night')
@@ -57,8 +56,7 @@ describe('invariant 19: two new servers that lose their WAN link before the firs
   })
 
   test('keep lacking if one has passed on the states of the head office without its values', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     const wanLink = cluster.hub.line(['server3', 'server4'], { roundTripMs: 100, nat: true })
     const [, author] = await addServers(cluster, 2, { channels })
     await author.node.set(db, 'site/mode', 'night')
@@ -90,8 +88,7 @@ describe.for(['cluster-key', 'cluster-name'] as const)('a first server with its 
     ['on its network', []],
     ['on the host of a peer that has not started', ['server1']],
   ] as const)('is complete beside another cluster %s', async ([, peers]) => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [stopped] = await addServers(cluster, 1)
     await stopped.stop()
 

@@ -1,15 +1,15 @@
 /**
  * Checks a node's overhead by counting messages, timers and dials. Timing is left to the benchmark.
  */
-import { VirtualCluster } from 'lampfield/testing'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 afterEach(() => void vi.restoreAllMocks())
 
 async function startIdlePair() {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [a, b] = await cluster.add(2)
   await waitUntilAllAlive(cluster)
   await cluster.pass(5300)
@@ -73,7 +73,7 @@ describe('the dialler', () => {
       .spyOn(VirtualNetwork.prototype, 'isArriving')
       .mockImplementation(() => isArriving)
     onTestFinished(() => spy.mockRestore())
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(2)
     expect(await cluster.settle(5000)).toBeUndefined()
     isArriving = false

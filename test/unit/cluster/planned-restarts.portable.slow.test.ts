@@ -1,10 +1,9 @@
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { LampfieldError } from '../../../src/model/error.ts'
 import { failSyncs } from '../../support/sync-faults.ts'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const levels = defineChannel({
   name: 'levels',
@@ -15,7 +14,7 @@ const levels = defineChannel({
 
 async function startWriterAndReader(writerOptions: NodeOptions = {}) {
   const warn = vi.fn()
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const log = { ...silentLog, warn }
   const [writer] = await addServers(cluster, 1, { channels: [levels], log, ...writerOptions })
   const [reader] = await addServers(cluster, 1, { channels: [levels] })
@@ -81,7 +80,7 @@ describe('a planned restart during an outage', () => {
 
 describe('a server that does not return from a planned restart', () => {
   test('is dropped on time although another site heard its goodbye late', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const wanLink = cluster.hub.line(['server3'])
     const [writer, reader] = await addServers(cluster, 2)
     await addServers(cluster, 1, { peers: [writer.name, reader.name] })
@@ -101,7 +100,7 @@ describe('a server that does not return from a planned restart', () => {
   })
 
   test('is not dropped early by a new node that first hears of it from a stalled relay', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const { hub, clock } = cluster
     hub.line(['server3'])
     const [writer, neighbour] = await addServers(cluster, 2)

@@ -2,10 +2,10 @@
  * Tests rolling updates as done with containers: each server in turn is replaced by a new one with
  * an empty disk and a new entity ID.
  */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { isFullLevel } from '../../support/level.ts'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../support/virtual-wait.ts'
 
 const options = { latestDevices: ['Custom:night'] }
@@ -47,7 +47,7 @@ describe('a rolling update without persistent disks', () => {
   test.each(cases)(
     'loses no value in 30 rounds over $count servers on a lossy network (seed $seed)',
     async ({ count, seed }) => {
-      const cluster = new VirtualCluster({ seed })
+      const cluster = new FaithfulCluster({ seed })
       const servers = await cluster.add(count, options)
       await waitUntilAllAlive(cluster)
       await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
@@ -79,7 +79,7 @@ describe('a rolling update without persistent disks', () => {
 
 describe('a server that leaves', () => {
   test('is listed as left by a server that missed its goodbye', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [leaving, witness, absent] = await addServers(cluster, 3)
     await waitUntilAllAlive(cluster)
     cluster.hub.partition([leaving.name, witness.name], [absent.name])
@@ -91,13 +91,15 @@ describe('a server that leaves', () => {
   })
 
   test('waits no longer than handOverMs for a silent neighbour', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [leaving, silent] = await addServers(cluster, 2)
+    const cluster = new FaithfulCluster({ seed: 1 })
+    const [leaving, silent, witness] = await addServers(cluster, 3)
     await waitUntilAllAlive(cluster)
     silent.kill({ power: true })
     void leaving.node.stop({ handOverMs: 500 })
-    expect(
-      await cluster.until(() => leaving.node.status === 'stopped', 600),
-    ).toBeGreaterThanOrEqual(500)
+    const hasSaidGoodbye = (): boolean => memberStatusesOn(witness).includes('left')
+    expect(await cluster.until(hasSaidGoodbye, 600)).toBeGreaterThanOrEqual(500)
+
+    // The goodbye to an unresponsive server has its own time limit.
+    await waitUntil(cluster, () => leaving.node.status === 'stopped', 5000)
   })
 })

@@ -1,12 +1,12 @@
 /** Tests the log lines and counters that a node produces when something fails. */
 import type { NodeOptions } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { DeadlineTimer, guardTimers } from '../../../src/cluster/environment.ts'
 import { GossipMessage } from '../../../src/cluster/feed/messages.ts'
 import { forgeUpdate } from '../../support/hostile-member.ts'
 import { interruptSync } from '../../support/sync-faults.ts'
 import { toTuple } from '../../support/tuple.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 /** Starts three servers. The first one uses `options`, and its log is collected in `lines`. */
 async function startWithLogCapture(options: NodeOptions = {}) {
@@ -19,7 +19,7 @@ async function startWithLogCapture(options: NodeOptions = {}) {
     debug: logAt('debug'),
   }
 
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   await cluster.add(1, { log, ...options })
   await cluster.add(2)
   await cluster.pass(2000)
@@ -120,7 +120,7 @@ describe('a bug in a background task', () => {
   })
 
   test('does not stop a timer whose task sets its own next deadline', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const task = vi.fn<() => void>().mockImplementationOnce(() => {
       throw new RangeError('a bug')
     })

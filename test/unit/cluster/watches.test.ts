@@ -1,13 +1,12 @@
 import { defineChannel, isFiniteNumber, type DeviceState, type WatchedChange } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, expectTypeOf, onTestFinished, test, vi } from 'vitest'
 import { ClusterState } from '../../../src/model/cluster-state.ts'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../support/virtual-cluster.ts'
 import { waitUntil } from '../../support/virtual-wait.ts'
 
 describe('watches of exact keys', () => {
   test('open without a scan of the channel, and each gets only its key', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     const keys = Array.from({ length: 200 }, (_, index) => `PJSIP/${index}`)
     for (const key of keys) await a!.node.set('device_state', key, 'INUSE')
@@ -27,7 +26,7 @@ describe('watches of exact keys', () => {
   })
 
   test('continue when another watch of the key ends', async () => {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1)
     const { node } = server!
     const [ended, ...open] = ['PJSIP/1', 'PJSIP/1', 'PJSIP/*'].map((key) => node.watch(key))
 

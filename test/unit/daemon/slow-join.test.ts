@@ -1,16 +1,15 @@
 /** Tests the `on_change` hook of a node whose join takes long, in virtual time. */
-import { VirtualCluster } from 'lampfield/testing'
 import { expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { ChangeHook } from '../../../src/daemon/change-hook.ts'
 import { HookRunner } from '../../../src/daemon/hook-runner.ts'
 import { makeTempDirectory } from '../../support/machine.ts'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 const directory = makeTempDirectory()
 
 test('a state that arrives late in a slow join is initial, and a later change is not', async (t) => {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.line(['server2'], { kbitPerSecond: 48 })
   const [office] = await addServers(cluster, 1)
   // The names are random, so that compression cannot shorten the download.

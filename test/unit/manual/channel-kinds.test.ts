@@ -1,7 +1,7 @@
 /** Checks the table "Kinds of channel" in library.md. */
 import { defineChannel, isFiniteNumber } from 'lampfield'
 import { describe, expect, test } from 'vitest'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { startClusterWithShortcuts } from '../../support/virtual-cluster.ts'
 
 const older = 1
 const newer = 2
@@ -20,7 +20,7 @@ describe.for([
   })
 
   async function writeOnTwoServers() {
-    const [cluster, writer, other] = await startVirtualCluster(2, { channels: [channel] })
+    const [cluster, writer, other] = await startClusterWithShortcuts(2, { channels: [channel] })
     await other.node.set(channel, 'key', older)
     await cluster.letRun(other.node.settled())
     await writer.node.set(channel, 'key', newer)

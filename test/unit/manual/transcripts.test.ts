@@ -4,9 +4,10 @@
  */
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
-import { entityIdOf, VirtualCluster, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
+import { entityIdOf, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { root } from '../../support/manual-pages.ts'
 import { Transcript } from '../../support/transcript.ts'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 /** Long enough for the cluster to become idle after any step of a scenario. */
 const settleMs = 10_000
@@ -15,11 +16,10 @@ const device = 'PJSIP/alice'
 
 class Scenario {
   readonly transcript = new Transcript()
-  readonly cluster = new VirtualCluster({ seed: 1 })
+  readonly cluster = new FaithfulCluster({ seed: 1 })
 
   constructor() {
     const { hub } = this.cluster
-    hub.isFaithful = true
     // Give every packet the same delay, so that one more ping cannot reorder the messages.
     vi.spyOn(hub, 'random').mockReturnValue(0.5)
   }

@@ -8,8 +8,8 @@ import {
   type Node,
   type SummaryOf,
 } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, expectTypeOf, test } from 'vitest'
+import { FaithfulCluster } from '../../support/virtual-cluster.ts'
 
 interface Load {
   calls: number
@@ -55,7 +55,7 @@ describe('the value of an explanation', () => {
   const channel = defineChannel<Load, TotalLoad>(definition)
 
   async function startNode(): Promise<Node> {
-    const [server] = await new VirtualCluster({ seed: 1 }).add(1, {
+    const [server] = await new FaithfulCluster({ seed: 1 }).add(1, {
       channels: [channel, 'device_state'],
     })
     return server!.node

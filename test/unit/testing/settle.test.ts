@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest'
-import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { startClusterWithShortcuts } from '../../support/virtual-cluster.ts'
 
 describe('settle', () => {
   test.for([
     ['a crash', false],
     ['a power failure', true],
   ] as const)('waits until the survivors of %s have dropped its entries', async ([, power]) => {
-    const [cluster, victim, ...survivors] = await startVirtualCluster(3)
+    const [cluster, victim, ...survivors] = await startClusterWithShortcuts(3)
     const states = () => survivors.map(({ node }) => node.get('device_state', 'PJSIP/alice'))
     await victim.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(5000)

@@ -1,11 +1,11 @@
 /** Checks what users' tests can rely on in the default network of a virtual cluster. */
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { addServers, startVirtualCluster } from '../../support/virtual-cluster.ts'
+import { addServers, startClusterWithShortcuts } from '../../support/virtual-cluster.ts'
 
 describe('a partition of a LAN', () => {
   test('closes its connections within four seconds, whatever the nodes do', async () => {
-    const [cluster, a] = await startVirtualCluster(2)
+    const [cluster, a] = await startClusterWithShortcuts(2)
     vi.spyOn(a.network, 'disconnect').mockImplementation(() => {})
 
     cluster.hub.partition(['server1'])
@@ -14,7 +14,7 @@ describe('a partition of a LAN', () => {
   })
 
   test.for([1000, 10_000, 100_000])('of %i ms is over within a second of heal()', async (ms) => {
-    const [cluster, a, b] = await startVirtualCluster(2)
+    const [cluster, a, b] = await startClusterWithShortcuts(2)
     cluster.hub.partition(['server1'])
     await a.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(ms)
@@ -25,7 +25,7 @@ describe('a partition of a LAN', () => {
   })
 
   test('that is short does not reorder messages', async () => {
-    const [cluster, a, b] = await startVirtualCluster(2)
+    const [cluster, a, b] = await startClusterWithShortcuts(2)
     await cluster.pass(3000)
     const publish = vi.spyOn(a.network, 'publish')
     const onMessage = vi.spyOn(b.network.handlers!, 'onMessage')

@@ -1,10 +1,11 @@
 /** Tests `check()` on a busy cluster, where some writes are always still in flight. */
 import { defineChannel, isFiniteNumber, type NodeOptions } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { keepOnlyHeaders } from '../../../support/sync-faults.ts'
 import { toTuple } from '../../../support/tuple.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const channels = ['device_state', 'shared_db']
 
@@ -13,7 +14,7 @@ const channels = ['device_state', 'shared_db']
  * states and shared values, to keys chosen at random from `keyCount`.
  */
 async function startSites(writesPerSecond: number, keyCount: number, options: NodeOptions[] = []) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   for (const name of ['server2', 'server3']) cluster.hub.line([name], { roundTripMs: 80 })
   for (const index of [0, 1, 2]) {
     await cluster.add(1, { channels, peers: ['server1'], ...options[index] })

@@ -1,11 +1,11 @@
 /** Checks that `check()` has a specific finding for each way in which two nodes can differ. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { failSyncs, keepOnlyHeaders } from '../../../support/sync-faults.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 async function startPair(optionsOfFirst = {}) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [a] = await addServers(cluster, 1, optionsOfFirst)
   const [b] = await addServers(cluster, 1)
   await cluster.pass(3000)
@@ -72,7 +72,7 @@ describe('check() reports', () => {
   })
 
   test('a server that was discovered and cannot be reached', async () => {
-    const [alone] = await new VirtualCluster({ seed: 1 }).add(1)
+    const [alone] = await new FaithfulCluster({ seed: 1 }).add(1)
     await alone!.cluster.pass(3000)
     alone!.network.handlers!.onDiscover('peer-2', ['/dns/server2/tcp/4001'])
 
@@ -82,7 +82,7 @@ describe('check() reports', () => {
   })
 
   test('the only peer, when its connection closed before its states arrived', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const line = cluster.hub.line(['server2'], { roundTripMs: 100 })
     await cluster.add(1)
     await cluster.pass(5000)
@@ -110,7 +110,7 @@ describe('check() reports', () => {
     ['its agreement, if its first sync is about to end', false, 'agrees'],
     ['that its states are missing, if its syncs fail', true, 'unreachable'],
   ] as const)('of the first server that has dialled in, %s', async ([, doSyncsFail, verdict]) => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 100, nat: true })
     const [office] = await addServers(cluster, 1)
     await cluster.pass(5000)
@@ -123,7 +123,7 @@ describe('check() reports', () => {
   })
 
   test('no relay for a neighbour that is in the middle of reconnecting', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 40, nat: true })
     const [office] = await addServers(cluster, 1)
     const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
@@ -141,7 +141,7 @@ describe('check() reports', () => {
   })
 
   test('nothing for a script that dialled in, and ended before its states arrived', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 100 })
     const [server] = await addServers(cluster, 1)
     await cluster.pass(5000)

@@ -3,12 +3,12 @@
  * restarts.
  */
 import type { MemberEvent, Node } from 'lampfield'
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { findRemoteAsteriskProblems } from '../../../../src/asterisk/problems.ts'
 import { silentLog, sleep } from '../../../../src/cluster/environment.ts'
 import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 type ThreeServers = [VirtualServer, VirtualServer, VirtualServer]
 
@@ -30,7 +30,7 @@ function createAlarmRecorder() {
 }
 
 async function startWithDeadServer() {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [a, b, dead] = (await cluster.add(3)) as ThreeServers
   const { calls, watch } = createAlarmRecorder()
   watch(a.node)
@@ -57,7 +57,7 @@ describe('the health of a node, as an application reads it', () => {
   })
 
   test('counts no alarm for a single node, which still emits the event "unheard"', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [{ node }] = (await cluster.add(1)) as ThreeServers
     const kinds: string[] = []
     node.addEventListener('alarm', ({ detail }) => kinds.push(detail.kind))
@@ -119,8 +119,7 @@ describe('invariant 21: the alarm for a dead server', () => {
 
 describe('the alarm for a firewall', () => {
   test('is not delayed after a restart if load had made the other server look far', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await addServers(cluster, 2)
     const handlers = b.network.handlers!
     b.network.handlers = {
@@ -143,7 +142,7 @@ describe('the alarm for a firewall', () => {
 
   /** Returns the successive alarms of a lone node that discovers a server whose handshakes fail. */
   async function watchFailingHandshakes(timing: { handshakeMs: number; diagnosisMs?: number }) {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [{ node, network }] = await addServers(cluster, 1)
     await cluster.pass(10_000)
     const handlers = network.handlers!
@@ -184,7 +183,7 @@ describe('the alarm for a firewall', () => {
 
 describe('invariant 20: there is no alarm', () => {
   test('for a clone that has been given its own entity ID', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [original, clone] = (await cluster.add(2, { entityId: entityIdOf(1) })) as ThreeServers
     clone.node.standBy(true)
     await cluster.pass(5000)
@@ -197,7 +196,7 @@ describe('invariant 20: there is no alarm', () => {
   })
 
   test('for a pattern that is listed twice in latestDevices', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(1, { latestDevices: ['Custom:night*'] })
     await cluster.add(1, { latestDevices: ['Custom:night*', 'Custom:night*'] })
     await cluster.pass(3000)
@@ -207,7 +206,7 @@ describe('invariant 20: there is no alarm', () => {
 
 describe('the log', () => {
   test('says "joined the cluster" only when the node has met another one', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const lines: string[] = []
     await cluster.add(1, { log: { ...silentLog, info: (line) => void lines.push(line) } })
     await cluster.pass(10_000)
@@ -221,7 +220,7 @@ describe('the log', () => {
 
 describe('a server and a standby pair, with their bridges', () => {
   async function startSites() {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     await cluster.add(1)
     await cluster.add(2, { entityId: entityIdOf(2) })
     for (const server of cluster.servers) await server.stop()

@@ -1,8 +1,11 @@
 import { createNode } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { changeResponses, failSyncs } from '../../../support/sync-faults.ts'
-import { addServers, startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import {
+  addServers,
+  FaithfulCluster,
+  startVirtualCluster,
+} from '../../../support/virtual-cluster.ts'
 
 async function startJoinedServers() {
   const [cluster, writer, reader] = await startVirtualCluster(2, { channels: ['shared_db'] })
@@ -37,7 +40,7 @@ describe('settled', () => {
   })
 
   test('waits for the first sync with a server that has dialled in across a slow link', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 2000, nat: true })
     const [office] = await addServers(cluster, 1, { channels: ['shared_db'] })
     await office.node.set('shared_db', 'site/mode', 'night')
@@ -53,7 +56,7 @@ describe('settled', () => {
   })
 
   test('gives up on a first neighbour after two connections without a sync', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { nat: true })
     const [office] = await addServers(cluster, 1)
     await cluster.pass(5000)
@@ -70,7 +73,7 @@ describe('settled', () => {
   })
 
   test('does not wait for a relayed server that has lost its entity ID to a clone', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
     await addServers(cluster, 1)
     const [branch, original] = await addServers(cluster, 2, { peers: ['server1'] })

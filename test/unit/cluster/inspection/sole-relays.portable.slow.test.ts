@@ -1,11 +1,12 @@
 /** Tests clusters in which one server relays all messages between the others. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 /** Starts the servers of a head office, and of each branch behind its own NAT. */
 async function startSites(officeSize: number, ...branchSizes: number[]): Promise<VirtualCluster> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   await cluster.add(officeSize)
   for (const size of branchSizes) {
     const first = cluster.servers.length + 1

@@ -3,12 +3,12 @@
  * `simulation/generators/topologies` tests this with random histories, and
  * `e2e/network/convergence.test.ts` with real nodes.
  */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { fullTest } from '../../../support/full-level.ts'
 import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { type Tuple } from '../../../support/tuple.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const serverNames = (first: number, last: number): string[] =>
@@ -44,7 +44,7 @@ async function startGraph<Count extends number>(
   isEdge: (a: number, b: number) => boolean,
   isForwarding = true,
 ): Promise<[VirtualCluster, ...Tuple<VirtualServer, Count>]> {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.isForwarding = isForwarding
   const names = serverNames(1, count)
   for (const [a, from] of names.entries()) {
@@ -66,7 +66,7 @@ async function startBranches<Offices extends number, Branches extends number>(
   branchCount: Branches,
   roundTripMs = 40,
 ) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const wanLinks = serverNames(officeCount + 1, officeCount + branchCount).map((name) =>
     cluster.hub.line([name], { nat: true, roundTripMs }),
   )
@@ -82,7 +82,7 @@ describe('a partly connected cluster', () => {
   test.for([7, ...atFullLevel(18)])(
     'converges over the one link between two sites of %i (invariants 1 and 14)',
     async (size) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const [firstSite, secondSite] = [serverNames(1, size), serverNames(size + 1, 2 * size)]
       const wanLink = cluster.hub.line(secondSite)
       wanLink.isOut = true
@@ -190,7 +190,7 @@ describe('an overloaded server', () => {
  * through the other server in its branch, which acts as a relay.
  */
 async function startBranchWithRelay(roundTripMs: number) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.line(['server2'], { nat: true, roundTripMs: 20 })
   const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true, roundTripMs })
   cluster.hub.firewall('server4', 'server1')
@@ -265,7 +265,7 @@ describe('a joining server', () => {
   ])(
     'gets the states of a relayed server that makes $changes quick changes',
     async ({ changes, isForwarding }) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       cluster.hub.isForwarding = isForwarding
       for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
       await cluster.add(1)
@@ -285,7 +285,7 @@ describe('a joining server', () => {
   )
 
   test('joins although its only neighbour loses power right after the handshake (invariant 14)', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [first, joiner] = await addServers(cluster, 2)
     const onConnect = vi
       .spyOn(first.network.handlers!, 'onConnect')
@@ -321,7 +321,7 @@ describe('a planned restart', () => {
   )
 
   test('is not mistaken for a crash when a ping after the goodbye finds the port closed (invariant 10)', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [survivor, restarting] = await addServers(cluster, 2)
     await publishOwnDevice(restarting)
     await cluster.pass(5000)
@@ -413,7 +413,7 @@ describe('a WAN link', () => {
   fullTest(
     'heals after more than a day, although only one side can dial and its seed is gone',
     async () => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const options = { heartbeatMs: 60_000, mdns: false }
       const wanLink = cluster.hub.line(['server3', 'server4'], { nat: true })
       cluster.hub.line(['server2'])
@@ -442,7 +442,7 @@ describe('a WAN link', () => {
 
 describe('a branch that fails while its far relay restarts', () => {
   test('is dropped within the longest WAN timeout of the return (invariant 5)', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 2000, nat: true })
     cluster.hub.line(['server3'], { roundTripMs: 40, nat: true })
     const [office] = await addServers(cluster, 1)
@@ -462,7 +462,7 @@ describe('a branch that fails while its far relay restarts', () => {
 
 describe('check', () => {
   test('does not agree while the server has not joined (invariant 15)', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 2000 })
     await cluster.add(1)
     const [branch] = await addServers(cluster, 1, { peers: ['server1'] })

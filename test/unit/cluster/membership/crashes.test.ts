@@ -1,8 +1,8 @@
 /** Checks that servers confirm the crash of another to each other, without a timeout. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualCluster, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { roundsAtLevel } from '../../../support/level.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 /** Far below the 1,650 ms after which a crash needs no confirmation. */
@@ -12,8 +12,7 @@ const showsCall = ({ node }: VirtualServer): boolean =>
   node.get('device_state', 'PJSIP/alice') === 'INUSE'
 
 async function startThreeServers(network: 'lan' | 'branch', seed = 1) {
-  const cluster = new VirtualCluster({ seed })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed })
   const wanLink = cluster.hub.line(network === 'branch' ? ['server3'] : [])
   const [crashing, viewer] = await addServers(cluster, 2)
   const [witness] = await addServers(cluster, 1, { peers: [crashing.name, viewer.name] })
@@ -71,8 +70,7 @@ describe('the states of a crashed server are dropped at once', () => {
 
 describe('a crash among twelve servers', () => {
   async function startTwelveServers() {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [crashing, ...others] = await addServers(cluster, 12)
     await crashing.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(5000)

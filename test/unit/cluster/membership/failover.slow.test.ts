@@ -1,15 +1,13 @@
 /** Tests a branch whose connection has stopped working, although a new one would work at once. */
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { sleep } from '../../../../src/cluster/environment.ts'
 import { libraryOf, type Release } from '../../../support/releases.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const seeds = [1, 2, 3, 4, 5, 6]
 
 async function startSites(seed: number, options: { nat: boolean; officeRelease?: Release }) {
-  const cluster = new VirtualCluster({ seed })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed })
   const line = cluster.hub.line(['server2'], { nat: options.nat })
   line.firewall = options.nat ? 'drop' : 'reject'
   const [office] = await addServers(cluster, 1)

@@ -1,10 +1,10 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('forget', () => {
   test('removes a dead server and its mailboxes everywhere, until it returns', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
     await waitUntilAllAlive(cluster)
     const memberNamesOn = (server = a): string[] => server!.node.members().map(({ name }) => name)
@@ -46,7 +46,7 @@ describe('forget', () => {
   })
 
   test('has no lasting effect on a server that was only behind a partition', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
     await waitUntilAllAlive(cluster)
     const server3StatusOn = (server = a): string | undefined =>

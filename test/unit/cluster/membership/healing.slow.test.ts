@@ -1,12 +1,13 @@
 /** Tests how soon a partition heals, and what a node spends on the servers that it has lost. */
 import type { Log } from 'lampfield'
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { fullTest } from '../../../support/full-level.ts'
 import { atFullLevel, sizeAtLevel } from '../../../support/level.ts'
 import { networks, TwoSides, type NetworkName } from '../../../support/outages.ts'
 import { firstSeed } from '../../../support/seed.ts'
 import { toTuple } from '../../../support/tuple.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 const networkNames = Object.keys(networks) as NetworkName[]
@@ -112,7 +113,7 @@ describe('a long partition', () => {
   })
 
   test.each([false, true])('of a link of 4 s heals (with a restart: %s)', async (restarts) => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const line = cluster.hub.line(['server2'], { roundTripMs: 4000, nat: true })
     await cluster.add(1)
     const [branch] = await cluster.add(1, { peers: ['server1'] })
@@ -150,7 +151,7 @@ describe('the cost of missing servers', () => {
   })
 
   test('does not delay a server that starts a few seconds later, among twenty', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.hasMulticast = false
     await cluster.add(1, { peers: Array.from({ length: 20 }, (_, index) => `server${index + 2}`) })
     for (let latecomer = 0; latecomer < 3; latecomer += 1) {
@@ -161,7 +162,7 @@ describe('the cost of missing servers', () => {
   })
 
   test('stays low for a server that answers but never connects, as with a wrong key', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.hasMulticast = false
     await cluster.add(1)
     // On the simulated LAN, a suspended host accepts a probe and fails every dial.
@@ -175,7 +176,7 @@ describe('the cost of missing servers', () => {
   })
 
   test('stays low for a live server that is reachable only through a relay', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
     await cluster.add(1)
     const [branch] = await cluster.add(2, { peers: ['server1'] })

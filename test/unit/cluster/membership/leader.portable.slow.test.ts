@@ -1,12 +1,12 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 describe('leader() with a quorum', () => {
   test.for([1, 2, 3])(
     'is never the youngest server when its partition heals (seed %i)',
     async (seed) => {
-      const cluster = new VirtualCluster({ seed })
+      const cluster = new FaithfulCluster({ seed })
       const servers = await cluster.add(3)
       const { node, name } = servers[2]!
       await waitUntilAllAlive(cluster)
@@ -30,7 +30,7 @@ describe('leader() after a stall of the leader', () => {
   const db = 'shared_db'
 
   async function startServers(count: number, seed = 1) {
-    const cluster = new VirtualCluster({ seed })
+    const cluster = new FaithfulCluster({ seed })
     const servers = await cluster.add(count, { channels: [db] })
     await cluster.pass(10_000)
 

@@ -1,11 +1,11 @@
 /** Counts the pings and heartbeats of a LAN whose first handshakes are as slow as real ones. */
-import { VirtualCluster } from 'lampfield/testing'
+import type { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 async function startLan(count: number): Promise<VirtualCluster> {
-  const cluster = new VirtualCluster({ seed: 1 })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed: 1 })
   await cluster.add(count)
   await waitUntilAllAlive(cluster)
   return cluster
@@ -26,7 +26,7 @@ describe('an idle node', () => {
 
 describe('a fast link between two sites that becomes slow', () => {
   test.for([1, 2, 3])('is far for every pair of servers, with seed %i', async (seed) => {
-    const cluster = new VirtualCluster({ seed })
+    const cluster = new FaithfulCluster({ seed })
     const wanLink = cluster.hub.line(['server5', 'server6', 'server7', 'server8'], {
       roundTripMs: 2,
     })
@@ -51,7 +51,6 @@ describe('a fast link between two sites that becomes slow', () => {
 describe('a node that gains many neighbours at once', () => {
   /** Returns how many messages a running node publishes while `count` new nodes connect to it. */
   async function countMessages(cluster: VirtualCluster, count: number): Promise<number> {
-    cluster.hub.isFaithful = true
     const [hub] = await cluster.add(1)
     await cluster.pass(5000)
 
@@ -64,11 +63,11 @@ describe('a node that gains many neighbours at once', () => {
 
   // Each limit allows for one regular heartbeat.
   test('sends one extra heartbeat for all that are on its LAN', async () => {
-    expect(await countMessages(new VirtualCluster({ seed: 1 }), 8)).toBeLessThanOrEqual(2)
+    expect(await countMessages(new FaithfulCluster({ seed: 1 }), 8)).toBeLessThanOrEqual(2)
   })
 
   test('sends an extra heartbeat for each of the first ten sites only', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     for (let index = 0; index < 20; index += 1) {
       cluster.hub.line([`server${index + 2}`], { roundTripMs: 20 + 4 * index })
     }

@@ -2,10 +2,10 @@
  * Restarts a node as the daemon does: it starts as a standby, and becomes active once its Asterisk
  * has reported the current calls.
  */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { isFullLevel } from '../../../support/level.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 interface Network {
   /** The names of the servers behind a WAN link. */
@@ -44,9 +44,8 @@ const timings = [300, 4000, 20_000].flatMap((gapMs, gapIndex) =>
 const observedMs = 55_000
 
 async function startServers({ branch, restarting, isRelayed = false }: Network) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const { hub } = cluster
-  hub.isFaithful = true
   hub.line(branch, { nat: isRelayed })
   if (isRelayed) hub.firewall('server3', 'server1')
   await addServers(cluster, 2)

@@ -1,15 +1,15 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
 import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { libraryOf } from '../../../support/releases.ts'
 import { seedsAtLevel } from '../../../support/seed.ts'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 describe('two servers on a LAN', () => {
   test('ping mostly in one direction', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const servers = await cluster.add(2)
     await cluster.pass(5000)
     const spies = servers.map(({ network }) => vi.spyOn(network, 'greet'))
@@ -22,8 +22,7 @@ describe('two servers on a LAN', () => {
     'drop each other within 3 s of a partition, if one runs the %s release',
     async (release) => {
       for (const seed of seedsAtLevel({ gate: 5, full: 50 })) {
-        const cluster = new VirtualCluster({ seed })
-        cluster.hub.isFaithful = true
+        const cluster = new FaithfulCluster({ seed })
         const other = new VirtualServer(cluster, 'other', {})
         if (release !== 'current') other.release = await libraryOf(release)
         await other.start()
@@ -55,7 +54,7 @@ describe('failure detection on a LAN', () => {
   ] as const)(
     'tolerates stalls of up to 2 s, with a packet loss of %s (seed %i; invariants 9 and 10)',
     async ([loss, seed]) => {
-      const cluster = new VirtualCluster({ seed })
+      const cluster = new FaithfulCluster({ seed })
       const servers = await cluster.add(12)
       await waitUntilAllAlive(cluster)
       for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
@@ -84,7 +83,7 @@ describe('failure detection on a LAN', () => {
   )
 
   test('drops half of the cluster within 6 s when it fails at once', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const servers = await cluster.add(32)
     await waitUntilAllAlive(cluster, 60_000)
     for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
@@ -99,7 +98,7 @@ describe('failure detection on a LAN', () => {
   test.for([10, ...atFullLevel(32)])(
     'drops a silent server of %i within 3 s, even right after a check',
     async (count) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const servers = [...(await cluster.add(count))]
       await waitUntilAllAlive(cluster, 60_000)
       for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
@@ -121,7 +120,7 @@ describe('failure detection on a LAN', () => {
   test.for([10, ...atFullLevel(40)])(
     'drops all others of %i within the stated time on an isolated server',
     async (count) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const [first, ...others] = await cluster.add(count)
       await waitUntilAllAlive(cluster, 60_000)
       for (const { name, node } of others) void node.set('device_state', name, 'INUSE')

@@ -2,11 +2,11 @@
  * Tests clusters that span several sites, in virtual time. `simulation/generators/sites.ts` tests
  * them with random histories, and `e2e/network/wan-links.test.ts` with real processes.
  */
-import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
+import type { LineOptions, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { atFullLevel } from '../../../support/level.ts'
 import { toTuple } from '../../../support/tuple.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 /**
@@ -14,7 +14,7 @@ import { waitUntil } from '../../../support/virtual-wait.ts'
  * server publishes a device named after itself.
  */
 async function startSites(officeCount: number, options: LineOptions) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const offices = await cluster.add(officeCount)
   const wanLink = cluster.hub.line([`server${officeCount + 1}`], options)
   const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
@@ -117,10 +117,12 @@ describe('joining across sites', () => {
     for (const outageMs of [6000, 60_000]) {
       await cluster.pass(20_000)
       wanLink.isOut = true
+      const outageStartedAt = cluster.clock.now()
       cluster.clock.after(outageMs, () => (wanLink.isOut = false))
       await office.stop({ returnMs: 5000 })
       await office.start()
-      expect(await cluster.until(() => office.node.hasJoined(), 15_100, 100)).toBeGreaterThan(6000)
+      await waitUntil(cluster, () => office.node.hasJoined(), 15_100, 100)
+      expect(cluster.clock.now() - outageStartedAt).toBeGreaterThan(Math.min(outageMs, 15_000))
       expect(seesDeviceOf(office, branch)).toBe(outageMs < 15_000)
     }
   })
@@ -128,7 +130,7 @@ describe('joining across sites', () => {
 
 describe('check', () => {
   test('reports a server with a different heartbeat_ms', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [first] = await cluster.add(1)
     await cluster.add(1, { heartbeatMs: 5000 })
     await cluster.pass(3000)

@@ -1,15 +1,14 @@
 /** Tests connections that only partly work or that deliver their messages late. */
 import type { Topology } from '@libp2p/interface'
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { silentLog, systemClock } from '../../../../src/cluster/environment.ts'
 import { GossipStreams } from '../../../../src/cluster/network/workarounds/gossip-streams.ts'
 import { Telemetry } from '../../../../src/cluster/telemetry.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 describe('a connection on which gossip stops while syncs work', () => {
   test.for([2, 6] as const)('is replaced in a cluster of %i', async (size) => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [deaf, ...others] = await addServers(cluster, size)
     await cluster.pass(3000)
 
@@ -59,7 +58,7 @@ describe('a connection that has closed while gossipsub opened its stream', () =>
 
 describe("a delayed message from a server's previous incarnation", () => {
   test('raises no alarm for a duplicate entity ID', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await addServers(cluster, 2)
     await cluster.pass(3000)
     const alarms: string[] = []
@@ -81,7 +80,7 @@ describe("a delayed message from a server's previous incarnation", () => {
   })
 
   test('does not keep the cluster syncing if it is a goodbye', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b] = await addServers(cluster, 5)
     await cluster.pass(3000)
 
@@ -101,7 +100,7 @@ describe("a delayed message from a server's previous incarnation", () => {
 
 describe("a far server's previous incarnation that has yet to time out", () => {
   test('raises no alarm for a clock that the restart has corrected', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { nat: true })
     const [office] = await addServers(cluster, 1)
     const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
@@ -121,7 +120,7 @@ describe("a far server's previous incarnation that has yet to time out", () => {
 describe('heartbeats that a far server relayed while this node was suspended', () => {
   /** Returns when the viewer has been suspended for so long that its near neighbours have hung up. */
   async function suspendViewer(siteSize: 2 | 3, suspendedMs: number, roundTripMs: number) {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const line = cluster.hub.line([`server${siteSize + 1}`], { roundTripMs })
     const [viewer, near] = await addServers(cluster, siteSize)
     await addServers(cluster, 1, { peers: ['server1', 'server2'] })

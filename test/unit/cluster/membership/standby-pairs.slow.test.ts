@@ -2,16 +2,16 @@
  * Tests standby pairs (two servers with one entity ID). The standby is monitored like any other
  * member, and the pair has a single vote in leader elections.
  */
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const startAsStandby = (server: VirtualServer): Promise<void> =>
   server.start({ prepare: async () => server.node.standBy(true) })
 
 /** Starts two ordinary servers (`x` and `y`) and a standby pair. */
 async function startPair(prepare?: (cluster: VirtualCluster) => void, peers: string[] = []) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   prepare?.(cluster)
   const [x] = await addServers(cluster, 1)
   const [y] = await addServers(cluster, 1, { peers })

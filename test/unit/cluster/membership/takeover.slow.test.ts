@@ -1,13 +1,13 @@
 /** Tests when one incarnation of a server replaces another, as seen from other nodes and sites. */
 import type { NodeOptions } from 'lampfield'
-import { entityIdOf, VirtualCluster } from 'lampfield/testing'
+import { entityIdOf, type VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import type { DeviceState } from '../../../../src/model/device-state.ts'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
 import { fullTest } from '../../../support/full-level.ts'
 import { atFullLevel, roundsAtLevel } from '../../../support/level.ts'
 import { libraryOf } from '../../../support/releases.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const device = 'PJSIP/alice'
@@ -30,8 +30,7 @@ function recordChanges(servers: readonly VirtualServer[]): string[] {
 }
 
 function createCluster(seed: number): VirtualCluster {
-  const cluster = new VirtualCluster({ seed })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed })
   return cluster
 }
 

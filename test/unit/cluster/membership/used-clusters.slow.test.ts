@@ -1,10 +1,10 @@
 /** Tests reconnecting in clusters that have a past, and across links that reject or flap. */
-import { entityIdOf, VirtualCluster, type LineOptions, type VirtualLine } from 'lampfield/testing'
+import { entityIdOf, type LineOptions, type VirtualLine } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
 import { atFullLevel } from '../../../support/level.ts'
 import { seedsAtLevel } from '../../../support/seed.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil, waitUntilAllAlive } from '../../../support/virtual-wait.ts'
 
 const minuteMs = 60_000
@@ -12,8 +12,7 @@ const pods = Array.from({ length: 31 }, (_, index) => `pod${index}`)
 
 /** Starts a head office, and a branch that names it. Each publishes a device with its own name. */
 async function startSites(seed: number, options: LineOptions) {
-  const cluster = new VirtualCluster({ seed })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed })
   const line = cluster.hub.line(['server2', ...pods], options)
   const [office] = await addServers(cluster, 1)
   const [branch] = await addServers(cluster, 1, { peers: ['server1'] })
@@ -118,8 +117,7 @@ describe('a crashed temporary node', () => {
 
 describe.for(seedsAtLevel({ gate: 2, full: 10 }))('two temporary nodes (seed %i)', (seed) => {
   test('heal within 4 s without their seed, after a router has rejected all packets', async () => {
-    const cluster = new VirtualCluster({ seed })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed })
     const line = cluster.hub.line(['far'])
     const [first] = await addServers(cluster, 1)
     const near = await startScript(first, 'near')
@@ -183,8 +181,7 @@ describe('a host that has refused connections for ten minutes', () => {
   })
 
   test('is reached within 2 s of opening its firewall if it announces itself', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     for (const name of ['server1', 'server2']) cluster.hub.host(name).firewall = 'reject'
     await cluster.add(2)
     await cluster.pass(10 * minuteMs)
@@ -220,8 +217,7 @@ describe.for(seedsAtLevel({ gate: 1, full: 10 }))('a firewall that rejects (seed
   })
 
   test('does not make a server look crashed to one that was suspended (invariant 9)', async () => {
-    const cluster = new VirtualCluster({ seed })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed })
     cluster.hub.host('server2').firewall = 'reject'
     const [suspended, other] = await addServers(cluster, 2)
     await other.node.set('device_state', other.name, 'INUSE')
@@ -276,8 +272,7 @@ describe('a WAN link that flaps 100 times', () => {
 
 describe('the MTU alarm', () => {
   test('lasts until a sync completes, whichever side closes the connections', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { nat: true })
     const [office] = await addServers(cluster, 1)
     const [branch] = await addServers(cluster, 1, { peers: [] })

@@ -1,9 +1,9 @@
-import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
+import type { LineOptions, VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 async function startSites(options: LineOptions) {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const channels = ['shared_db', 'device_state']
   const wanLink = cluster.hub.line(['server2'], options)
   const [office] = await addServers(cluster, 1, { channels })

@@ -3,12 +3,12 @@
  * newer one. `simulation/generators/lasting-values.ts` tests this with random histories.
  */
 import { defineChannel } from 'lampfield'
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
 import { releasesAtLevel, sizeAtLevel } from '../../../support/level.ts'
 import { libraryOf, releasesSince } from '../../../support/releases.ts'
-import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const db = 'shared_db'
@@ -200,7 +200,7 @@ describe('the values of a departed server', () => {
   test.for([db, 'notes'])(
     'are relayed by a head office without the channel %s',
     async (channel) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
       await cluster.add(1, { channels: ['device_state'] })
       const options = { channels: [db, notes], peers: ['server1'] }

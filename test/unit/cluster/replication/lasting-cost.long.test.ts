@@ -5,11 +5,11 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { defineChannel } from 'lampfield'
-import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { entityIdOf, type VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { defaultMaxTombstones } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
 import { atFullLevel, roundsAtLevel, sizeAtLevel } from '../../../support/level.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntilAllAlive, waitUntil } from '../../../support/virtual-wait.ts'
 
 const db = 'shared_db'
@@ -40,7 +40,7 @@ describe('the sync of lasting values', () => {
       value: (value): value is string => (validations += 1) > 0 && value !== 0,
       lasting: true,
     })
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [a, b, c] = await addServers(cluster, 3, { channels: [notes] })
     await writeValues(cluster, c, 'notes', valueCount)
     cluster.hub.partition([b.name])
@@ -62,7 +62,7 @@ describe('the sync of lasting values', () => {
     'adds little traffic for the values of a departed server, at a round trip of %i ms',
     async (roundTripMs) => {
       const measureTraffic = async (count: number): Promise<number> => {
-        const cluster = new VirtualCluster({ seed: 1 })
+        const cluster = new FaithfulCluster({ seed: 1 })
         if (roundTripMs > 0) cluster.hub.line(['server2'], { roundTripMs })
         const [a, b, c] = await addServers(cluster, 3, { channels: [db], peers: ['server1'] })
         await writeValues(cluster, c, db, count)
@@ -98,7 +98,7 @@ const incarnationCount = roundsAtLevel(10_000)
 
 describe('memory and disk (invariant 7)', () => {
   test('release the old segment after a compaction', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [{ node }] = await addServers(cluster, 1)
     async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
       for (let number = 0; number < count; number += 1) {
@@ -119,7 +119,7 @@ describe('memory and disk (invariant 7)', () => {
   })
 
   test(`stay flat while ${keyCount} keys come and go`, { timeout: 30 * keyCount }, async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await addServers(cluster, 1, { channels: [db], deletionsMax })
     const sizes: (readonly [heap: number, disk: number])[] = []
     for (let number = 1; number <= keyCount; number += 1) {
@@ -136,7 +136,7 @@ describe('memory and disk (invariant 7)', () => {
   })
 
   test(`grow by less than 100 bytes for each of ${incarnationCount} incarnations of another server`, async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [reader, writer] = await addServers(cluster, 2, { channels: [db] })
     await waitUntilAllAlive(cluster)
     for (let incarnation = 0; incarnation < incarnationCount; incarnation += 1) {

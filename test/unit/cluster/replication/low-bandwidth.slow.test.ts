@@ -2,8 +2,9 @@
  * Checks that device states still arrive promptly during an import, over slow links that the
  * importing node does not recognise as WAN links.
  */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const channels = ['shared_db', 'device_state']
 const valueCount = 10_000
@@ -42,7 +43,7 @@ async function measureMaxStateDelayMs(
 
 describe('drain()', () => {
   test('resolves when its node stops while a neighbour is silent', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 80 })
     const [office] = await cluster.add(2, { channels, peers: ['server1'] })
     await cluster.pass(5000)
@@ -55,7 +56,7 @@ describe('drain()', () => {
   })
 
   test('lets device states arrive within a second at 2 Mbit/s with a round trip of 1 ms', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond: 2000 })
     const [office, branch] = await cluster.add(2, { channels, peers: ['server1'] })
 
@@ -63,7 +64,7 @@ describe('drain()', () => {
   })
 
   test('lets device states reach a branch behind a relay within a second at 512 kbit/s', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server3'], { kbitPerSecond: 512, nat: true })
     cluster.hub.firewall('server3', 'server2')
     const [, importer, branch] = await cluster.add(3, { channels, peers: ['server1'] })
@@ -74,7 +75,7 @@ describe('drain()', () => {
   test.for([0, 1, 3])(
     'needs no virtual time on a simulated LAN, %i ms after the last call',
     async (pauseMs) => {
-      const cluster = new VirtualCluster({ seed: 1 })
+      const cluster = new FaithfulCluster({ seed: 1 })
       const [importer, other] = await cluster.add(2, { channels })
       await cluster.pass(5000)
 
@@ -90,7 +91,7 @@ describe('drain()', () => {
   )
 
   test('does not wait for a neighbour on the LAN that keeps up', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server1'], { roundTripMs: 0.2, kbitPerSecond: 1_000_000 })
     const [importer] = await cluster.add(3, { channels, peers: ['server1'] })
     await cluster.pass(2000)

@@ -1,6 +1,10 @@
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { addServers, startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import {
+  addServers,
+  FaithfulCluster,
+  startVirtualCluster,
+} from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const deletionsMax = 10
@@ -110,7 +114,7 @@ describe('while the clock of one server is a year behind', () => {
 
 describe('a horizon in the future', () => {
   test('raises an alarm on all servers, until their clocks reach it', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [loner] = await addServers(cluster, 1, options)
     loner.clockOffsetMs = yearMs
     await deleteKeys(loner, 'future', deletionsMax + 1)

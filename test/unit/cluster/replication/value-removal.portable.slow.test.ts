@@ -2,9 +2,9 @@
  * Tests the deletion, expiry and withdrawal of lasting values in combination with restarts,
  * timestamp ties and the entry limit.
  */
-import { VirtualCluster } from 'lampfield/testing'
+import type { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { startVirtualCluster } from '../../../support/virtual-cluster.ts'
+import { FaithfulCluster, startVirtualCluster } from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const channels = [db, 'device_state']
@@ -150,7 +150,7 @@ describe('a deletion', () => {
 
 describe('own()', () => {
   test('returns a value again that a wrong clock has hidden for a while', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [server] = await cluster.add(1, { channels: ['shared_db'] })
     await server!.node.set('shared_db', 'desk/100', 'Ann', { ttlMs: 3_600_000 })
 

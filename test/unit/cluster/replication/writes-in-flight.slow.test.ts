@@ -2,10 +2,11 @@
  * Checks that anti-entropy distinguishes writes that are still in flight from real differences
  * between two servers.
  */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { SyncResponse } from '../../../../src/cluster/feed/messages.ts'
 import { changeResponses, interruptSync } from '../../../support/sync-faults.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const db = 'shared_db'
 const options = { channels: [db], peers: ['server1'] }
@@ -27,7 +28,7 @@ function writeValues({ node }: VirtualServer, first: number, count: number): voi
  */
 async function measureImportTraffic(kbitPerSecond: number) {
   const valueCount = 15_000
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond })
   const [office, branch] = await cluster.add(2, options)
   await cluster.pass(3 * syncIntervalMs - 1000)
@@ -60,7 +61,7 @@ function changeHeaders(
  * `reveal` is called.
  */
 async function startWithHiddenDifference() {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   cluster.hub.line(['server3'], { roundTripMs: 80 })
   const [office, author] = await cluster.add(2, options)
   await author!.node.set(db, 'orphan/1', 'x')

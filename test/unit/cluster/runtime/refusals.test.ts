@@ -1,7 +1,7 @@
-import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { Seed } from '../../../../src/cluster/membership/connectivity/seed.ts'
 import { Refusals } from '../../../../src/cluster/runtime/refusals.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
 const host = '10.0.0.1'
 
@@ -12,7 +12,7 @@ function failHandshake(seed: Seed): void {
 }
 
 function configurePeer() {
-  const cluster = new VirtualCluster({ seed: 1 })
+  const cluster = new FaithfulCluster({ seed: 1 })
   const seed = new Seed(`/ip4/${host}/tcp/4001`, 0)
   seed.isConfigured = true
   const refusals = new Refusals({ seeds: { all: [seed] }, clock: cluster.clock })
