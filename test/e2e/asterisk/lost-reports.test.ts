@@ -135,4 +135,45 @@ describe.runIf(hasPrerequisites('root', 'ip', 'nft', 'mmdebstrap'))('a real Aste
     expect([await repairs(), await warnings()]).toEqual([3, 1])
     expect(await server.run('lampfield get Custom:0')).toBe('NOT_INUSE')
   })
+
+  describe('whose publications have a short lifetime', () => {
+    const lifetimeSeconds = 2
+
+    /** Keeps the link of devices busy for a number of lifetimes. */
+    async function makeCalls(lifetimes: number): Promise<void> {
+      for (let second = 0; second < lifetimes * lifetimeSeconds; second += 1) {
+        await setInAsterisk('busy', second % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+        await sleep(1000)
+      }
+    }
+
+    beforeAll(async () => {
+      const edit = `s/^expiration=.*/expiration=${lifetimeSeconds}/`
+      await server.run(`sed -i '${edit}' /etc/asterisk/pjsip_lampfield.conf`)
+      const linksInStep = await watchLog('is in step')
+      await server.killAsterisk()
+      await server.startAsterisk()
+      await until(async () => (await linksInStep()) >= 2)
+    })
+
+    test('causes no catch-up while one link or both are idle', async () => {
+      const catchUps = await watchCatchUps()
+      const lifetimes = sizeAtLevel({ gate: 3, full: 10 })
+
+      await makeCalls(lifetimes)
+      await sleep(1000 * lifetimes * lifetimeSeconds)
+
+      expect(await catchUps()).toBe(0)
+    })
+
+    test('has a voicemail recovered that it lost together with a refresh', async (t) => {
+      const allow = refuseReports(t)
+      await server.run(notifyMailboxCommand(77, 0))
+      await sleep(1500 * lifetimeSeconds)
+      allow()
+      await makeCalls(3)
+
+      expect(await server.run('lampfield mwi get 100')).toContain('77 new')
+    })
+  })
 })

@@ -23,7 +23,11 @@ interface OutboundPublication {
   cseq: number
   sending?: { readonly branch: string; cancel: Cancel } | undefined
   tag?: string | undefined
+  cancelRefresh?: Cancel
 }
+
+/** Stands for the PUBLISH without a body that refreshes an idle publication. */
+const noBody: Body = {}
 
 export interface Counts {
   readonly old: number
@@ -39,6 +43,8 @@ export interface ScriptedAsteriskOptions {
   readonly version?: 16 | 22
   /** The voicemail spool. Pass the same map to several servers to simulate shared storage. */
   readonly spool?: Map<string, Counts>
+  /** The `expiration` of its publications. The default is the one that the setup configures. */
+  readonly lifetimeSeconds?: number
   readonly port?: number
   readonly udp?: Udp
   readonly clock?: Clock
@@ -65,6 +71,8 @@ const isCustom = (device: string): boolean => device.startsWith('Custom:')
  * - SIP entity tags come from a single counter that restarts at 0.
  * - While booting, Asterisk ignores all incoming messages, even responses.
  * - A `refresh` request queues all local states behind the reports that are already waiting.
+ * - An idle publication is refreshed one lifetime after its last completed request, so a refresh
+ *   that cannot be sent is the last one until the next report.
  * - The latest report for a mailbox replaces all earlier ones, whichever server sent them.
  */
 export class ScriptedAsterisk {
@@ -133,6 +141,7 @@ export class ScriptedAsterisk {
   readonly #outbound = new Map<EventPackage, OutboundPublication>()
   readonly #nodePort: number
   readonly #version: number
+  readonly #lifetimeSeconds: number
   readonly #udp: Udp
   readonly #clock: Clock
   #socket: UdpSocket | undefined
@@ -147,6 +156,7 @@ export class ScriptedAsterisk {
     this.#nodePort = nodePort
     this.spool = options.spool ?? new Map()
     this.#version = options.version ?? 22
+    this.#lifetimeSeconds = options.lifetimeSeconds ?? 60
     this.#port = options.port ?? 0
     this.#udp = options.udp ?? systemUdp
     this.#clock = options.clock ?? systemClock
@@ -209,7 +219,10 @@ export class ScriptedAsterisk {
     this.#socket = undefined
     this.#cancelBoot()
     this.#isBooted = this.isOverloaded = false
-    for (const { sending } of this.#outbound.values()) sending?.cancel()
+    for (const { sending, cancelRefresh } of this.#outbound.values()) {
+      sending?.cancel()
+      cancelRefresh?.()
+    }
     for (const table of [
       this.#outbound,
       this.#tags,
@@ -372,8 +385,8 @@ export class ScriptedAsterisk {
     const text = this.#buildRequest(
       'PUBLISH',
       outbound.callId,
-      `Event: ${name}\r\n${tag}Expires: 60\r\nContent-Type: application/json\r\n`,
-      JSON.stringify(next),
+      `Event: ${name}\r\n${tag}Expires: ${this.#lifetimeSeconds}\r\nContent-Type: application/json\r\n`,
+      next === noBody ? '' : JSON.stringify(next),
       outbound.cseq,
     )
     const sending = (outbound.sending = {
@@ -390,10 +403,20 @@ export class ScriptedAsterisk {
         return
       }
       // The transaction has timed out. Asterisk drops this report and continues with the next one.
-      outbound.sending = undefined
-      this.#sendNext(name, outbound)
+      this.#completeRequest(name, outbound)
     }
     send(timers.firstMs)
+  }
+
+  #completeRequest(name: EventPackage, outbound: OutboundPublication): void {
+    outbound.sending = undefined
+    outbound.cancelRefresh?.()
+    outbound.cancelRefresh = this.#clock.after(1000 * this.#lifetimeSeconds, () => {
+      if (outbound.sending !== undefined) return
+      outbound.queue.push(noBody)
+      this.#sendNext(name, outbound)
+    })
+    this.#sendNext(name, outbound)
   }
 
   #buildRequest(method: string, callId: string, headers: string, body: string, cseq = 1): string {
@@ -444,9 +467,8 @@ export class ScriptedAsterisk {
         continue
       }
       outbound.sending.cancel()
-      outbound.sending = undefined
       outbound.tag = /^sip-etag: *(.*)\r$/im.exec(text)?.[1]
-      this.#sendNext(name, outbound)
+      this.#completeRequest(name, outbound)
     }
   }
 

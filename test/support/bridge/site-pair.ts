@@ -1,3 +1,4 @@
+import type { NodeOptions } from '../../../src/cluster/options.ts'
 import type { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { startVirtualCluster } from '../virtual-cluster.ts'
 import { VirtualSite } from './virtual-site.ts'
@@ -6,8 +7,10 @@ import { VirtualSite } from './virtual-site.ts'
  * Starts two servers in virtual time, and lets their bridges catch up and join. Their counts of
  * `refresh` requests begin after that.
  */
-export async function startSitePair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
-  const [cluster, first, second] = await startVirtualCluster(2)
+export async function startSitePair(
+  options?: NodeOptions,
+): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
+  const [cluster, first, second] = await startVirtualCluster(2, options)
   for (const server of [first, second]) await server.stop()
 
   const sites = [new VirtualSite(first), new VirtualSite(second)] as const

@@ -227,11 +227,14 @@ describe('an Asterisk that accepts states and reports none', () => {
   })
 })
 
-describe('a state report that Asterisk has stopped retransmitting', () => {
+describe('a state report that is lost together with the next refresh', () => {
   test('is fetched when its publication is overdue', async () => {
     const { cluster, site, other } = await startSite()
-    site.asterisk.ownStates.set('PJSIP/100', 'NOT_INUSE')
-    await cluster.pass(200_000)
+    site.asterisk.failsToSend = () => true
+    site.asterisk.set('PJSIP/100', 'NOT_INUSE')
+    await cluster.pass(70_000)
+    site.asterisk.failsToSend = () => false
+    await cluster.pass(130_000)
     expect(other.get('device_state', 'PJSIP/100')).toBe('NOT_INUSE')
   })
 })
