@@ -266,10 +266,11 @@ export class LocalDevices {
 
     const onMarker = (): void => {
       if (!this.#ledger.acknowledge(device, expectedEchoes)) return
-      // Asterisk has now processed the state. If it sent no report, it may be ignoring this device,
-      // and reconciling again would resend the same state forever.
+      // Asterisk has now processed the state, even if it filtered the echo or could not send it.
+      // With the old state on record, the next catch-up would mistake this one for a change.
       const wasReported = this.#reportedSinceSent.delete(device)
-      if (wasReported) this.reconcile(device)
+      if (!wasReported) this.#recordObservedState(device, state)
+      this.reconcile(device)
     }
     const slot = { entity: node.entity, device }
     sendDeviceState(this.options, slot, state, () => link.afterQueuedReports(onMarker))

@@ -1,7 +1,7 @@
 /**
  * Generates random histories of two or three PBX servers in virtual time. Users and applications
  * change switches, call forwarding and mailboxes, while Asterisk and the nodes restart at any
- * moment.
+ * moment, and Asterisk sometimes cannot send its reports.
  *
  * The histories check invariant 11: a shared switch or mailbox changes only when a user or an
  * application changed it.
@@ -30,6 +30,14 @@ const doorDevice = 'Custom:door'
 
 /** The longest time that a change needs from Asterisk to its node, if neither is disturbed. */
 const maxArrivalMs = 500
+
+/** The lifetime of Asterisk's publications, shortened so that more faults span a refresh. */
+const lifetimeSeconds = 15
+/**
+ * The longest time that a node needs to notice reports that Asterisk could not send, once Asterisk
+ * can send again: two and a half lifetimes of a publication.
+ */
+const maxLossDetectionMs = 2.5 * 1000 * lifetimeSeconds
 
 /** A change to a switch or mailbox that a user or an application made. */
 interface UserChange {
@@ -81,6 +89,10 @@ class BridgeHistory extends RandomHistory {
   readonly #checkedEntries = new Set<string>()
   /** For each site, every state that its phones have had since its node last started. */
   readonly #phoneStates = new Map<VirtualSite, Set<string>>()
+  /** The sites whose Asterisk cannot send now, each with the function that ends the fault. */
+  readonly #sendFaults = new Map<VirtualSite, () => void>()
+  /** For each site, the time until which reports that Asterisk could not send may be missing. */
+  readonly #reportsMissingUntil = new Map<VirtualSite, number>()
   readonly #violations: string[] = []
 
   async run(): Promise<void> {
@@ -115,7 +127,7 @@ class BridgeHistory extends RandomHistory {
           follow: ['dnd', 'forwarding'],
           credentials: { username: 'node', password: 'secret' },
         },
-        { version, spool },
+        { version, spool, lifetimeSeconds },
       )
       const { asterisk } = site
       this.#sites.push(site)
@@ -149,6 +161,7 @@ class BridgeHistory extends RandomHistory {
       [asterisk.isBooted, 1, 'core reload', () => asterisk.reload()],
       [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
       [asterisk.isBooted, 1, 'Asterisk is overloaded', () => this.#overload(site)],
+      [this.#isReporting(site), 1, 'Asterisk cannot send', () => this.#failSends(site)],
       [asterisk.isRunning, 2, 'Asterisk is killed', () => this.#killAsterisk(site)],
       [
         asterisk.isRunning,
@@ -292,9 +305,7 @@ class BridgeHistory extends RandomHistory {
   }
 
   #recordChange(site: VirtualSite, key: string, value: string): UserChange {
-    const { asterisk, bridge } = site
-    const isReceived =
-      bridge?.status().link === 'in step' && asterisk.backlog === 0 && !asterisk.isOverloaded
+    const isReceived = this.#isReporting(site)
     const change = {
       site,
       key,
@@ -308,7 +319,43 @@ class BridgeHistory extends RandomHistory {
     return change
   }
 
+  /** Whether a report that Asterisk makes now reaches the node promptly, and is live. */
+  #isReporting(site: VirtualSite): boolean {
+    const { asterisk, bridge } = site
+    const isInStep = bridge?.status().link === 'in step' && asterisk.isBooted
+    return (
+      isInStep && asterisk.backlog === 0 && !asterisk.isOverloaded && !this.#mayMissReports(site)
+    )
+  }
+
+  #mayMissReports(site: VirtualSite): boolean {
+    return this.#sendFaults.has(site) || this.now < (this.#reportsMissingUntil.get(site) ?? 0)
+  }
+
   // Faults
+
+  /**
+   * Makes Asterisk discard its reports and refreshes for a while, as a closed firewall does. A start
+   * of Asterisk or of the node ends the fault, because no gap can precede the first report.
+   */
+  async #failSends(site: VirtualSite): Promise<void> {
+    const durationMs = this.random() * this.pick([1000, 8000, 30_000, 60_000])
+    this.log(site.server.name, `  for ${Math.round(durationMs)} ms`)
+    this.#markRecentChangesAtRisk(site)
+    site.asterisk.failsToSend = () => true
+
+    const endFault = (): void => {
+      cancel()
+      site.asterisk.failsToSend = () => false
+      this.#sendFaults.delete(site)
+      this.#reportsMissingUntil.set(site, this.now + maxLossDetectionMs)
+    }
+    const cancel = this.clock.after(durationMs, endFault)
+    this.#sendFaults.set(site, endFault)
+
+    // Other steps are too quick to span a refresh, so sometimes wait for most of the fault.
+    if (this.chance(0.5)) await this.#passWithChecks(0.9 * durationMs)
+  }
 
   #markRecentChangesAtRisk(site: VirtualSite): void {
     for (const change of this.#changes) {
@@ -334,10 +381,12 @@ class BridgeHistory extends RandomHistory {
   }
 
   async #startAsterisk(site: VirtualSite): Promise<void> {
+    this.#sendFaults.get(site)?.()
     await site.asterisk.start(this.random() * this.pick([100, 5000]))
   }
 
   async #startNode(site: VirtualSite): Promise<void> {
+    this.#sendFaults.get(site)?.()
     this.#phoneStates.set(
       site,
       new Set(Array.from(site.asterisk.ownStates, ([device, state]) => `${device} ${state}`)),
@@ -411,11 +460,13 @@ class BridgeHistory extends RandomHistory {
     this.hub.heal()
     for (const site of this.#sites) {
       site.asterisk.isOverloaded = false
+      this.#sendFaults.get(site)?.()
       if (!site.asterisk.isRunning) await this.#startAsterisk(site)
       if (site.bridge === undefined) await this.#startNode(site)
     }
     await waitUntilAllAlive(this, 60_000)
     await waitUntil(this, () => this.#pendingHalfChanges.size === 0, 20_000, 100)
+    await this.#waitForLossDetection()
     await this.#passWithChecks(12_000)
     // Allow for transient differences: a mailbox poll briefly changes the local MWI lamp, and a BLF
     // lamp that disagrees with its AstDB key is corrected only after a few seconds.
@@ -432,6 +483,16 @@ class BridgeHistory extends RandomHistory {
     }
     this.#changes = []
     this.#restartedSites.clear()
+  }
+
+  /** Calls go on meanwhile, so that reports of devices cannot stand in for those of mailboxes. */
+  async #waitForLossDetection(): Promise<void> {
+    while (this.#sites.some((site) => this.#mayMissReports(site))) {
+      for (const site of this.#sites) {
+        if (site.asterisk.isBooted && this.chance(0.5)) this.#simulateCalls(site)
+      }
+      await this.#passWithChecks(10_000)
+    }
   }
 
   #valueOf(node: Node, key: string): string {

@@ -41,6 +41,24 @@ describe('a report that Asterisk cannot send', () => {
     expect(b.asterisk.mailboxes.get('100@default')).toMatchObject({ new: 0, old: 1 })
   })
 
+  test('does not undo a later change of a switch, if it was an echo', async () => {
+    const [cluster, a, b] = await startSitePair({ latestDevices: ['Custom:night'] })
+    b.asterisk.set('Custom:night', 'NOT_INUSE')
+    await cluster.pass(1000)
+
+    a.asterisk.failsToSend = () => true
+    for (const state of ['INUSE', 'NOT_INUSE'] as const) {
+      b.asterisk.set('Custom:night', state)
+      await cluster.pass(8000)
+    }
+    a.asterisk.failsToSend = () => false
+    a.asterisk.set('PJSIP/100', 'INUSE')
+    await cluster.pass(1000)
+
+    expect(a.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+    expect(b.asterisk.device('Custom:night')).toBe('NOT_INUSE')
+  })
+
   test('is repaired if the repair loses a report too, whose lamp stays on', async () => {
     const [cluster, a, b] = await startSitePair()
     for (const phone of ['PJSIP/100', 'PJSIP/101']) a.asterisk.set(phone, 'INUSE')
