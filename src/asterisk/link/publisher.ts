@@ -37,6 +37,13 @@ export interface StatePublisherOptions extends PublicationOptions {
   readonly isPaced: boolean
 }
 
+export interface SendOptions {
+  /** Called when Asterisk accepts the state, unless a newer state of the key is queued by then. */
+  readonly onDelivered?: (() => void) | undefined
+  /** Whether a paced publisher sends this state only when no other kind of state is waiting. */
+  readonly canWait?: boolean
+}
+
 interface QueuedState {
   readonly key: string
   readonly message: StateMessage
@@ -52,10 +59,11 @@ export class StatePublisher {
   #publications: Publication[] = []
   #queuedCount = 0
   /**
-   * The keys of a paced publisher in the order of their changes. Invariant: it has every key of
-   * `#queues`. It may also have duplicates, and keys that are no longer queued.
+   * The keys of a paced publisher in the order of their changes, with a separate list for states
+   * that can wait. Invariant: every key of `#queues` is in a list. The lists may also have
+   * duplicates, and keys that are no longer queued.
    */
-  #changedKeys: string[] = []
+  #changedKeys: Record<'urgent' | 'canWait', string[]> = { urgent: [], canWait: [] }
   /** When the token bucket will be full again. Each state moves this time further ahead. */
   #bucketFullAt = Number.NEGATIVE_INFINITY
   /** Cancels the wait for the next token. Undefined unless states are waiting for a token. */
@@ -92,16 +100,13 @@ export class StatePublisher {
     this.#queues.clear()
     this.#keysInFlight.clear()
     this.#queuedCount = 0
-    this.#changedKeys = []
+    this.#changedKeys = { urgent: [], canWait: [] }
     this.#cancelPause?.()
     this.#cancelPause = undefined
   }
 
-  /**
-   * Queues a state for Asterisk. `onDelivered` is called when Asterisk accepts the state, unless a
-   * newer state for the same key has been queued by then.
-   */
-  send(key: string, message: StateMessage, onDelivered?: () => void): void {
+  /** Queues a state for Asterisk. */
+  send(key: string, message: StateMessage, { onDelivered, canWait }: SendOptions = {}): void {
     if (!this.isOpen) return
 
     const queue = this.#queues.get(key) ?? []
@@ -112,7 +117,7 @@ export class StatePublisher {
     queue.push({ key, message, onDelivered })
     this.#queues.set(key, queue)
     this.#queuedCount += 1
-    if (this.options.isPaced) this.#changedKeys.push(key)
+    if (this.options.isPaced) this.#changedKeys[canWait ? 'canWait' : 'urgent'].push(key)
 
     this.#drain()
   }
@@ -120,7 +125,7 @@ export class StatePublisher {
   #drain(): void {
     for (const publication of this.#publications) {
       if (publication.isBusy) continue
-      const key = this.options.isPaced ? this.#newestKey() : this.#oldestKey()
+      const key = this.#nextKey()
       if (key === undefined) return
       if (this.options.isPaced && !this.#takeTokenOrPause()) return
       this.#deliver(this.#dequeue(key), publication)
@@ -162,6 +167,12 @@ export class StatePublisher {
     })
   }
 
+  #nextKey(): string | undefined {
+    if (!this.options.isPaced) return this.#oldestKey()
+    const { urgent, canWait } = this.#changedKeys
+    return this.#newestKeyIn(urgent) ?? this.#newestKeyIn(canWait)
+  }
+
   /** Returns the key that has waited longest, of those that have no request in flight. */
   #oldestKey(): string | undefined {
     for (const key of this.#queues.keys()) {
@@ -171,10 +182,10 @@ export class StatePublisher {
   }
 
   /** Returns the queued key that changed last, of those that have no request in flight. */
-  #newestKey(): string | undefined {
-    for (let index = this.#changedKeys.length - 1; index >= 0; index -= 1) {
-      const key = this.#changedKeys[index]!
-      if (!this.#queues.has(key)) this.#changedKeys.splice(index, 1)
+  #newestKeyIn(changedKeys: string[]): string | undefined {
+    for (let index = changedKeys.length - 1; index >= 0; index -= 1) {
+      const key = changedKeys[index]!
+      if (!this.#queues.has(key)) changedKeys.splice(index, 1)
       else if (!this.#keysInFlight.has(key)) return key
     }
     return undefined

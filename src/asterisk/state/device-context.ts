@@ -62,5 +62,5 @@ export function sendDeviceState(
 ): void {
   const eid = identity.translateForAsterisk(slot.entity)
   const message = { type: 'devicestate', device: slot.device, state, cachable: 1, eid } as const
-  link.publisher.send(slotKey(slot), message, onDelivered)
+  link.publisher.send(slotKey(slot), message, { onDelivered })
 }

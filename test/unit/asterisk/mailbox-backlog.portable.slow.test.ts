@@ -76,4 +76,106 @@ describe('a backlog of mailboxes', () => {
     expect(b.asterisk.refreshes['asterisk-mwi']).toBe(1)
     expect(litMailboxesOf(b)).toEqual([])
   })
+
+  test.each(['Asterisk', 'the server'])('lights lamps first when %s restarts', async (what) => {
+    const [cluster, a, b] = await startSitePair()
+    const lit = mailboxes.filter((_, index) => index % 100 === 10)
+    for (const mailbox of mailboxes) {
+      void a.node.set('mwi', mailbox, {
+        newMessages: Number(lit.includes(mailbox)),
+        oldMessages: 2,
+      })
+    }
+    await cluster.pass(3000)
+
+    b.asterisk.kill()
+    if (what === 'the server') await b.stopNode()
+    b.asterisk.receivedStates.length = 0
+    await b.asterisk.start()
+    if (what === 'the server') await b.startNode()
+    await cluster.waitFor(() => b.asterisk.receivedStates.length >= 20, 10_000)
+
+    expect(litMailboxesOf(b)).toEqual(lit)
+    await cluster.waitFor(() => b.asterisk.receivedStates.length === mailboxes.length, 10_000)
+  })
+
+  test('of lamps is not overtaken by empty mailboxes that are queued later', async () => {
+    const [cluster, a, b] = await startSitePair()
+    leaveMessages(a)
+    await cluster.pass(500)
+
+    for (const mailbox of mailboxes) {
+      void a.node.set('mwi', `empty-${mailbox}`, { newMessages: 0, oldMessages: 0 })
+    }
+    await cluster.waitFor(() => b.asterisk.receivedStates.length >= mailboxes.length)
+
+    expect(litMailboxesOf(b)).toEqual(mailboxes)
+  })
+})
+
+describe('the lamps of deleted mailboxes', () => {
+  async function startWithLitLamps(): ReturnType<typeof startSitePair> {
+    const [cluster, a, b] = await startSitePair()
+    leaveMessages(a)
+    await cluster.waitFor(() => litMailboxesOf(b).length === mailboxes.length, 5000)
+    return [cluster, a, b]
+  }
+
+  function deleteMailboxes({ node }: VirtualSite): void {
+    for (const mailbox of mailboxes) void node.unset('mwi', mailbox)
+  }
+
+  test.each(['restarts', 'crashes'])('go off if the node %s while it clears them', async (what) => {
+    const [cluster, a, b] = await startWithLitLamps()
+    deleteMailboxes(a)
+    await cluster.pass(500)
+
+    if (what === 'crashes') b.killNode()
+    else await b.stopNode({ returns: true })
+    expect(litMailboxesOf(b)).not.toEqual([])
+    await b.startNode()
+    await cluster.pass(10_000)
+
+    expect(litMailboxesOf(b)).toEqual([])
+  })
+
+  test('go off if the node was down, and syncs before Asterisk responds', async () => {
+    const [cluster, a, b] = await startWithLitLamps()
+    await b.stopNode()
+    deleteMailboxes(a)
+
+    b.asterisk.isOverloaded = true
+    await b.startNode()
+    await cluster.waitFor(() => b.node.list('mwi').length === 0)
+    b.asterisk.isOverloaded = false
+    await cluster.pass(10_000)
+
+    expect(litMailboxesOf(b)).toEqual([])
+  })
+
+  test('go off if the deletion arrives after the bridge has stopped, before its node', async () => {
+    const [cluster, a, b] = await startWithLitLamps()
+    await cluster.letRun(b.bridge!.stop({ returns: true }))
+    deleteMailboxes(a)
+    await cluster.waitFor(() => b.node.list('mwi').length === 0)
+
+    await b.server.stop()
+    await b.startNode()
+    await cluster.pass(10_000)
+
+    expect(litMailboxesOf(b)).toEqual([])
+  })
+
+  test('are cleared once, and not again at the next start', async () => {
+    const [cluster, a, b] = await startWithLitLamps()
+    deleteMailboxes(a)
+    await cluster.pass(4000)
+    b.asterisk.receivedStates.length = 0
+
+    await b.stopNode()
+    await b.startNode()
+    await cluster.pass(10_000)
+
+    expect(b.asterisk.receivedStates).toEqual([])
+  })
 })
