@@ -1,5 +1,6 @@
 /** Types of the plain data that a node's methods return and its events carry. */
 import type { ChannelRole, SummaryOf, ValueOf } from '../model/channel.ts'
+import type { Condition, LibraryConditionKind } from '../model/condition.ts'
 import type { EntityId } from '../model/entity-id.ts'
 
 /**
@@ -225,20 +226,11 @@ export interface MemberEvent {
 
 /** A problem that needs an administrator's attention. */
 export interface Alarm {
-  readonly kind:
-    | 'entity-conflict'
-    | 'entry-limit'
-    | 'not-kept'
-    | 'channel-differs'
-    | 'alone'
-    | 'unheard'
-    | 'clock-differs'
-    | 'value-refused'
-    | 'open'
-    | 'stalled'
-    | 'heartbeat-differs'
-    | 'partner-missing'
-    | 'deletions-ahead'
+  /**
+   * A kind of condition, such as `alone` or `entry-limit`. Some kinds, such as `server-dead`, are
+   * only reported by the event `condition`.
+   */
+  readonly kind: LibraryConditionKind
   /**
    * Distinguishes this alarm from others of the same kind. The subject does not change while the
    * alarm is active.
@@ -271,16 +263,33 @@ export interface AlarmEvent extends Omit<Alarm, 'subject'> {
   readonly phase: 'begun' | 'over'
 }
 
+/**
+ * The data of a `condition` event, which is emitted when any condition of `Node.conditions` begins
+ * (phase `begun`) or ends (phase `over`). A condition whose severity changes begins with the new
+ * severity, and then ends with the old one. An alarm can also end after a restart of the node.
+ */
+export interface ConditionEvent extends Condition {
+  readonly phase: 'begun' | 'over'
+}
+
 /** Maps event names to their data types, for listeners that are restricted to one channel. */
 export interface ChannelEvents<Reference> {
   change: ChangeEvent<SummaryOf<Reference>>
   entry: EntryEvent<ValueOf<Reference>>
 }
 
-/** Maps the name of each event that a node emits to its data type. */
+/**
+ * Maps the names of four events to their data types. This type gains no further events, so that a
+ * program can cover all of its keys. `NodeEventMap` has every event.
+ */
 export interface NodeEvents {
   change: ChangeEvent
   entry: EntryEvent
   member: MemberEvent
   alarm: AlarmEvent
+}
+
+/** Maps the name of each event that a node emits to its data type. Future releases may add more. */
+export interface NodeEventMap extends NodeEvents {
+  condition: ConditionEvent
 }

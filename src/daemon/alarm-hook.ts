@@ -3,8 +3,8 @@
  * cleared.
  */
 import type { Node } from '../cluster/node.ts'
-import type { AlarmPhase } from '../cluster/runtime/monitor.ts'
-import { formatCondition, type Condition, type ConditionKind } from '../model/condition.ts'
+import type { ConditionEvent } from '../cluster/views.ts'
+import { formatCondition, isWarning, type ConditionKind } from '../model/condition.ts'
 import type { Settings } from './configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
@@ -17,7 +17,7 @@ const maxQueuedNotices = 1000
 /** The command-line arguments for one invocation of the `on_alarm` program. */
 interface AlarmNotice {
   readonly kind: ConditionKind
-  readonly phase: AlarmPhase
+  readonly phase: ConditionEvent['phase']
   readonly server: string
   readonly message: string
 }
@@ -39,9 +39,9 @@ export class AlarmHook {
     private readonly node: Node,
     private readonly runner: HookRunner,
   ) {
-    node.monitorPlugins.observers.add((condition, phase) =>
-      this.#enqueue(createNotice(node, condition, phase)),
-    )
+    node.addEventListener('condition', ({ detail }) => {
+      if (isWarning(detail)) this.#enqueue(createNotice(node, detail))
+    })
   }
 
   /** Replaces the hook settings. Pass undefined to stop starting new processes. */
@@ -87,8 +87,8 @@ export class AlarmHook {
   }
 }
 
-function createNotice(node: Node, condition: Condition, phase: AlarmPhase): AlarmNotice {
-  const { kind, server } = condition
+function createNotice(node: Node, condition: ConditionEvent): AlarmNotice {
+  const { kind, phase, server } = condition
   if (kind !== 'server-dead' || phase === 'begun') {
     return { kind, phase, server, message: formatCondition(condition) }
   }

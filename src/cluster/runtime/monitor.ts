@@ -1,11 +1,12 @@
 /**
  * Collects a node's conditions, which `lampfield status` shows. Each update compares the list with
- * the previous one, and reports the changes to the log and to alarm listeners. Active alarms are
+ * the previous one, and reports the changes to the log and to listeners. Active alarms are
  * persistent, so that an alarm can still be reported as resolved after a restart.
  */
 import {
   conditionKinds,
   isLibraryConditionKind,
+  isWarning,
   formatCondition,
   type Condition,
   type Symptom,
@@ -17,7 +18,7 @@ import type { InspectedNode } from '../inspection/inspected.ts'
 import { activeIncarnationOf } from '../inspection/members.ts'
 import { soleRelaySymptomsOf } from '../inspection/alarms/sole-relays.ts'
 import type { NodeStore } from '../storage/node-store.ts'
-import type { AlarmEvent } from '../views.ts'
+import type { ConditionEvent } from '../views.ts'
 import type { NodeListeners } from './reporter.ts'
 
 /**
@@ -32,15 +33,14 @@ const bootGraceMs = 90_000
  */
 const recurrenceWindowMs = 10_000
 
-export type AlarmPhase = AlarmEvent['phase']
+type Phase = ConditionEvent['phase']
 
 /**
- * Extra alarm rules, and observers of alarms, that the daemon and its bridge register. They stay
- * registered when the node is restarted.
+ * Extra alarm rules that the daemon and its bridge register. They stay registered when the node is
+ * restarted.
  */
 export interface MonitorPlugins {
   readonly rules: Set<() => Iterable<Symptom>>
-  readonly observers: Set<(condition: Condition, phase: AlarmPhase) => void>
 }
 
 type MonitorDependencies = InspectedNode & {
@@ -178,7 +178,7 @@ export class Monitor {
     }
   }
 
-  #report(condition: Condition, phase: AlarmPhase): void {
+  #report(condition: Condition, phase: Phase): void {
     this.#logAndNotify(condition, phase)
 
     const { kind } = condition
@@ -188,24 +188,22 @@ export class Monitor {
   }
 
   /**
-   * Logs that a condition has begun or ended.
+   * Logs that a condition has begun or ended, and emits the `condition` event.
    *
    * - An alarm, or the `unheard` note (no other server was discovered), begins with a warning and
    *   ends with a "Resolved" line. That line repeats the original message, so that a reader can
-   *   match the two. The observers are notified both times.
+   *   match the two.
    * - Any other condition is only logged when it begins, at the `info` level.
    */
-  #logAndNotify(condition: Condition, phase: AlarmPhase): void {
+  #logAndNotify(condition: Condition, phase: Phase): void {
     const { log } = this.deps.settings
     const prefix = condition.kind === 'asterisk' ? 'asterisk: ' : ''
     const message = formatCondition(condition)
 
-    const isWarning = condition.severity === 'alarm' || isLibraryConditionKind(condition.kind)
-    if (phase === 'begun') log[isWarning ? 'warn' : 'info'](prefix + message)
-    if (!isWarning) return
+    if (phase === 'begun') log[isWarning(condition) ? 'warn' : 'info'](prefix + message)
+    else if (isWarning(condition)) log.info(`${prefix}Resolved: ${message}`)
 
-    if (phase === 'over') log.info(`${prefix}Resolved: ${message}`)
-    for (const observe of this.plugins.observers) observe(condition, phase)
+    this.listeners.emit('condition', { ...condition, phase })
   }
 }
 

@@ -8,11 +8,11 @@ import { deepCopy } from '../../model/value.ts'
 import type { InspectedNode } from '../inspection/inspected.ts'
 import { channelsOf, statusReasonOf, activeIncarnationOf, statusOf } from '../inspection/members.ts'
 import { isDescribed, labelOf, serverIdOf, type Member } from '../membership/member.ts'
-import type { MemberEvent, MemberStatus, NodeEvents } from '../views.ts'
+import type { MemberEvent, MemberStatus, NodeEventMap } from '../views.ts'
 
 export interface NodeListeners {
-  emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void
-  has(name: keyof NodeEvents): boolean
+  emit<Name extends keyof NodeEventMap>(name: Name, detail: NodeEventMap[Name]): void
+  has(name: keyof NodeEventMap): boolean
 }
 
 export class Reporter {

@@ -1,32 +1,47 @@
-import { createNode } from 'lampfield'
+import type { Node } from 'lampfield'
 import { describe, expect, test } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { AlarmHook } from '../../../src/daemon/alarm-hook.ts'
 import { readConfiguration } from '../../../src/daemon/configuration/configuration.ts'
 import { HookRunner } from '../../../src/daemon/hook-runner.ts'
-import type { Condition } from '../../../src/model/condition.ts'
+import { startVirtualCluster } from '../../support/virtual-cluster.ts'
+
+/** Starts a hook that calls `onRun` with the kind, phase and server, instead of a program. */
+function startHook(node: Node, onRun: (call: string) => void): void {
+  const runner = new HookRunner(silentLog, '')
+  runner.run = async ({ args }) => onRun(args.slice(0, 3).join(' '))
+  const hook = new AlarmHook(node, runner)
+  hook.configure({ ...readConfiguration({}, {}).settings.hooks, onAlarm: '/bin/true' })
+  hook.start()
+}
 
 describe('the hook on_alarm', () => {
   test('still runs for the next alarm after an internal error', async () => {
-    const errors: string[] = []
-    const node = createNode({ log: { ...silentLog, error: (message) => errors.push(message) } })
+    const [cluster, a, b, c] = await startVirtualCluster(4)
+    const calls: string[] = []
+    startHook(a.node, (call) => {
+      if (call.endsWith(b.name)) throw new TypeError('a bug')
+      calls.push(call)
+    })
 
-    const notifiedServers: unknown[] = []
-    const runner = new HookRunner(silentLog, '')
-    runner.run = async ({ args: [, , server] }) => {
-      if (server === 'pbx2') throw new TypeError('a bug')
-      notifiedServers.push(server)
-    }
-    const hook = new AlarmHook(node, runner)
-    hook.configure({ ...readConfiguration({}, {}).settings.hooks, onAlarm: '/bin/true' })
-    hook.start()
+    b.kill()
+    await expect(cluster.pass(5000)).rejects.toThrow('internal error in the hook on_alarm')
+    c.kill()
+    await cluster.pass(5000)
 
-    for (const server of ['pbx2', 'pbx3']) {
-      const condition = { kind: 'server-dead', server, message: '', remedy: '' } as Condition
-      for (const observer of node.monitorPlugins.observers) observer(condition, 'begun')
-    }
+    expect(calls).toEqual(['server-dead begun server3'])
+  })
 
-    await expect.poll(() => notifiedServers).toEqual(['pbx3'])
-    expect(errors).toEqual(['internal error in the hook on_alarm, please report it: a bug'])
+  test('does not run for a note, which the event condition has', async () => {
+    const [cluster, a, b] = await startVirtualCluster(2)
+    const calls: string[] = []
+    const kinds: string[] = []
+    startHook(a.node, (call) => calls.push(call))
+    a.node.addEventListener('condition', ({ detail }) => kinds.push(detail.kind))
+
+    await b.stop()
+    await cluster.waitFor(() => kinds.includes('server-left'), 60_000)
+
+    expect(calls).toEqual([])
   })
 })

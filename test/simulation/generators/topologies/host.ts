@@ -196,9 +196,10 @@ export class Host {
     })
     if (this.release !== undefined) return
 
-    node.monitorPlugins.observers.add(({ kind, server, severity }, phase) => {
+    node.addEventListener('condition', ({ detail: { kind, server, severity, phase } }) => {
+      if (severity !== 'alarm') return
       if (phase === 'over') this.activeAlarms.delete(`${kind} ${server}`)
-      else if (severity === 'alarm') this.activeAlarms.add(`${kind} ${server}`)
+      else this.activeAlarms.add(`${kind} ${server}`)
     })
   }
 }

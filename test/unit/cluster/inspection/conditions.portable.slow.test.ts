@@ -7,6 +7,7 @@ import { entityIdOf, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { findRemoteAsteriskProblems } from '../../../../src/asterisk/problems.ts'
 import { silentLog, sleep } from '../../../../src/cluster/environment.ts'
+import { isWarning } from '../../../../src/model/condition.ts'
 import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
 import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 
@@ -22,9 +23,9 @@ const conditionsOn = ({ node }: { readonly node: Node }): string[] =>
 function createAlarmRecorder() {
   const calls: string[] = []
   const watch = (node: Node): void => {
-    node.monitorPlugins.observers.add(({ kind, server }, phase) =>
-      calls.push(`${kind} ${phase} ${server}`),
-    )
+    node.addEventListener('condition', ({ detail }) => {
+      if (isWarning(detail)) calls.push(`${detail.kind} ${detail.phase} ${detail.server}`)
+    })
   }
   return { calls, watch }
 }
