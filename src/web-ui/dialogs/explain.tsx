@@ -5,7 +5,7 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { isCustomDevice } from '../../model/name.ts'
-import type { History } from '../../api/schemas.ts'
+import type { EntryEvent, History } from '../../api/schemas.ts'
 import { useQuery } from '../api.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import { stateColourStyle, StateIcon, IsolatedText } from '../marks.tsx'
@@ -82,6 +82,16 @@ export function ExplainDialog({ device, live, onClose }: ExplainDialogProps): JS
   )
 }
 
+/** Omits each report that repeats the previous value of its server. Takes the oldest one first. */
+function withoutRepetitions(reports: readonly EntryEvent[]): EntryEvent[] {
+  const lastValues = new Map<string, unknown>()
+  return reports.filter(({ entity, value }) => {
+    const isRepetition = lastValues.get(entity) === value
+    lastValues.set(entity, value)
+    return !isRepetition
+  })
+}
+
 /**
  * Renders a device's state over time as a coloured bar, followed by the list of what each server
  * reported.
@@ -102,8 +112,7 @@ function Timeline({
   for (const { timestamp, after } of changes) {
     intervals.push({ from: Date.parse(timestamp), state: after })
   }
-  const reports = events
-    .filter((event) => event.type === 'entry')
+  const reports = withoutRepetitions(events.filter((event) => event.type === 'entry'))
     .reverse()
     .slice(0, maxReportsShown)
   return (

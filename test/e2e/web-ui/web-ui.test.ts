@@ -85,6 +85,9 @@ describe('the web UI', () => {
     await dialog.getByText('Only one server reports it.').waitFor()
     await alpha.node.set('device_state', 'Custom:door', 'INUSE')
     await dialog.locator('h2', { hasText: 'In use' }).waitFor()
+    // A server's repeated value appears once.
+    await alpha.node.set('device_state', 'Custom:door', 'INUSE')
+    await alpha.node.settled()
     // This write appears in the history, although it does not change the combined state.
     await beta.node.set('device_state', 'Custom:door', 'NOT_INUSE')
     await dialog.locator('#history li', { hasText: 'beta' }).waitFor()
