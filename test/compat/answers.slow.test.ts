@@ -212,11 +212,11 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
 }
 
 describe('the daemon and its commands', () => {
-  test('produce the same output as release 1.4, apart from the listed fixes and rewordings', async (t) => {
-    const earlier = await import(await bundleRevision(revisions['1.4'], 'cli/program'))
+  test('produce the same output as release 1.5, apart from the listed fixes and rewordings', async (t) => {
+    const earlier = await import(await bundleRevision(revisions['1.5'], 'cli/program'))
     // Record one after the other. A command that loads the daemon's code blocks this process, and
     // the other daemon would close a connection whose request is delayed by that.
-    const before = await record(t, await bundleRevision(revisions['1.4']), earlier.run)
+    const before = await record(t, await bundleRevision(revisions['1.5']), earlier.run)
     const today = await record(t, await bundle('src/cli/main.ts'), run)
 
     for (const [question, answer] of before) {

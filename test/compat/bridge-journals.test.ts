@@ -13,7 +13,7 @@ import { VirtualSite } from '../support/bridge/virtual-site.ts'
 
 const lastRecordOf = (journal: string): { time: number } => JSON.parse(journal.split('\t').at(-1)!)
 
-describe.for(['0.6', '0.7', '0.8', '0.9', '1.0', '1.1', '1.2', '1.3', '1.4'])(
+describe.for(['0.6', '0.7', '0.8', '0.9', '1.0', '1.1', '1.2', '1.3', '1.4', '1.5'])(
   'a bridge that starts with the journals of %s',
   (release) => {
     const directory = join(import.meta.dirname, `bridge-${release}`)

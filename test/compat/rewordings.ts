@@ -2,10 +2,4 @@
 type Rewording = readonly [before: string | RegExp, today: string, questions?: RegExp]
 
 /** Phrases that were reworded after the last release. Empty this list at each new baseline. */
-export const rewordings: readonly Rewording[] = [
-  [
-    /body\/values(\/0 must be object| must be array)/g,
-    String.raw`nothing was imported: send application/json in the form {\"values\": [{\"key\": \"family/key\", \"value\": \"text\"}]}`,
-    /"values":(?!\[)/,
-  ],
-]
+export const rewordings: readonly Rewording[] = []

@@ -16,6 +16,7 @@ export const revisions = {
   '1.2': '2fdbb87c',
   '1.3': '4371e9a3',
   '1.4': 'e2faa63a',
+  '1.5': '38ab3b9d',
 } as const
 export type Release = keyof typeof revisions
 
