@@ -1,0 +1,72 @@
+/** Checks that daemons with a cluster key talk to earlier releases, which encrypt with `pnet`. */
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { ApiClient } from '../../../src/api/client/client.ts'
+import { bundle, bundleRevision } from '../../support/bundle.ts'
+import { atFullLevel } from '../../support/level.ts'
+import { makeTempDirectory } from '../../support/machine.ts'
+import { revisions, type Release } from '../../support/releases.ts'
+
+const directory = makeTempDirectory()
+const [oldKey, newKey] = [randomBytes(32).toString('hex'), randomBytes(32).toString('hex')]
+
+async function startDaemon(
+  t: TestContext,
+  release: Release | 'current',
+  keys: readonly string[],
+  ...flags: string[]
+) {
+  const program = await (release === 'current'
+    ? bundle('src/cli/main.ts')
+    : bundleRevision(revisions[release]))
+  const data = mkdtempSync(join(directory, 'data-'))
+  const keyFile = `${data}.key`
+  writeFileSync(keyFile, `${keys.join('\n')}\n`, { mode: 0o600 })
+
+  const args = ['--data-dir', data, '--key-file', keyFile, '--no-mdns', '--listen', '127.0.0.1:0']
+  const child = spawn(
+    process.execPath,
+    [program, 'start', ...args, '--log-level', 'error', ...flags],
+    { stdio: ['ignore', 'inherit', 'inherit'] },
+  )
+  t.onTestFinished(() => void child.kill('SIGKILL'))
+
+  const client = new ApiClient(data)
+  await expect.poll(async () => (await client.node()).addresses).not.toEqual([])
+  return client
+}
+
+/** In each step of a rotation, the dialler's first key is one that the listener accepts. */
+const keyFiles = [
+  { step: 'one key', dialler: [oldKey], listener: [oldKey] },
+  { step: 'a rotation', dialler: [newKey, oldKey], listener: [oldKey, newKey] },
+]
+
+describe.for([...atFullLevel('0.2', '1.0'), '1.5'] as const)(
+  'a cluster key beside %s',
+  (release) => {
+    describe.for([
+      [release, 'current'],
+      ['current', release],
+    ] as const)('when %s dials', ([dialling, listening]) => {
+      test.for(keyFiles)('carries states both ways with $step', async (keys, t) => {
+        const listener = await startDaemon(t, listening, keys.listener)
+        // A sync of this many states is far longer than a block of the cipher.
+        for (let number = 0; number < 100; number += 1) {
+          await listener.setDeviceState(`PJSIP/${number}`, 'INUSE')
+        }
+
+        const [address] = (await listener.node()).addresses
+        const dialler = await startDaemon(t, dialling, keys.dialler, '--peer', address!)
+        await dialler.setDeviceState('PJSIP/100', 'RINGING')
+
+        for (const client of [listener, dialler]) {
+          await expect.poll(() => client.deviceStates('PJSIP/*')).toHaveLength(101)
+        }
+      })
+    })
+  },
+)
