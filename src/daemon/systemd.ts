@@ -4,6 +4,7 @@ import { constants, fstatSync, realpathSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { maxTimerDelayMs, type Log, type LogLevel } from '../cluster/environment.ts'
+import { messageOf } from '../model/error.ts'
 import { shellQuote } from '../model/name.ts'
 
 /**
@@ -12,9 +13,15 @@ import { shellQuote } from '../model/name.ts'
  */
 export function notifySystemd(message: string, log: Log): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
-  spawn('systemd-notify', [message], { stdio: 'ignore' })
-    .on('error', (error) => log.warn(`systemd-notify ${message} failed: ${error.message}`))
-    .unref()
+
+  const warn = (error: unknown): void =>
+    log.warn(`systemd-notify ${message} failed: ${messageOf(error)}`)
+  try {
+    spawn('systemd-notify', [message], { stdio: 'ignore' }).on('error', warn).unref()
+  } catch (error) {
+    // Node.js emits only some errors as events. It throws others, such as a lack of memory.
+    warn(error)
+  }
 }
 
 const syslogPriorities: Readonly<Record<LogLevel, number>> = {
