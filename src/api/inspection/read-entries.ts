@@ -5,8 +5,8 @@ import { itemsPerTurn, pauseIfMany } from './turns.ts'
 
 /** Collects the result of `Node.entries`, and lets other work run between batches. */
 export async function collectEntries(entries: Iterable<EntryView>): Promise<EntryView[]> {
-  // A feed that is compacted during a pause can yield a key twice. Clones share an entity ID and a
-  // name, but only the entries of one are counted.
+  // A lasting value that changes during a pause can come twice, from its register and from a feed.
+  // Clones share an entity ID and a name, but only the entries of one are counted.
   const entriesById = new Map<string, EntryView>()
   let count = 0
   for (const entry of entries) {
