@@ -18,6 +18,8 @@ export const maxServersOnMap = 9
  */
 const shortPeerIdOf = ({ peer }: MemberView): string => peer.slice(-8)
 
+const hasStopped = ({ status }: MemberView): boolean => status === 'dead' || status === 'left'
+
 /**
  * Builds the metadata in which this node lists its neighbours. Returns an empty object if the
  * cluster is too large for the web UI to draw a map.
@@ -40,8 +42,10 @@ export function createConnectionsMetadata(members: readonly MemberView[]): {
  * if each lists the other, or if one does and the other has published no list.
  */
 export function connectedPeersOf(member: MemberView, members: readonly MemberView[]): string[] {
+  if (hasStopped(member)) return []
+
   const reportsConnection = (from: MemberView, to: MemberView): boolean | undefined => {
-    if (from.status === 'dead' || from.status === 'left') return false
+    if (hasStopped(from)) return false
     return from.status === 'self'
       ? to.connected
       : from.facts['connections']?.split(',').includes(shortPeerIdOf(to))
