@@ -17,7 +17,7 @@ describe('the everyday comparison', () => {
   test.for(sampledCases)(
     'finds nothing clearly worse than in the last release: $name',
     async (testCase) => {
-      const comparison = await compareReleases(testCase, createNode, await libraryOf('1.4'))
+      const comparison = await compareReleases(testCase, createNode, await libraryOf('1.5'))
       expect(comparison.worse, `\n${tableHeading}\n${formatRow(testCase, comparison)}\n`).toEqual(
         [],
       )
@@ -29,6 +29,8 @@ describe('the everyday comparison', () => {
       ['0.7', '0.6', 'longer-job relay idle complete', 'lost'],
       ['0.7', '0.6', 'start-new lan idle peer-frozen', 'readyMs'],
       ['0.8', '0.7', 'late-network subnets idle complete', 'stale'],
+      ['1.5', '1.4', 'new-entity lan idle complete', 'listedTwice'],
+      ['1.5', '1.4', 'leader-cut-off large-lan idle peer-off', 'twoLeadersMs'],
     ),
   )(
     'finds that %s is worse than %s in the case "%s"',

@@ -34,11 +34,16 @@ const worstAcceptable: Record<Measure, (theirs: number) => number> = {
   lost: () => 0,
   flickers: (count) => count,
   stale: (count) => count,
+  listedTwice: () => 0,
+  twoLeadersMs: () => 0,
   readyMs: (ms) => 1.3 * ms + 500,
   stopMs: (ms) => 1.3 * ms + 100,
   convergedMs: (ms) => 1.3 * ms + 500,
   bytes: (bytes) => 1.3 * bytes,
 }
+
+/** The measurements that no further seed can make up for. */
+const mustBeZero: readonly Measure[] = ['lost', 'listedTwice', 'twoLeadersMs']
 
 /** The numbers of seeds after which a case is judged. It passes as soon as it is not worse. */
 const sampleSizes = [1, 4, 16]
@@ -46,9 +51,13 @@ const sampleSizes = [1, 4, 16]
 const keysOf = <Key extends string>(table: Record<Key, unknown>) => Object.keys(table) as Key[]
 const measures = keysOf(worstAcceptable)
 
-/** A LAN has no router that could forget its connections. */
-const networksFor = (scenario: ComparisonCase['scenario']) =>
-  keysOf(networks).filter((network) => network !== 'lan' || scenario !== 'router-forgets')
+/** The large LAN is slow to simulate, and a LAN has no router that could forget its connections. */
+function networksFor(scenario: ComparisonCase['scenario']): ComparisonCase['network'][] {
+  if (scenario === 'leader-cut-off') return ['lan', 'large-lan']
+
+  const others = keysOf(networks).filter((network) => network !== 'large-lan')
+  return others.filter((network) => network !== 'lan' || scenario !== 'router-forgets')
+}
 
 export const cases: readonly ComparisonCase[] = keysOf(scenarios).flatMap((scenario) =>
   networksFor(scenario).flatMap((network) =>
@@ -92,7 +101,8 @@ export async function compareReleases(
     if (!sampleSizes.includes(seed)) continue
 
     const comparison = judgeMeasurements(testCase, meanOf(ours), meanOf(theirs))
-    const isFinal = comparison.worse.includes('lost') || seed === sampleSizes.at(-1)
+    const isWrong = comparison.worse.some((measure) => mustBeZero.includes(measure))
+    const isFinal = isWrong || seed === sampleSizes.at(-1)
     if (comparison.worse.length === 0 || isFinal) return comparison
   }
 }
@@ -134,6 +144,8 @@ const columns: Record<Measure, [heading: string, format: (value: number) => stri
   lost: ['lost', String],
   flickers: ['flickers', String],
   stale: ['ready, stale', String],
+  listedTwice: ['listed twice', String],
+  twoLeadersMs: ['2 leaders (s)', formatSeconds],
   readyMs: ['ready (s)', formatSeconds],
   stopMs: ['stop (s)', formatSeconds],
   convergedMs: ['converged (s)', formatSeconds],

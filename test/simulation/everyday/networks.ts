@@ -22,6 +22,10 @@ const meshNetwork =
 export const networks = {
   lan: () => ({ pbx1: [], pbx2: [], pbx3: [] }),
 
+  /** With more than ten servers, heartbeats slow down, and failure detection relies on the pings. */
+  'large-lan': () =>
+    Object.fromEntries(Array.from({ length: 16 }, (_, index) => [`pbx${index + 1}`, []])),
+
   /**
    * Two routed subnets. mDNS does not cross the router, so each server lists the other as a peer.
    */

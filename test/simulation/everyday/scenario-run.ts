@@ -23,6 +23,10 @@ export interface Measurements {
    * when they started.
    */
   stale: number
+  /** The number of servers that some running server lists more than once at the end. */
+  listedTwice: number
+  /** The time for which two servers both took themselves for the leader of a quorum. */
+  twoLeadersMs: number
   /** The longest time that any node took from starting to having joined. */
   readyMs: number
   /** The longest time that any node took to stop. */
@@ -48,6 +52,8 @@ const emptyMeasurements = (): Measurements => ({
   lost: 0,
   flickers: 0,
   stale: 0,
+  listedTwice: 0,
+  twoLeadersMs: 0,
   readyMs: 0,
   stopMs: 0,
   convergedMs: 0,
@@ -90,7 +96,7 @@ export class ScenarioRun {
       }),
     )
 
-    if (conditions.network !== 'lan') hub.line(['absentee'], { roundTripMs: 60 })
+    if (!conditions.network.endsWith('lan')) hub.line(['absentee'], { roundTripMs: 60 })
     this.#absentPeer = this.createServer('absentee', { entityId: entityIdOf(99) })
     if (conditions.load === 'busy') this.#generateLoad(0)
   }
@@ -127,7 +133,7 @@ export class ScenarioRun {
   }
 
   /** Starts the servers and waits until all have joined, recording `readyMs` and `stale`. */
-  async start(servers: readonly VirtualServer[]): Promise<void> {
+  async start(servers: readonly VirtualServer[], { isStandby = false } = {}): Promise<void> {
     const running = [...this.#running]
     const existingKeys = this.#writtenKeys.filter((key) =>
       running.some(({ node }) => hasValue(node, key)),
@@ -135,6 +141,7 @@ export class ScenarioRun {
 
     for (const server of servers) {
       const prepare = async (): Promise<void> => {
+        if (isStandby) server.node.standBy(true)
         for (const lamp of this.#lampsOf(server)) {
           await server.node.set('device_state', lamp, 'INUSE')
         }
@@ -161,6 +168,24 @@ export class ScenarioRun {
     this.#running.delete(server)
     const tookMs = await this.timeCall(server.node.stop(options))
     this.#result.stopMs = Math.max(this.#result.stopMs, tookMs)
+  }
+
+  crash(server: VirtualServer): void {
+    this.#running.delete(server)
+    server.kill()
+  }
+
+  /** Pulls the leader's cable until another server has replaced it, recording `twoLeadersMs`. */
+  async cutOffLeader(): Promise<void> {
+    const { servers, cluster } = this
+    const isLeading = ({ node }: VirtualServer): boolean =>
+      node.leader(db, { servers: servers.length })?.status === 'self'
+    const leader = servers.find(isLeading)!
+
+    cluster.hub.partition([leader.name])
+    await this.#timeUntil(() => servers.some((server) => server !== leader && isLeading(server)))
+    this.#result.twoLeadersMs = await this.#timeUntil(() => !isLeading(leader))
+    cluster.hub.heal()
   }
 
   /** Writes `count` new shared values on a server. */
@@ -206,9 +231,16 @@ export class ScenarioRun {
     return {
       ...this.#result,
       lost,
+      listedTwice: this.servers.filter((server) => this.#isListedTwice(server)).length,
       convergedMs,
       bytes: this.#totalBytes() - this.#measurementStart.bytes,
     }
+  }
+
+  #isListedTwice(server: VirtualServer): boolean {
+    return [...this.#running].some(
+      ({ node }) => node.members().filter(({ name }) => name === server.name).length > 1,
+    )
   }
 
   async #timeUntil(condition: () => boolean): Promise<number> {

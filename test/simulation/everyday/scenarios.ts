@@ -2,6 +2,7 @@
  * The routine operations that the everyday comparison measures, such as restarts, joins and
  * imports.
  */
+import { entityIdOf } from 'lampfield/testing'
 import type { ScenarioRun } from './scenario-run.ts'
 
 export const scenarios = {
@@ -83,6 +84,27 @@ export const scenarios = {
     await cluster.pass(40_000 + 5000 * cluster.random())
     run.startMeasuring()
     cluster.hub.heal()
+  },
+
+  /** A server crashes. Its node returns as a standby, and its Asterisk with another entity ID. */
+  async 'new-entity'(run) {
+    await run.establishCluster()
+    const server = run.servers.at(-1)!
+    run.crash(server)
+    await run.cluster.pass(20_000)
+    await run.start([server], { isStandby: true })
+    await run.cluster.pass(5000)
+
+    await server.node.useEntity(entityIdOf(77))
+    run.startMeasuring()
+    server.node.standBy(false)
+  },
+
+  async 'leader-cut-off'(run) {
+    await run.establishCluster()
+    await run.cluster.pass(2000 * run.cluster.random())
+    run.startMeasuring()
+    await run.cutOffLeader()
   },
 
   /** The router of the last server restarts or gets a new address. */
