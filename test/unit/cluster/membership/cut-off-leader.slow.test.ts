@@ -1,7 +1,8 @@
 /** Checks that a leader with a quorum notices its isolation, although it pings only two neighbours. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { roundsAtLevel } from '../../../support/level.ts'
+import { FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const servers = 16
@@ -11,8 +12,7 @@ const isLeading = ({ node }: VirtualServer): boolean =>
   node.leader('device_state', { servers })?.status === 'self'
 
 async function startServers(seed: number) {
-  const cluster = new VirtualCluster({ seed })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed })
   const all = await cluster.add(servers)
   await cluster.pass(10_000 + 4000 * cluster.random())
   const leader = all.find(isLeading)!

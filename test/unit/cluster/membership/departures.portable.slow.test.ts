@@ -1,18 +1,8 @@
 /** Checks which stopped servers stay listed. */
 import { describe, expect, test, vi } from 'vitest'
-import {
-  entityIdOf,
-  VirtualCluster,
-  VirtualServer,
-} from '../../../../src/testing/virtual-cluster.ts'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { entityIdOf, VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
-
-function createCluster(): VirtualCluster {
-  const cluster = new VirtualCluster({ seed: 1 })
-  cluster.hub.isFaithful = true
-  return cluster
-}
 
 const statusesOf = ({ node }: VirtualServer, name: string): string[] =>
   node.members().flatMap((member) => (member.name === name ? member.status : []))
@@ -23,7 +13,7 @@ async function startAsStandby(server: VirtualServer): Promise<void> {
 
 describe('a server that returns as a standby, and then takes another entity ID,', () => {
   test.for(['crash', 'stop'])('is listed once after a %s', async (end) => {
-    const cluster = createCluster()
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [viewer, server] = await addServers(cluster, 2)
     await cluster.pass(5000)
     if (end === 'crash') server.kill()
@@ -42,7 +32,7 @@ describe('a server that returns as a standby, and then takes another entity ID,'
   })
 
   test('is no longer dialled at its old address', async () => {
-    const cluster = createCluster()
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [viewer, old] = await addServers(cluster, 2)
     await cluster.pass(5000)
     old.kill({ power: true })
@@ -62,7 +52,7 @@ describe('a server that returns as a standby, and then takes another entity ID,'
 })
 
 test('standbys that started earlier do not hide the death of the active server', async () => {
-  const cluster = createCluster()
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [viewer] = await addServers(cluster, 1)
   const entityId = entityIdOf(9)
   for (const name of ['standby1', 'standby2']) {
@@ -80,7 +70,7 @@ test('standbys that started earlier do not hide the death of the active server',
 })
 
 test('of the servers that have left, the newest 200 stay listed, beside a dead one', async () => {
-  const cluster = createCluster()
+  const cluster = new FaithfulCluster({ seed: 1 })
   const [first, second, dead] = await addServers(cluster, 3)
   await cluster.pass(5000)
   dead.kill()

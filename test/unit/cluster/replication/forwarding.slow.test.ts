@@ -1,7 +1,7 @@
 /** Counts the gossip messages that the nodes of a large LAN forward. */
-import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import type { VirtualServer } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { addServers } from '../../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../../support/virtual-cluster.ts'
 import { waitUntil } from '../../../support/virtual-wait.ts'
 
 const lampOf = ({ name }: VirtualServer): string => `PJSIP/${name}`
@@ -10,8 +10,7 @@ const shows = ({ node }: VirtualServer, owner: VirtualServer, state: string | un
   node.get('device_state', lampOf(owner)) === state
 
 async function startLan(count: number, seed = 1) {
-  const cluster = new VirtualCluster({ seed })
-  cluster.hub.isFaithful = true
+  const cluster = new FaithfulCluster({ seed })
   const servers = await cluster.add(count)
   for (const server of servers) await server.node.set('device_state', lampOf(server), 'INUSE')
   await cluster.pass(8000)
@@ -83,8 +82,7 @@ describe('while a server is away for a planned restart', () => {
   })
 
   test('each change reaches a server behind a relay at once, also during the return', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     cluster.hub.line(['server4'], { roundTripMs: 20, nat: true })
     for (const name of ['server2', 'server3']) cluster.hub.firewall('server4', name)
     const [relay, writer, away] = await addServers(cluster, 3)
