@@ -4,13 +4,13 @@
  */
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
-import { problemKinds } from '../../../src/asterisk/problems.ts'
-import { allSettings } from '../../../src/daemon/configuration/configuration.ts'
-import { commonFlags } from '../../../src/cli/command.ts'
-import { consoleCommands } from '../../../src/cli/commands/console.ts'
-import { commands, nodeQueryCommands } from '../../../src/cli/program.ts'
-import { conditionKinds, severities } from '../../../src/model/condition.ts'
-import { anchorOf, read } from '../../support/manual-pages.ts'
+import { problemKinds } from '../../src/asterisk/problems.ts'
+import { allSettings } from '../../src/daemon/configuration/configuration.ts'
+import { commonFlags } from '../../src/cli/command.ts'
+import { consoleCommands } from '../../src/cli/commands/console.ts'
+import { commands, nodeQueryCommands } from '../../src/cli/program.ts'
+import { conditionKinds, severities } from '../../src/model/condition.ts'
+import { anchorOf, read } from '../support/manual-pages.ts'
 
 const formatPage = (title: string, ...blocks: string[]): string =>
   `${[`# ${title}`, '<!-- "npm run manual" writes this page from the source. -->', ...blocks].filter((part) => part !== '').join('\n\n')}\n`

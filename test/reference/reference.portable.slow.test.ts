@@ -5,10 +5,10 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { startNode } from '../../support/cli.ts'
-import { freePort, makeTempDirectory } from '../../support/machine.ts'
-import { until } from '../../support/wait.ts'
-import { root } from '../../support/manual-pages.ts'
+import { startNode } from '../support/cli.ts'
+import { freePort, makeTempDirectory } from '../support/machine.ts'
+import { until } from '../support/wait.ts'
+import { root } from '../support/manual-pages.ts'
 import {
   alarmsPage,
   commandsPage,
@@ -16,7 +16,7 @@ import {
   libraryPage,
   metricsPage,
   settingsPage,
-} from './reference.ts'
+} from './pages.ts'
 
 const directory = makeTempDirectory()
 const expectPage = (name: string, text: string): Promise<void> =>
