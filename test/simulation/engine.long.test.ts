@@ -25,7 +25,7 @@ const suites: Suite[] = [
   { flags: '--servers 2', simulate: simulateOneNetwork, options: { size: 2 }, gate: 4, full: 10 },
   { flags: '--servers 3', simulate: simulateOneNetwork, options: { size: 3 }, gate: 4, full: 15, regressions: [32, 48, 290, 730_178] },
   { flags: '--sites', simulate: simulateSites, gate: 1, full: 6, regressions: [19] },
-  { flags: '--topologies', simulate: simulateTopology, gate: 1, full: 30, regressions: [47, 179, 797] },
+  { flags: '--topologies', simulate: simulateTopology, gate: 1, full: 30, regressions: [34, 47, 179, 797] },
   { flags: '--topologies --mixed', simulate: simulateTopology, options: mixed, gate: 1, full: 11, regressions: [14] },
   { flags: '--lasting', simulate: simulateLasting, gate: 6, full: 45, regressions: [119, 800] },
   { flags: '--lasting --mixed', simulate: simulateLasting, options: mixed, gate: 3, full: 8 },

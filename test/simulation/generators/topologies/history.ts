@@ -2,7 +2,9 @@
  * Generates random histories on random network topologies. Every tenth seed disables gossip
  * forwarding, so that syncs alone must converge. Run them with `npm run simulate -- --topologies`.
  */
+import type { VirtualLine } from 'lampfield/testing'
 import { every } from '../../../../src/cluster/environment.ts'
+import { FarRelayLimit } from '../../oracle/far-relays.ts'
 import { RandomHistory, type Violation } from '../random-history.ts'
 import { hasDisk, type HistoryOptions } from '../settings.ts'
 import { runFaults } from './faults.ts'
@@ -37,7 +39,8 @@ export async function simulateTopology(seed: number, options: HistoryOptions = {
 
 class TopologyHistory extends RandomHistory {
   readonly #topology: Topology = new Topology(this)
-  readonly #past: Past = new Past(this, this.#topology)
+  readonly #farRelayLimit = new FarRelayLimit(this.hub)
+  readonly #past: Past = new Past(this, this.#topology, this.#farRelayLimit)
 
   async run(): Promise<void> {
     await this.#topology.generate()
@@ -339,6 +342,9 @@ class TopologyHistory extends RandomHistory {
     const isSlow = !this.hub.isForwarding || (slowLink?.delayMs ?? 0) > 0
     if (isSlow || upToDateHosts.length < hosts.length || farHosts.length === 0) return
 
+    const earlier = this.#drainLostLamps()
+    if (earlier !== undefined) this.fail(10, `without a fault, ${earlier.problem}`)
+
     const { name, wanLink } = this.pick(farHosts)
     this.log('== short outage at', name)
     wanLink!.isOut = true
@@ -347,8 +353,22 @@ class TopologyHistory extends RandomHistory {
     wanLink!.isOut = false
     await this.pass(15_000)
 
-    const violation = this.#drainLostLamps()
-    if (violation !== undefined) this.fail(10, `in a short outage, ${violation.problem}`)
+    for (const viewer of hosts) {
+      for (const key of viewer.lostLamps.splice(0)) {
+        const problem = `in a short outage, ${viewer.name} lost the lamp of ${key}`
+        if (!this.#isExcusedBlink(viewer, key, wanLink!)) this.fail(10, problem)
+        this.log('== known limit:', problem)
+      }
+    }
+  }
+
+  /** Returns whether a lost lamp is back, and the manual allows it to blink in this outage. */
+  #isExcusedBlink(viewer: Host, key: string, wanLink: VirtualLine): boolean {
+    const { hosts, active } = this.#topology
+    const owner = active.find(({ entity }) => entity === key)
+    if (owner === undefined || viewer.lampOf(owner) !== owner.lamp) return false
+
+    return this.#farRelayLimit.excuses(viewer.name, owner.name, { wanLink, hosts: namesOf(hosts) })
   }
 
   async #expectQuickHealing(): Promise<void> {

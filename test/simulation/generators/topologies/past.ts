@@ -4,6 +4,7 @@
  */
 import { entityIdOf } from 'lampfield/testing'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
+import type { FarRelayLimit } from '../../oracle/far-relays.ts'
 import type { RandomHistory } from '../random-history.ts'
 import type { Host } from './host.ts'
 import { maxScripts, podsBeside, type Topology } from './topology.ts'
@@ -25,11 +26,13 @@ export class Past {
   scriptHost: Host | undefined
   readonly #history: RandomHistory
   readonly #topology: Topology
+  readonly #farRelayLimit: FarRelayLimit
   #scriptCount = 0
 
-  constructor(history: RandomHistory, topology: Topology) {
+  constructor(history: RandomHistory, topology: Topology, farRelayLimit: FarRelayLimit) {
     this.#history = history
     this.#topology = topology
+    this.#farRelayLimit = farRelayLimit
   }
 
   async generate(): Promise<void> {
@@ -58,7 +61,12 @@ export class Past {
       log: history.createNodeLog(scriptName),
     })
     await script.start()
-    return { host, machine, crash: () => script.kill({ power: hasOwnMachine }) }
+
+    const crash = (): void => {
+      this.#farRelayLimit.recordConnections(script, history.servers)
+      script.kill({ power: hasOwnMachine })
+    }
+    return { host, machine, crash }
   }
 
   async #crashScripts(count: number): Promise<void> {
