@@ -1,8 +1,7 @@
 /** Tests that slow reducers and listeners do not block a node while it applies a burst. */
 import { defineChannel, isFiniteNumber } from 'lampfield'
-import { VirtualCluster } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import { addServers } from '../../support/virtual-cluster.ts'
+import { addServers, FaithfulCluster } from '../../support/virtual-cluster.ts'
 import { waitUntilAllAlive } from '../../support/virtual-wait.ts'
 
 const keyCount = 1000
@@ -20,8 +19,7 @@ test.each(['reducer', 'listener'])(
       value: isFiniteNumber,
       reducer: { name: 'count', reduce },
     })
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isFaithful = true
+    const cluster = new FaithfulCluster({ seed: 1 })
     const [writer, reader] = await addServers(cluster, 2, { channels: [users] })
     await waitUntilAllAlive(cluster)
     await cluster.pass(2000)
