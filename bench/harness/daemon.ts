@@ -21,14 +21,15 @@ export const daemonClusterKey: string = '01'.repeat(32)
 
 /**
  * A script that Node.js preloads into the daemon. On the IPC message `heap` it forces a garbage
- * collection and replies with the heap size. It sets the flag only then, because a flag on the
+ * collection and replies with its memory usage. It sets the flag only then, because a flag on the
  * command line would change how Node.js starts.
  */
 const heapProbe = `process.on('message', (message) => {
   if (message !== 'heap') return
   process.getBuiltinModule('node:v8').setFlagsFromString('--expose-gc')
-  process.getBuiltinModule('node:vm').runInNewContext('gc()')
-  process.send(process.memoryUsage().heapUsed)
+  // Buffers are freed in the background, and a second collection waits for that.
+  process.getBuiltinModule('node:vm').runInNewContext('gc(); gc()')
+  process.send(process.memoryUsage())
 })`
 
 /** A second script, for which the IPC message `stall` starts the stall probe or stops it. */
@@ -144,9 +145,14 @@ export class Daemon implements AsyncDisposable {
 
   /** Returns the size of the daemon's heap after a forced garbage collection. */
   async heapBytes(): Promise<number> {
+    return (await this.collectedMemory()).heapUsed
+  }
+
+  /** Returns the daemon's memory usage after a forced garbage collection. */
+  async collectedMemory(): Promise<NodeJS.MemoryUsage> {
     this.#process.send('heap')
-    const [bytes] = (await once(this.#process, 'message')) as [number]
-    return bytes
+    const [usage] = (await once(this.#process, 'message')) as [NodeJS.MemoryUsage]
+    return usage
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -3,6 +3,7 @@ import { Daemon } from '../../harness/daemon.ts'
 import { importLibrary } from '../../harness/library.ts'
 import { NamespaceHost } from '../../harness/namespace-host.ts'
 import { maxEntries, type Suite } from '../../harness/suite.ts'
+import { measureConnections, measureDepartures } from './tenfold/ageing.ts'
 import { measureDaemon } from './tenfold/daemon.ts'
 import { addHeapRow, measureHeap, readHeapAfterVisits, visit } from './tenfold/heap.ts'
 import { measureLastingValues, measureMembers, measureStates } from './tenfold/library.ts'
@@ -15,7 +16,7 @@ const maxNodes = 200
 export const tenfold: Suite = {
   question: 'Does ten times the work cost ten times as much, and without a long stall?',
   title:
-    'The processor time of the main thread for a tenth of each size and for all of it, the longest stall at the full size, and the heap of a daemon',
+    'The processor time of the main thread for a tenth of each size and for all of it, the longest stall at the full size, and the memory and idle CPU of a daemon',
   network: 'namespaces',
 
   async run(bench) {
@@ -27,7 +28,7 @@ export const tenfold: Suite = {
 
     // Only one daemon runs at a time, because two would find each other by mDNS. A daemon lists a
     // visitor for a minute after it has left, so the rows of the library fill that time.
-    const [visitedHost, listingHost, heapHost] = NamespaceHost.createMany(3)
+    const [visitedHost, listingHost, heapHost, dialledHost, leftHost] = NamespaceHost.createMany(5)
     const visitorHeaps: number[] = []
     {
       await using daemon = await Daemon.start(bench, visitedHost!)
@@ -44,5 +45,7 @@ export const tenfold: Suite = {
     await measureDaemon(bench, createNodes, listingHost!)
     addHeapRow(bench, '200 temporary nodes', visitorHeaps)
     await measureHeap(bench, createNodes(), heapHost!)
+    await measureConnections(bench, dialledHost!)
+    await measureDepartures(bench, leftHost!, createNodes, library.entityIdOf)
   },
 }

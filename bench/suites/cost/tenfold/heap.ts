@@ -11,19 +11,25 @@ import type { Nodes } from './nodes.ts'
 const compactionMs = 3000
 const visitorsAtOnce = 5
 
-/** Lets `count` temporary nodes join a daemon, write a value and stop. */
-export async function visit(daemon: Daemon, createNodes: () => Nodes, count: number) {
-  const visitOnce = async (): Promise<void> => {
+/** Lets `count` nodes join a daemon, write a value and stop. Without an entity ID, they are temporary. */
+export async function visit(
+  daemon: Daemon,
+  createNodes: () => Nodes,
+  count: number,
+  entityIdOf?: (index: number) => string,
+) {
+  const visitOnce = async (index: number): Promise<void> => {
     await using nodes = createNodes()
     const peers = [daemon.host.address]
-    const node = nodes.create('job', { peers, dataDirectory: undefined, entityId: undefined })
+    const entityId = entityIdOf?.(index)
+    const node = nodes.create('job', { peers, dataDirectory: undefined, entityId })
     await node.start()
     await node.until(() => node.isReady())
     await node.set('shared_db', 'job/last', node.entity)
     await node.stop()
   }
   for (let visited = 0; visited < count; visited += visitorsAtOnce) {
-    await Promise.all(range(visitorsAtOnce).map(visitOnce))
+    await Promise.all(range(visitorsAtOnce).map((offset) => visitOnce(visited + offset)))
   }
 }
 
